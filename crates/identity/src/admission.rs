@@ -115,7 +115,7 @@ impl Gate {
         Self { confirm_ms, connected: BTreeMap::new(), registered: BTreeMap::new() }
     }
 
-    /// Checks the two greetings of a connection. Both sides call this. `expected` is the node that the dialler
+    /// Checks the two hellos of a connection. Both sides call this. `expected` is the node that the dialler
     /// expects; `None` if it knows only the address.
     ///
     /// # Errors
@@ -138,7 +138,7 @@ impl Gate {
     }
 
     /// Decides on a connection with `peer` that has passed [`Gate::check`]. `arrived_ms` is the time of its
-    /// greeting, and stays the same when the call is repeated after [`Decision::Wait`].
+    /// hello, and stays the same when the call is repeated after [`Decision::Wait`].
     pub fn admit(&mut self, connection: ConnectionId, peer: &Process, arrived_ms: u64) -> Decision {
         let registered = self.registered.get(&peer.node_id);
         let epoch = registered.map(|registered| registered.current.epoch);
@@ -319,7 +319,7 @@ mod tests {
         control.admit(10, &process(2, 1), 0);
         assert_eq!(control.on_image(&image(2, 8)), [10]);
         assert_eq!(control.admit(11, &process(2, 1), 0), reject(ConflictKind::Stale, Some(8), None));
-        // Through a node of an earlier release it may register again. The metadata have the last word.
+        // It may register again through a node of an earlier release. The metadata is authoritative.
         control.on_image(&image(1, 9));
         assert_eq!(control.admit(11, &process(2, 1), 0), ADMIT);
     }

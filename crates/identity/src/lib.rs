@@ -14,7 +14,7 @@ pub use address_book::{AddressBook, Configured};
 pub use address_record::AddressRecord;
 pub use admission::{Conflict, ConflictKind, ConnectionId, Decision, Gate, Mismatch};
 
-/// A running process of a node, as its greeting identifies it.
+/// A running process of a node, as identified by its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     /// Its cluster; [`Uuid::ZERO`] if it has none yet.

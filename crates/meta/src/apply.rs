@@ -14,7 +14,7 @@ use crate::names::topic_name_problem;
 use crate::partitions::Partitions;
 
 impl Image {
-    /// Checks whether `command` can be applied to this image. The error says why not.
+    /// Checks whether `command` can be applied to this image.
     pub fn check(&self, command: &Command) -> Result<(), MetaError> {
         self.check_level(command)?;
         match command {

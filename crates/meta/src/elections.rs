@@ -121,7 +121,7 @@ impl<'a> ElectionRules<'a> {
         if partition.leader == broker {
             self.elect(partition, tally);
         } else if partition.leader == -1 {
-            // No replica could lead before, and losing another one that can't lead changes nothing.
+            // No replica could lead before, and losing another one that cannot lead changes nothing.
         } else if partition.isr.contains(&broker) {
             let isr = partition.isr.clone();
             self.set_isr(partition, |id| isr.contains(&id) && id != broker);

@@ -69,7 +69,7 @@ pub enum MetaError {
     /// A broker that is not registered.
     #[error("broker {0} is not registered: DescribeCluster lists the registered brokers")]
     UnknownBroker(NodeId),
-    /// A broker with partitions can't be removed.
+    /// A broker with partitions cannot be removed.
     #[error("broker {broker} still hosts partitions, for example of topic {topic}: reassign them first")]
     BrokerInUse {
         /// The broker.

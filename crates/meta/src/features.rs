@@ -177,7 +177,7 @@ mod tests {
     fn a_feature_is_used_once_all_nodes_support_it() {
         let mut image = Image::default();
         image.apply(&register(1, feature_endpoints().collect()));
-        // The first release says nothing, the second one only its level.
+        // The first release advertises nothing, the second only its metadata level.
         image.apply(&register(2, Vec::new()));
         assert!(matches!(image.check(&update(&[(TEST, 1)])), Err(MetaError::OlderBrokers { .. })));
         assert_eq!(image.due_features(), None);
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(image.due_features(), Some(due.clone()));
         image.apply(&due);
         assert_eq!((image.feature(TEST), image.due_features()), (2, None));
-        // Now a node that does not know it can't come any more.
+        // A node that does not support the feature can no longer register.
         let old = register(
             3,
             vec![Endpoint { listener: "metadata-level".to_owned(), host: String::new(), port: LEVEL }],
@@ -202,7 +202,7 @@ mod tests {
             image.check(&old),
             Err(MetaError::FeatureUnknown { broker: 3, level: 0, needed: 2, .. })
         ));
-        // What an operator has taken back stays so.
+        // A downgrade by an operator is not reverted automatically.
         image.apply(&update(&[(TEST, 0), ("transaction.version", 0)]));
         assert_eq!((image.feature(TEST), image.due_features()), (0, None));
         assert_eq!(image.check(&old), Ok(()));

@@ -268,7 +268,7 @@ impl Image {
         &self.security
     }
 
-    /// An existing topic whose name differs from `name` only in `.` and `_`. The two can't both exist.
+    /// An existing topic whose name differs from `name` only in `.` and `_`. The two cannot both exist.
     pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         self.alike.get(&*crate::names::collision_key(name)?).filter(|other| &***other != name)
     }

@@ -1,4 +1,4 @@
-//! Measures what a link carries over loopback: small calls, and bulk from memory and from a file.
+//! Measures link throughput over loopback: small calls, and bulk data from memory and from a file.
 //!
 //! `cargo run --release -p chronik-peer --example throughput [SECONDS [encrypted]]`
 
@@ -49,7 +49,7 @@ impl Handler for Counting {
     }
 }
 
-/// Gives copies of one frame.
+/// A source that yields copies of one frame.
 struct Endless {
     chunks: Vec<Chunk>,
     checked_bytes: usize,
@@ -61,7 +61,7 @@ impl Source for Endless {
     }
 }
 
-/// Gives nothing.
+/// A source that yields nothing.
 struct Nothing;
 
 impl Source for Nothing {
@@ -93,7 +93,7 @@ fn start(node: u8, counter: &Arc<Counter>, secret: ClusterSecret) -> Peers {
     })
 }
 
-/// Seconds of processor time that this process has used.
+/// The CPU time of this process, in seconds.
 fn processor_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<f64> =

@@ -318,7 +318,7 @@ async fn payload(
     Ok(frame.payload)
 }
 
-/// Checks the greeting against this node's identity.
+/// Validates the hello against this node's identity.
 fn judge(me: &Hello, greeting: &Greeting) -> Result<(), HandshakeRejection> {
     let Greeting { hello, expected, .. } = greeting;
     let node = hello.node_id;

@@ -5,7 +5,7 @@ use chronik_base::{CallError, NodeId, Uuid};
 use crate::frame::{FrameError, PAYLOAD_BYTES_MAX, PROTOCOL_VERSION};
 use crate::status::Rejection;
 
-/// Why a node can't be reached at an address.
+/// Why a node cannot be reached at an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// The address is not of the form `HOST:PORT`, or its host has no address.
@@ -161,7 +161,7 @@ pub enum DialError {
 /// Why a message was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// There is no connection to the node; the text says why.
+    /// There is no connection to the node.
     #[error("there is no connection to node {node}: {problem}")]
     Disconnected {
         /// The node.

@@ -17,7 +17,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 128 << 20;
 /// The largest payload before the handshake completes: 64 KiB.
 pub const GREETING_BYTES_MAX: usize = 64 << 10;
 
-/// The most payload bytes that a frame from a [`Source`](crate::Source) should have: 256 KiB. A heartbeat
+/// The maximum payload bytes that a frame from a [`Source`](crate::Source) should have: 256 KiB. A heartbeat
 /// waits for one such frame at most.
 pub const BULK_FRAME_BYTES: usize = 256 << 10;
 
@@ -27,9 +27,9 @@ const HEADER_CHECKED: usize = HEADER_BYTES - 4;
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameType {
-    /// The first frame in each direction: the greeting.
+    /// The first frame in each direction.
     Hello,
-    /// The sender ends the connection; the payload says why.
+    /// The sender closes the connection; the payload has the reason.
     Refused,
     /// Shows that the sender is alive.
     Heartbeat,

@@ -13,7 +13,7 @@ use crate::out_frame::OutFrame;
 /// The other end of a link.
 #[derive(Clone, Debug)]
 pub struct PeerInfo {
-    /// Its greeting.
+    /// The peer's hello.
     pub hello: Hello,
     /// The address of its socket. For an accepted link that is not where it listens.
     pub address: SocketAddr,

@@ -116,7 +116,7 @@ impl Hello {
         out.put_slice(version.as_bytes());
     }
 
-    /// Reads a greeting. Ignores bytes that follow it, for later versions of the protocol.
+    /// Decodes a hello. Trailing bytes are ignored for forward compatibility.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, MalformedField> {
         let hello = Self::take(&mut bytes)?;
         Ok(Self { keeps_id: bytes.first().map(|flag| *flag != 0), ..hello })

@@ -75,7 +75,7 @@ pub(crate) struct PeerLink {
     side: LinkSide,
     me: Hello,
     settings: LinkTimeouts,
-    /// A message that the handler can't take yet.
+    /// A message that the handler cannot take yet.
     held_up: Option<PeerFrame>,
     calls: Arc<RunningCalls>,
     ticks: Interval,
@@ -462,7 +462,7 @@ mod tests {
     use crate::frame::HEADER_BYTES;
     use crate::handler::PeerInfo;
 
-    /// Answers with this.
+    /// A handler that always responds with these bytes.
     struct FixedResponder(Bytes);
 
     impl Handler for FixedResponder {
@@ -471,7 +471,7 @@ mod tests {
         }
     }
 
-    /// Notes that a task would be woken.
+    /// Records wake-ups.
     #[derive(Default)]
     struct Woken(AtomicBool);
 
@@ -486,7 +486,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let socket = LinkSocket::new(TcpStream::connect(address).await.unwrap());
-        // It does not block.
+        // The socket is non-blocking.
         let mut theirs = listener.accept().await.unwrap().0.into_std().unwrap();
         let peer = PeerInfo { hello: Hello::unknown(), address, is_encrypted: false, link: 1 };
         let hour = Duration::from_secs(3_600);
@@ -503,7 +503,7 @@ mod tests {
         let mut cx = Context::from_waker(&waker);
         let message = |bytes: usize| Outgoing::new(FrameType::Message, 5, 0, Bytes::from(vec![1; bytes]));
         let mut read = vec![0; 1 << 20];
-        // The system's buffers decide how much goes out at once.
+        // The kernel buffers determine how much is written per call.
         for half_mebibytes in 3..20_usize {
             link.shared.send(message(half_mebibytes << 19)).unwrap();
             assert!(Pin::new(&mut link).poll(&mut cx).is_pending());
@@ -530,7 +530,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let socket = LinkSocket::new(TcpStream::connect(address).await.unwrap());
-        // It does not block.
+        // The socket is non-blocking.
         let mut theirs = listener.accept().await.unwrap().0.into_std().unwrap();
         let peer = PeerInfo { hello: Hello::unknown(), address, is_encrypted: false, link: 1 };
         let shared = LinkShared::new(peer, usize::MAX);
@@ -556,7 +556,7 @@ mod tests {
             assert!(Pin::new(&mut link).poll(&mut cx).is_pending());
             let waiting = link.output.unsent_bytes();
             assert!(waiting <= UNREAD_BYTES_MAX + response.len() + HEADER_BYTES, "{waiting} bytes wait");
-            // At first the other side only asks.
+            // At first the peer sends calls without reading.
             while turn > 50
                 && let Ok(bytes @ 1..) = theirs.read(&mut read)
             {

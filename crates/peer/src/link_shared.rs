@@ -410,7 +410,7 @@ mod tests {
         }
     }
 
-    /// Notes that a task would be woken.
+    /// Records wake-ups.
     #[derive(Default)]
     struct Woken(AtomicBool);
 
@@ -458,7 +458,7 @@ mod tests {
         shared.send_single(message(0)).unwrap();
         assert!(!woken.0.load(Ordering::SeqCst));
         assert_eq!(sent_bytes(), (HEADER_BYTES + 4) as u64);
-        // One that waits for the task is not overtaken.
+        // A message queued for the task is not overtaken.
         shared.send(message(1)).unwrap();
         assert!(woken.0.load(Ordering::SeqCst));
         shared.send_single(message(2)).unwrap();
@@ -497,7 +497,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         for _ in 0..3 {
             assert!(Pin::new(&mut link).poll(&mut cx).is_pending());
-            // The system's buffers decide how many it takes.
+            // The kernel buffers determine how many messages are needed.
             while shared.queued_bytes() < 50_000 {
                 let message = message(sent);
                 sent_bytes += message.queued_bytes();

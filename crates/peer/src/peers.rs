@@ -229,7 +229,7 @@ impl Peers {
         address.filter(|address| !address.is_empty())
     }
 
-    /// Sets the cluster of this node, for all greetings from now on. See [`Peers::update_hello`].
+    /// Sets this node's cluster id for all future hellos. See [`Peers::update_hello`].
     pub fn set_cluster_id(&self, cluster_id: Uuid) {
         self.update_hello(|hello| hello.cluster_id = cluster_id);
     }
@@ -522,7 +522,7 @@ impl PeersShared {
         None
     }
 
-    /// The greeting of the next dial.
+    /// Builds the hello for the next dial.
     pub(crate) fn greeting(&self, expected: Option<NodeId>) -> Greeting {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed) + 1;
         Greeting { hello: self.hello(), expected, dial, claim: AuthClaim::default() }

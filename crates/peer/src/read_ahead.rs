@@ -94,7 +94,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
 mod tests {
     use super::*;
 
-    /// Gives as much as is asked for, and counts how often it was asked.
+    /// Returns as many bytes as requested, and counts the reads.
     struct Source {
         left: usize,
         reads: usize,
@@ -109,7 +109,7 @@ mod tests {
             self.reads += 1;
             let count = self.left.min(target.remaining());
             let first = self.left;
-            // The lowest byte tells where a piece belongs.
+            // The lowest byte identifies a chunk's position.
             let piece: Vec<u8> = (0..count).map(|at| (first - at) as u8).collect();
             target.put_slice(&piece);
             self.left -= count;

@@ -223,8 +223,7 @@ mod tests {
 
     use super::*;
 
-    /// A socket that takes these numbers of bytes, one at each call and then again from the start. At a 0 it
-    /// is full.
+    /// A socket that accepts these byte counts, one per call, cyclically. A count of 0 means that it is full.
     struct Portions {
         taken: Vec<u8>,
         sizes: std::iter::Cycle<std::vec::IntoIter<usize>>,

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 #[cfg(target_os = "linux")]
 const NOT_SENT_BYTES_MAX: u32 = 256 << 10;
 
-/// Sets the options. If one can't be set, links are slower but work.
+/// Sets the options. If one cannot be set, links are slower but work.
 pub(crate) fn set(socket: &TcpStream) {
     // Small frames are latency-sensitive.
     let _ = socket.set_nodelay(true);

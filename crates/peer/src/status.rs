@@ -39,7 +39,7 @@ pub struct PeerLinkStatus {
     pub is_encrypted: Option<bool>,
     /// Failed attempts since the last connection.
     pub failed_dials: u64,
-    /// The node's last greeting.
+    /// The node's last hello.
     pub hello: Option<Hello>,
     /// Bytes received and sent on this link, over all its connections.
     pub received_bytes: u64,
@@ -52,7 +52,7 @@ pub struct PeerLinkStatus {
 /// A link that another node dialled.
 #[derive(Clone, Debug)]
 pub struct InboundStatus {
-    /// The node's greeting.
+    /// The node's hello.
     pub hello: Hello,
     /// The address of its socket.
     pub address: SocketAddr,

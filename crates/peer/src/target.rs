@@ -21,8 +21,7 @@ use crate::status::{PeerLinkStatus, PeerState};
 /// How long a call waits for a dial that has just begun: 200 ms.
 const DIAL_WAIT: Duration = Duration::from_millis(200);
 
-/// A connection that lasted this long was a success. The next dial follows at once, and the back-off
-/// restarts: 1 s.
+/// A connection that lasted this long counts as a success: the backoff is reset, and the next dial is immediate. 1 s.
 const SUCCESS: Duration = Duration::from_secs(1);
 
 /// A lock shared by a node's successive targets when its address changes. The old connection's close must not be

@@ -322,7 +322,7 @@ mod tests {
             )
         };
         beat(false);
-        // As if it had been proposed in the node's name, and could not be written.
+        // Simulate a proposal on the node's behalf that could not be written.
         lock(&shared.leading).as_mut().unwrap().stopping.insert(2, (epoch, None));
         shared.propose(vec![Command::BeginShutdown { id: 2, epoch: epoch + 1 }]);
         for _ in 0..1_000 {

@@ -106,7 +106,7 @@ pub(crate) async fn repair(
 ) {
     let mut applied = context.published.watch();
     while context.broker_epoch().is_none() && applied.changed().await.is_ok() {}
-    // An older node can't raise epochs, and the cluster has no way to wait for its upgrade.
+    // An older node cannot raise epochs, and the cluster has no way to wait for its upgrade.
     let is_final = |error: &MetaError| matches!(error.code(), chronik_base::ErrorCode::UnsupportedVersion);
     loop {
         let results = submitter.commit(loss::precautions(&discarded.image, &context.image())).await;

@@ -50,7 +50,7 @@ pub(crate) enum FormationPhase {
 /// Whether the node with this data directory was ever a voter of a Raft quorum.
 ///
 /// # Errors
-/// `quorum.toml` can't be used.
+/// `quorum.toml` cannot be used.
 pub fn has_voted(data_dir: &Path) -> Result<bool, VoterStateError> {
     Ok(VoterState::read(&DataDir::at(data_dir))?.quorum.is_some())
 }

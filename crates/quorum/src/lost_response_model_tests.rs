@@ -1,5 +1,5 @@
-//! Two nodes that change the same things, and leaders that end after a change and before the answer. Every change
-//! must be carried out once, and none may undo another one.
+//! Two nodes that change the same resources, and leaders that fail after a change and before the response. Every change
+//! must be applied exactly once, and none may undo another.
 
 use chronik_base::{TopicId, Uuid};
 use chronik_meta::MetaOffset;
@@ -7,35 +7,35 @@ use chronik_meta::MetaOffset;
 use super::*;
 use crate::history::CommandHistory;
 
-/// How many changes each node asks for.
+/// The number of changes that each node submits.
 const CHANGES: u64 = 9;
 const SEEDS: u64 = 300;
 
 /// The topic whose settings both nodes change.
 const TOPIC: TopicId = Uuid([1; 16]);
 
-/// What is left out, to show that the model notices.
+/// The safeguard to omit, to show that the model detects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     Nothing,
-    /// The look at what was decided, before the next leader is asked.
+    /// The check of the committed commands before retrying with the next leader.
     Look,
     Basis,
 }
 
-/// What a node asks for, until it is answered.
+/// A node's pending request.
 struct Requested {
     command: Command,
-    /// The last change that the node knew when it began to ask.
+    /// The last change that the node knew when it first sent the request.
     before: MetaOffset,
-    /// A leader has ended before it answered.
+    /// A leader failed before it responded.
     may_be_done: bool,
     is_done: bool,
 }
 
 #[derive(Default)]
 struct Node {
-    /// Changes that were answered.
+    /// Changes that got a response.
     responded: u64,
     requested: Option<Requested>,
 }
@@ -68,7 +68,7 @@ impl Model {
         (self.random >> 33) % below
     }
 
-    /// What a leader does with a command.
+    /// A leader's handling of a command.
     fn carry_out(&mut self, command: &Command) -> Result<(), MetaError> {
         self.image.check_basis(command)?;
         self.image.check(command)?;
@@ -78,7 +78,7 @@ impl Model {
         Ok(())
     }
 
-    /// The next change that a node asks for, computed from the image that it has now.
+    /// A node's next change, computed from its current image.
     fn plan(&self, at: usize) -> Command {
         let responded = self.nodes[at].responded;
         let value = format!("{at}-{responded}");
@@ -100,7 +100,7 @@ impl Model {
         }
     }
 
-    /// A node decides what to ask for, or asks for it.
+    /// A node either chooses its next change or submits it.
     fn step(&mut self) -> Result<(), String> {
         let at = self.random(2) as usize;
         if self.nodes[at].responded == CHANGES {

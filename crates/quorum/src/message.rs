@@ -268,7 +268,7 @@ mod tests {
 
     use super::*;
 
-    /// Complete bytes must be read back. Shorter and longer ones must be refused.
+    /// The complete encoding must decode. Shorter and longer inputs must be rejected.
     fn exact<T: PartialEq + std::fmt::Debug>(
         value: T,
         bytes: Bytes,

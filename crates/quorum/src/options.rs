@@ -81,7 +81,7 @@ pub enum Mode {
 pub struct Registration {
     /// Its id.
     pub node_id: NodeId,
-    /// The operator chose this id, so the node refuses an invitation that would give it another one.
+    /// The operator chose this id, so the node rejects an invitation that would assign another one.
     pub keeps_id: bool,
     /// Its rack or zone.
     pub rack: Option<String>,

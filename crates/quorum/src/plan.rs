@@ -4,7 +4,7 @@
 use chronik_base::NodeId;
 use chronik_meta::{Command, Image, Partition, Topic};
 
-/// The most partitions that one submission changes. More would delay the submissions behind it.
+/// The maximum number of partitions changed per submission. More would delay later submissions.
 pub(crate) const PARTITIONS_MAX: usize = 200;
 
 /// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066). A node has one data directory, so any

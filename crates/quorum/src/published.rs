@@ -136,7 +136,7 @@ mod tests {
             next.apply(&commands[0]);
             Arc::new(next)
         };
-        // Another voter tells of it first, then this node's own part of Raft.
+        // The change arrives from another voter first, then from this node's Raft.
         for after in [next(), next()] {
             published.advance(ImageChange { before: &before, after: &after, commands: &commands });
             assert!(Arc::ptr_eq(&published.image(), &after));

@@ -36,16 +36,16 @@ use crate::{follow, promote};
 /// An error in opening or starting the metadata.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
-    /// Its files can't be read or written, or have unknown content.
+    /// Its files cannot be read or written, or have unknown content.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// `quorum.toml` can't be used.
+    /// `quorum.toml` cannot be used.
     #[error(transparent)]
     Standing(#[from] VoterStateError),
-    /// The node can't register.
+    /// The node cannot register.
     #[error("failed to register the node: {0}")]
     Register(#[from] MetaError),
-    /// The Raft log can't be used.
+    /// The Raft log cannot be used.
     #[error(transparent)]
     Raft(#[from] chronik_raft::RaftStartError),
     /// The directory belongs to a Raft quorum with other voters.
@@ -314,7 +314,7 @@ impl Quorum {
         }
     }
 
-    /// Why this node can't serve yet; `None` when it is registered and unfenced.
+    /// Why this node cannot serve yet; `None` when it is registered and unfenced.
     pub fn not_ready(&self) -> Option<String> {
         self.parts.not_ready()
     }

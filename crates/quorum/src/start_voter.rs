@@ -200,7 +200,7 @@ impl VoterStartup {
         }
     }
 
-    /// Why a listed node can't join this node's quorum.
+    /// Why a listed node cannot join this node's quorum.
     fn obstacle(&self, probed: &ProbeResponse) -> Option<String> {
         if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
             return Some(format!(
@@ -215,7 +215,7 @@ impl VoterStartup {
             .then(|| "the node is listed as a voter, but was not started with `raft-cluster`".to_owned())
     }
 
-    /// Probes nodes, all at once.
+    /// Probes nodes concurrently.
     async fn probe_all(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, ProbeResponse> {
         let mut calls = JoinSet::new();
         for node in nodes.filter(|node| *node != self.context.me()) {

@@ -94,7 +94,7 @@ pub struct QuorumCounters {
     pub submitted: u64,
     /// How often a submission was sent to another node.
     pub forwarded: u64,
-    /// Submissions refused because there was no quorum.
+    /// Submissions rejected because there was no quorum.
     pub no_quorum: u64,
     /// Submissions without a known result at their deadline.
     pub timed_out: u64,
@@ -221,7 +221,7 @@ impl QuorumComponents {
         }
     }
 
-    /// Why this node can't serve yet; `None` when it is registered and unfenced.
+    /// Why this node cannot serve yet; `None` when it is registered and unfenced.
     pub(crate) fn not_ready(&self) -> Option<String> {
         let problems = &self.context.problems;
         let (problem, waiting) = (lock(&problems.fatal).clone(), lock(&problems.waiting).clone());

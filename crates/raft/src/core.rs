@@ -198,7 +198,7 @@ impl Core {
         is_allowed
     }
 
-    /// Rejects a message of another era. The library would just adopt the higher term.
+    /// Rejects a message of another era. openraft would just adopt the higher term.
     fn check_era(&self, from: NodeId, vote: &Vote) -> Result<(), String> {
         let (own, theirs) =
             (era_of(self.with_metrics(|metrics| metrics.current_term)), era_of(vote.leader_id.term));

@@ -83,12 +83,12 @@ impl Driver {
         }
     }
 
-    /// If a trigger fails, the library has stopped, and its metrics say why.
+    /// If a trigger fails, openraft has stopped, and its metrics have the reason.
     async fn tick(&mut self, metrics: &Metrics, leads: bool) {
         let core = &self.core;
         core.allow_elections();
         if leads {
-            // The library's own heartbeats time out after one interval, which is too soon for a slow disk or link.
+            // openraft's own heartbeats time out after one interval, which is too soon for a slow disk or link.
             let _ = core.raft.trigger().heartbeat().await;
         }
         let appended = core.log.appended();

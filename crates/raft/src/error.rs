@@ -44,7 +44,7 @@ pub enum RaftStartError {
         /// The highest supported version.
         known: u32,
     },
-    /// Complete bytes that can't be read: a newer version wrote them.
+    /// Complete bytes that cannot be read: a newer version wrote them.
     #[error("{} at byte {position}: {source}", path.display())]
     Unreadable {
         /// The file.

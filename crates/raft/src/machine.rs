@@ -46,7 +46,7 @@ enum MachineJob {
     Install(SnapshotMeta, Arc<Image>, oneshot::Sender<io::Result<()>>),
 }
 
-/// An entry that can't be read, and the reason.
+/// An entry that cannot be read, and the reason.
 struct UndecodableEntry(LogId, CodecError);
 
 /// The state machine, as openraft uses it.
@@ -96,7 +96,7 @@ struct MachineWorker {
 
 impl MachineWorker {
     fn run(&mut self, job: MachineJob) {
-        // The response is dropped if the library has stopped in between.
+        // The response is dropped if openraft has stopped in between.
         match job {
             MachineJob::Apply(entries, done) => drop(done.send(self.apply(entries))),
             MachineJob::Install(meta, image, done) => drop(done.send(self.install(meta, image))),

@@ -1,5 +1,4 @@
-//! The messages between voters. Each begins with a version. An unknown version is refused, and the error
-//! names it.
+//! The messages between voters. Each starts with a version. An unknown version is rejected with an error that names it.
 
 use bytes::{BufMut, Bytes};
 use chronik_meta::CodecError;
@@ -298,8 +297,7 @@ mod tests {
         }
     }
 
-    /// A complete message is read as it was written. One that is cut short, too long, or of another version
-    /// is refused.
+    /// A complete message round-trips. A truncated or overlong one, or one of another version, is rejected.
     fn check<M: RaftMessage + Debug>(message: &M) {
         let bytes = message.encode();
         let read = M::decode(bytes.clone()).expect("it can be read");

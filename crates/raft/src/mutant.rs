@@ -9,7 +9,7 @@ pub enum Mutant {
     NoEras,
     /// A majority of empty nodes starts a new cluster.
     MajorityBootstraps,
-    /// A voter with an empty disk votes at once.
+    /// A voter with an empty disk votes immediately.
     EmptyVoterVotes,
     /// Nodes don't compare their histories.
     NoLineageCheck,

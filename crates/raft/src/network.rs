@@ -91,7 +91,7 @@ impl RaftLink {
     }
 }
 
-/// The library backs off after this error.
+/// openraft backs off after this error.
 fn unreachable(error: CallError) -> RpcError {
     RPCError::Unreachable(Unreachable::new(&error))
 }

@@ -56,7 +56,7 @@ impl Drop for RunningRaftNode {
         for task in &self.tasks {
             task.abort();
         }
-        // Running requests may keep the library alive for a while. It must not go on without an owner.
+        // Running requests may keep openraft alive for a while. It must not go on without an owner.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let core = Arc::clone(&self.core);
             runtime.spawn(async move { core.stop().await });
@@ -287,7 +287,7 @@ impl RaftNode {
             .filter(|other| status.voters.contains_key(&other.node) && responds(other.last_response_ago));
         let Some(next) = able.min_by_key(|other| (other.lag, other.last_response_ago)) else { return false };
         let mut watch = self.watch();
-        // If the library has stopped, the wait ends too.
+        // If openraft has stopped, the wait ends too.
         let _ = core.raft.trigger().transfer_leader(raft_id(next.node)).await;
         let elected = watch.wait_for(|known| known.leader.is_some_and(|leader| raft_id(leader) != core.me));
         tokio::time::timeout(core.timing.lease * 4, elected).await.is_ok()
@@ -310,7 +310,7 @@ impl std::fmt::Debug for RaftNode {
     }
 }
 
-/// In the library, `election_timeout_max` is also the lease, `election_timeout_min` the time limit of a vote, and
+/// In openraft, `election_timeout_max` is also the lease, `election_timeout_min` the time limit of a vote, and
 /// `heartbeat_interval` that of a heartbeat. [`Driver`] sends the heartbeats.
 fn library_config(timing: &Timing) -> Config {
     let lease_ms = u64::try_from(timing.lease.as_millis()).unwrap_or(u64::MAX).clamp(4, u64::from(u32::MAX));
@@ -337,7 +337,7 @@ fn library_config(timing: &Timing) -> Config {
     }
 }
 
-/// Runs work that may block: on the runtime's threads for that, or at once on a simulated host.
+/// Runs work that may block: on the runtime's blocking pool, or inline on a simulated host.
 ///
 /// # Errors
 /// The work panicked, or the runtime is shutting down.

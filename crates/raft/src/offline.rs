@@ -1,4 +1,4 @@
-//! The files of a voter that is not running. Opening them truncates a torn end, like a start.
+//! Offline access to a voter's files. Opening them truncates a torn tail, as at startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -35,7 +35,7 @@ fn options(host: &Host, directory: &Path, durable: bool) -> StorageOptions {
 /// Reads the directory of a voter.
 ///
 /// # Errors
-/// The files can't be read, or a running node uses them.
+/// The files cannot be read, or a running node uses them.
 pub fn read_stored(host: &Host, directory: &Path) -> Result<StoredVoter, RaftStartError> {
     let opened = storage::open(&options(host, directory, false))?;
     opened.log.close();
@@ -77,7 +77,7 @@ pub fn rewrite_image(
 /// Writes a new quorum with `image` into the empty `directory`. Its only voter is `node`.
 ///
 /// # Errors
-/// The files can't be written.
+/// The files cannot be written.
 pub fn create(
     host: &Host,
     directory: &Path,

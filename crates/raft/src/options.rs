@@ -39,7 +39,7 @@ pub struct RaftOptions {
     /// For a node that has discarded its log: the term of the leader whose history it adopts. The node accepts no
     /// earlier leader, and no log without an entry of this term or a later one gets its vote, including its own.
     pub min_term: u64,
-    /// Seeds the library's timeouts in the simulation.
+    /// Seeds openraft's timeouts in the simulation.
     pub seed: u64,
     /// See [`OnRaftChange`].
     pub on_change: OnRaftChange,

@@ -42,13 +42,13 @@ pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {
     LogId::new(LeaderId::new(term, node), index)
 }
 
-/// A node's id in the library's type. Ids are never negative: [`RaftOptions`](crate::RaftOptions) is checked
+/// A node's id in openraft's type. Ids are never negative: [`RaftOptions`](crate::RaftOptions) is checked
 /// for that.
 pub(crate) fn raft_id(node: NodeId) -> u64 {
     u64::from(node.unsigned_abs())
 }
 
-/// The node whose id the library has as `id`.
+/// The node whose id openraft has as `id`.
 pub(crate) fn node_id(id: u64) -> NodeId {
     NodeId::try_from(id).unwrap_or(NodeId::MAX)
 }

@@ -48,7 +48,7 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
         let mut bytes = first.payload.0.to_vec();
         let mut waiting: PendingSubmitters = vec![(first.count, first.done)];
         while let Ok(next) = submissions.try_recv() {
-            // The first byte says that commands follow; each payload has it.
+            // Skip the payload kind byte, which every payload starts with.
             let more = next.payload.0.get(1..).unwrap_or(&[]);
             if bytes.len() + more.len() > SHARED_BYTES || next.term != first.term {
                 left_over = Some(next);

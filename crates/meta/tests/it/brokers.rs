@@ -1,4 +1,4 @@
-//! What happens to partitions when brokers register, are fenced and unfenced, stop, and lose their disk.
+//! Partition state when brokers register, are fenced and unfenced, shut down, and lose their disk.
 
 use crate::common::cluster::Cluster;
 use chronik_base::{ErrorCode, Uuid};
@@ -194,7 +194,7 @@ fn a_replica_leaving_an_isr_below_the_minimum_stays_eligible() {
 
 #[test]
 fn an_isr_without_live_members_is_kept() {
-    // Both are about to stop, so neither can take over from the other.
+    // Both are in controlled shutdown, so neither can take over from the other.
     let mut cluster = Cluster::with_topic(2, &[1, 2], MIN_2);
     cluster.shut_down(2);
     cluster.shut_down(1);

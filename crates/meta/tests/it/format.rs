@@ -102,7 +102,7 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// The registration of a broker that understands metadata of this level.
+/// The registration of a broker that supports this metadata level.
 fn register_at(level: Level) -> Command {
     Command::RegisterBroker {
         id: 1,
@@ -113,7 +113,7 @@ fn register_at(level: Level) -> Command {
     }
 }
 
-/// The commands that came with data format 2, which take brokers that know them.
+/// The commands added in data format 2, which require brokers that support them.
 fn commands_on_security() -> Vec<Command> {
     let acl = |pattern, permission| Acl {
         kind: ResourceKind::Topic,
@@ -259,7 +259,7 @@ fn the_fixtures_of_version_1_are_read() {
     let image = read("v1", 14);
     assert_eq!(image.cluster_id(), Uuid([0x77; 16]));
     assert_eq!(image.brokers().map(|broker| broker.id).collect::<Vec<_>>(), [1, 2]);
-    // Before brokers were fenced, a registered one was taken to be alive.
+    // Before fencing existed, a registered broker was assumed to be alive.
     assert!(image.brokers().all(|broker| broker.may_lead() && broker.directory.is_zero()));
     let topic = image.topic("first").unwrap();
     assert_eq!((topic.partitions.len(), topic.configs.len()), (3, 2));
@@ -331,7 +331,7 @@ fn the_fixtures_of_version_5_are_read() {
 #[ignore = "writes the fixtures"]
 fn write_the_fixtures() {
     for (version, commands) in todays() {
-        // What is there would be gone on with.
+        // Existing files would be appended to.
         let _ = fs::remove_dir_all(fixtures(version));
         write(&fixtures(version), &commands);
     }
@@ -346,7 +346,7 @@ fn brought(sort: &str) -> Vec<String> {
     lines.filter_map(|line| Some(line.strip_prefix(sort)?.strip_prefix(": ")?.to_owned())).collect()
 }
 
-/// What to do when one of these fails.
+/// The instructions to show when one of these tests fails.
 const HOW: &str = "a change that older versions cannot read requires a new data format: see CONTRIBUTING.md";
 
 #[test]

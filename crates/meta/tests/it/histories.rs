@@ -1,7 +1,6 @@
-//! Random histories of a cluster: brokers that start, die, stop and lose their disk, leaders that propose
-//! in-sync sets from what they know, reassignments, elections, settings. After each command the image must be
-//! consistent. And a leader that was elected cleanly must have every acknowledged record, however late the
-//! nodes heard of changes.
+//! Random cluster histories: brokers that start, crash, shut down and lose their disk, ISR proposals from stale views,
+//! reassignments, elections and config changes. After each command the image must be consistent, and a cleanly elected
+//! leader must have every acknowledged record, however late the nodes learned of changes.
 
 use crate::common::world::World;
 use proptest::prelude::*;
@@ -21,8 +20,8 @@ proptest! {
     }
 }
 
-/// The histories would prove little if all commands were refused, nothing was acknowledged, or no interesting
-/// election happened.
+/// The histories would prove little if all commands were rejected, nothing was acknowledged, or no interesting election
+/// happened.
 #[test]
 fn random_histories_cover_all_scenarios() {
     let mut world = World::default();

@@ -1,4 +1,4 @@
-//! Requests of leaders and administrators: in-sync sets, elections, reassignments, and what is refused.
+//! Requests of leaders and administrators: ISR changes, elections, reassignments, and their rejections.
 
 use crate::common::cluster::{Cluster, TOPIC};
 use chronik_base::{ErrorCode, Uuid};
@@ -6,7 +6,7 @@ use chronik_meta::{AlterPartition, Command, MetaError};
 
 const MIN_2: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 
-/// The error for a refused proposal, as code and text.
+/// The error code and message of a rejected proposal.
 fn refusal(cluster: &mut Cluster, proposal: AlterPartition) -> (ErrorCode, String) {
     let before = cluster.image.clone();
     let error = cluster.run(Command::AlterPartition(proposal)).unwrap_err();
@@ -132,7 +132,7 @@ fn a_partition_moves_once_its_new_replicas_are_in_sync() {
     cluster.alter(&[1, 2, 3, 4, 5]);
     assert_eq!(cluster.replicas(), (vec![4, 5, 1], vec![], vec![]));
     assert_eq!(cluster.state(), (1, 0, vec![4, 5, 1], vec![]), "the leader stays: it is one of them");
-    // One epoch for the beginning of the move, and one for each proposal.
+    // One epoch for the start of the reassignment, and one for each proposal.
     assert_eq!(cluster.partition().partition_epoch, 3);
 }
 

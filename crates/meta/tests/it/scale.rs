@@ -15,8 +15,7 @@ fn id(number: u64) -> Uuid {
     Uuid(bytes)
 }
 
-/// Measures the time that passed, and the time that this thread was running. On a busy machine only the
-/// second one is useful.
+/// Measures wall-clock time and this thread's CPU time. On a busy machine only the latter is useful.
 struct Stopwatch(Instant, Duration);
 
 impl Stopwatch {
@@ -29,7 +28,7 @@ impl Stopwatch {
     }
 }
 
-/// What this thread ran so far.
+/// This thread's CPU time so far.
 fn ran() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split(' ').next().and_then(|field| field.parse().ok()).unwrap_or(0))

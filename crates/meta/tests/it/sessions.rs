@@ -1,11 +1,11 @@
-//! Which brokers are alive, by heartbeats, connections and the clock. Time is a number here.
+//! Broker liveness from heartbeats, connection events and a simulated clock.
 
 use crate::common::cluster::Cluster;
 use chronik_meta::{Command, Heartbeat, MetaError, Sessions};
 
 const TIMEOUT: u64 = 1500;
 
-/// A cluster whose commands are applied as soon as they are asked for.
+/// A cluster whose commands are applied as soon as they are proposed.
 struct Watch {
     cluster: Cluster,
     sessions: Sessions,
@@ -23,7 +23,7 @@ impl Watch {
         Heartbeat { node, epoch: self.cluster.epoch(node), offset: self.cluster.image.offset(), ready: true }
     }
 
-    /// A heartbeat; true if the broker is let in by it.
+    /// Sends a heartbeat; returns true if it unfences the broker.
     fn beat(&mut self, node: i32) -> bool {
         let beat = self.beat_of(node);
         let command = self.sessions.on_heartbeat(&self.cluster.image, &beat, self.now).unwrap();
@@ -91,7 +91,7 @@ fn a_broker_is_unfenced_once_it_has_applied_its_registration_and_is_ready() {
     let good = Heartbeat { ready: true, ..busy };
     let unfence = Some(Command::UnfenceBroker { id: 1, epoch });
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &good, 0), Ok(unfence.clone()));
-    // It is on its way, but may get lost.
+    // The command is in flight, but may get lost.
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &good, 100), Ok(None));
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &good, TIMEOUT), Ok(unfence));
 }
@@ -115,7 +115,7 @@ fn a_refused_connection_fences_immediately() {
     assert_eq!(watch.tick(), [2]);
     assert_eq!(watch.tick(), []);
     assert_eq!(watch.sessions.status(watch.now)[1].left_ms, 0);
-    // Its next process is another matter.
+    // This does not carry over to the broker's next process.
     watch.cluster.register(2, 9, 2);
     assert!(watch.beat(2));
     watch.sessions.on_refused(2);
@@ -172,7 +172,7 @@ fn a_leader_pause_fences_no_broker() {
     watch.pass(1000, &[1, 2, 3]);
     watch.now += 60_000;
     assert_eq!(watch.tick(), []);
-    // From then on as ever.
+    // From then on, sessions expire normally.
     let fenced = watch.pass(3000, &[1, 2]);
     assert!(matches!(fenced[..], [(at, 3)] if at <= 61_000 + TIMEOUT), "{fenced:?}");
 }

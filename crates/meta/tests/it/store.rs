@@ -1,5 +1,5 @@
-//! The disk has exactly what was committed: after a restart, a snapshot and a torn write. Damage is always
-//! noticed.
+//! The disk has exactly the committed state after a restart, a snapshot and a torn write. Corruption is always
+//! detected.
 
 use std::fs;
 use std::path::Path;
@@ -97,10 +97,10 @@ proptest! {
             let (mut store, recovery) = open(directory.path());
             let (expected, length) = images.iter().rfind(|(_, length)| *length <= truncation).unwrap();
             prop_assert_eq!(&**store.image(), expected);
-            // A head without a frame stays; less than a head does not.
+            // A header without a frame is kept; a partial header is not.
             let kept = if truncation < 12 { 0 } else { (*length).max(12) };
             prop_assert_eq!(recovery.truncation.map_or(0, |truncation| truncation.bytes as usize), truncation - kept);
-            // And the log goes on from there.
+            // The log accepts new commits afterwards.
             prop_assert_eq!(store.commit(&one_more())[0].is_ok(), true);
             prop_assert_eq!(&open(directory.path()).0.image().clone(), store.image());
         }
@@ -321,7 +321,7 @@ fn the_last_handle_may_go_on_the_writers_own_thread() {
     gone.recv().unwrap();
 }
 
-/// What another node has: an image, and the commands behind it.
+/// Another node's state: an image, and the commands that produced it.
 fn elsewhere(number: u8) -> Image {
     let mut image = Image::default();
     let id = Uuid([number; 16]);
@@ -409,14 +409,14 @@ fn a_crash_while_an_image_is_installed_leaves_the_old_or_the_new() {
         assert_eq!(*open(directory.path()).0.image(), *store.image());
         image
     };
-    // Before the image is there whole, nothing has happened.
+    // A crash before the image is complete keeps the old state.
     assert_eq!(crash(&old_log, &old_snapshot, None, Some(&installed[..installed.len() / 2])), old);
     assert_eq!(crash(&old_log, &old_snapshot, None, Some(&installed)), old);
-    // From then on, everything has.
+    // A crash after that completes the installation.
     assert_eq!(crash(&old_log, &old_snapshot, Some(&installed), None), new);
     assert_eq!(crash(&new_log, &old_snapshot, Some(&installed), None), new);
     assert_eq!(crash(&new_log, &installed, None, None), new);
-    // And damage is damage.
+    // Corruption is still an error.
     fs::write(path("metadata.install"), &installed[..installed.len() - 1]).unwrap();
     let error = MetaStore::open(directory.path(), QUICK).unwrap_err().to_string();
     assert!(error.contains("metadata.install"), "{error}");
@@ -427,7 +427,7 @@ fn a_failed_installation_is_not_completed_over_later_commits() {
     let directory = tempfile::tempdir().unwrap();
     let (mut store, _) = open(directory.path());
     store.commit(&some_commands());
-    // What is left if the image's file got its name, and the folder could not be flushed.
+    // The state if the image file was renamed, and the directory fsync failed.
     let other = tempfile::tempdir().unwrap();
     let (mut installed, _) = open(other.path());
     installed.install(Arc::new(elsewhere(3))).unwrap();

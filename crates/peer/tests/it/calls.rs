@@ -120,7 +120,7 @@ async fn cancelled_calls_leak_nothing() {
         let call = a.peers.call(2, WAIT, Bytes::new(), Duration::from_millis(1));
         assert!(matches!(call.await, Err(CallError::TimedOut { .. })));
     }
-    // No call waits for the answers that come now.
+    // No call is waiting for the responses that arrive now.
     b.recorder.release.notify_waiters();
     assert_eq!(a.peers.call(2, ECHO, Bytes::from_static(b"x"), SOON).await, Ok(Bytes::from_static(b"x")));
 }

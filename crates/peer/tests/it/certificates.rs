@@ -1,4 +1,4 @@
-//! Nodes that know each other by their certificates, instead of a secret or beside it.
+//! Certificate authentication between nodes, instead of or in addition to a secret.
 
 use std::collections::HashMap;
 use std::fs::DirEntry;
@@ -59,7 +59,7 @@ fn nodes(names: &[&str]) -> Vec<Principal> {
     names.iter().map(|name| Principal::user(format!("CN={name}"))).collect()
 }
 
-/// One that knows others by their certificates alone.
+/// A node that authenticates peers by certificate only.
 fn certified(authority: usize, name: &str, names: &[&str]) -> ClusterSecret {
     ClusterSecret::none(true).encrypted(tls(authority, name), false).known_as(nodes(names))
 }
@@ -68,7 +68,7 @@ async fn node_of(id: i32, secret: ClusterSecret) -> Node {
     node_knowing(secret, TcpListener::bind("127.0.0.1:0").await.unwrap(), hello(id), settings())
 }
 
-/// Whether node 1 reaches node 2, and encrypted. Else, why not, and what node 2 says of it.
+/// Whether node 1 connects to node 2, and with encryption. Otherwise, the errors of both nodes.
 async fn dial(a: &ClusterSecret, b: &ClusterSecret) -> Result<bool, (String, String)> {
     let (a, b) = (node_of(1, a.clone()).await, node_of(2, b.clone()).await);
     match a.peers.call_address(&b.address, ECHO, Bytes::from_static(b"hi"), SOON).await {

@@ -1,4 +1,4 @@
-//! Two nodes that encrypt, and somebody between them who doesn't know the cluster's secret.
+//! Two nodes that use TLS, and a man in the middle without the cluster secret.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn dial_through<F: Future<Output = ()> + Send + 'static>(
     let greeted = soon("a response", dialling).await.unwrap();
     match greeted {
         Ok(_) => {
-            // Node 1 knows it first.
+            // Node 1 sees the failure first.
             until("node 2 hears of the connection", || !b.recorder.links.lock().unwrap().is_empty()).await;
             passing.abort();
             assert!(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted, "the downgrade is rejected");
@@ -43,7 +43,7 @@ async fn dial_through<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-/// Passes a frame on after it was changed, and returns its type.
+/// Forwards a frame after modifying it, and returns its type.
 async fn pass(from: &mut TcpStream, to: &mut TcpStream, change: impl FnOnce(&mut Vec<u8>)) -> Option<u8> {
     let (frame_type, _, _, mut payload) = read_raw(from).await?;
     change(&mut payload);
@@ -51,7 +51,7 @@ async fn pass(from: &mut TcpStream, to: &mut TcpStream, change: impl FnOnce(&mut
     Some(frame_type)
 }
 
-/// Passes on all that follows.
+/// Forwards all remaining bytes.
 async fn pass_all(mut a: TcpStream, mut b: TcpStream) {
     let _ = copy_bidirectional(&mut a, &mut b).await;
 }
@@ -70,7 +70,7 @@ async fn a_stripped_encryption_offer_is_detected() {
     );
     assert!(at_a.contains("both support encryption"), "{at_a}");
 
-    // The same, and the proof no longer says that node 1 would encrypt.
+    // The same, and the SCRAM message no longer advertises that node 1 supports encryption.
     let stripped = dial_through(async |mut a, mut b| {
         let change = |greeting: &mut Vec<u8>| {
             greeting.pop();

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The text of the refusal that ends the connection, if one comes.
+/// The message of the rejection that closes the connection, if one arrives.
 async fn end(socket: &mut TcpStream) -> Option<String> {
     let mut refusal = None;
     while let Some((frame_type, _, _, payload)) = soon("the end", read_raw(socket)).await {
@@ -112,7 +112,7 @@ async fn garbage_does_not_disturb_others() {
     assert!(b.peers.rejected().len() <= 16);
 }
 
-/// Streams of frames, some of them damaged, and of random bytes.
+/// Streams of frames, some of them corrupt, and of random bytes.
 fn streams() -> impl Strategy<Value = Vec<u8>> {
     let frame = (0..9u8, any::<u8>(), any::<u64>(), prop::collection::vec(any::<u8>(), 0..300))
         .prop_map(|(frame_type, kind, request, payload)| raw_frame(frame_type, kind, request, &payload));

@@ -40,7 +40,7 @@ async fn a_second_process_is_rejected_while_the_first_is_connected_in_either_dir
     assert_eq!(one.peers.id_conflicts()[0].problem, problem);
     assert!(one.recorder.links.lock().unwrap().is_empty());
     assert_eq!(one.recorder.events_of(2, PeerEvent::Disconnected), 0);
-    // Join and invite use passing connections.
+    // Join and invite use transient connections.
     assert!(second.peers.call_address(&one.address, ECHO, Bytes::new(), SOON).await.is_ok());
     assert!(matches!(second.peers.check_node_id(&one.address).await, Err(DialError::Rejected(_))));
     // It is admitted once the first has ended.

@@ -122,7 +122,7 @@ async fn a_disconnect_is_reported_before_connecting_to_the_next_address() {
     until("the link", || b.peers.inbound_link(1).is_some()).await;
     let link = b.peers.inbound_link(1).unwrap();
     {
-        // What comes over the old connection keeps its task busy, until this is let go.
+        // A message on the old connection keeps its task busy until this is released.
         let _busy = a.recorder.replies.lock().unwrap();
         link.send(6, chunk(b"work")).unwrap();
         std::thread::sleep(Duration::from_millis(200));
@@ -141,7 +141,7 @@ async fn silence_ends_a_link_on_both_sides() {
         silence_max: Duration::from_millis(400),
         ..settings()
     };
-    // Accepted from someone who greets and then says nothing.
+    // An inbound peer that sends a hello and then goes silent.
     let a = node_with(hello(1), quick).await;
     let mut silent = raw_peer(&a, &hello(2), 1).await;
     let mut heartbeats = 0;
@@ -152,7 +152,7 @@ async fn silence_ends_a_link_on_both_sides() {
     assert!(heartbeats >= 2, "the node says that it lives: {heartbeats}");
     until("the notification", || count(&a, "closed") == 1).await;
 
-    // Dialled to someone who greets and then says nothing.
+    // An outbound peer that sends a hello and then goes silent.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     a.peers.set_addresses(vec![(3, listener.local_addr().unwrap().to_string())]);
     let (mut socket, _) = soon("the dial", listener.accept()).await.unwrap();
@@ -193,7 +193,7 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
     let refused = soon("the refusal", read_raw(&mut first)).await.unwrap();
     assert_eq!((refused.0, refused.3[0]), (REFUSED, 6));
     assert_eq!(count(&a, "closed"), 0);
-    // A later one takes its place, and the other is told.
+    // A later dial replaces it, and the replaced connection is notified.
     let _third = raw_peer(&a, &him, 3).await;
     let reported = loop {
         let frame = soon("the refusal", read_raw(&mut second)).await.unwrap();
@@ -229,7 +229,7 @@ async fn a_node_identity_may_change() {
     b.peers.set_cluster_id(a.peers.hello().cluster_id);
     assert!(a.peers.call(2, ECHO, Bytes::new(), SOON).await.is_ok());
     assert_eq!(a.recorder.events_of(2, PeerEvent::Connected), 1);
-    // Another id makes it greet again.
+    // A new id triggers a new handshake.
     a.peers.update_hello(|hello| hello.node_id = 7);
     until("the new link", || b.peers.inbound_link(7).is_some() && b.peers.inbound_link(1).is_none()).await;
     connected(&a, 2).await;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use chronik_base::{Chunk, FileRange, Transport};
 use chronik_peer::{BULK_FRAME_BYTES, InboundLink, OutFrame, PeerSettings, SendError, Source};
 
-/// A source with a list of frames, which counts how often it was asked.
+/// A source with a list of frames, which counts its polls.
 #[derive(Default)]
 struct List {
     frames: Mutex<VecDeque<OutFrame>>,
@@ -300,7 +300,7 @@ async fn a_slow_reader_applies_backpressure_and_stays_connected() {
         Arc::new(Endless { payload: Bytes::from(vec![1; BULK_FRAME_BYTES]), given: AtomicUsize::new(0) });
     link.set_source(endless.clone());
     until("the first frame that is held up", || a.recorder.waker.lock().unwrap().is_some()).await;
-    // The bulk that was taken stops growing: it fills the sockets and at most one frame more.
+    // The pulled bulk data stops growing: it fills the sockets and at most one more frame.
     let mut last = (0, Instant::now());
     until("backpressure on the source", || {
         let given = endless.given.load(Ordering::SeqCst);
@@ -312,7 +312,7 @@ async fn a_slow_reader_applies_backpressure_and_stays_connected() {
     .await;
     let stalled = endless.given.load(Ordering::SeqCst);
     assert!(stalled * BULK_FRAME_BYTES <= 64 << 20, "{stalled} frames were pulled");
-    // Much longer than silence is allowed: neither side takes it for death.
+    // Much longer than the silence timeout, yet neither side closes the link.
     tokio::time::sleep(Duration::from_millis(3_500)).await;
     assert_eq!(endless.given.load(Ordering::SeqCst), stalled);
     assert!(link.is_open());
@@ -352,7 +352,7 @@ async fn calls_leave_room_for_messages() {
     until("nothing is read any more", || b.recorder.waker.lock().unwrap().is_some()).await;
     let payload = Bytes::from(vec![1; 1 << 20]);
     let mut calls = 0;
-    // Each waits in the queue, also when nobody waits for its answer any more.
+    // Each call stays in the queue, even after its caller has given up.
     while let Err(waits) =
         tokio::time::timeout(Duration::from_millis(10), a.peers.call(2, ECHO, payload.clone(), SOON)).await
     {

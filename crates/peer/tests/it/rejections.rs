@@ -1,4 +1,4 @@
-//! Every way in which a dial can fail: one clear line, kept in the status, and another try.
+//! Every way in which a dial can fail: each gives a one-line error in the status, and a retry.
 
 use std::future::Future;
 use std::time::Duration;
@@ -118,7 +118,7 @@ async fn wrong_cluster() {
     assert!(b.peers.rejected()[0].problem.contains("cannot be in two clusters"));
     let by_address = a.peers.call_address(&b.address, ECHO, Bytes::new(), SOON).await;
     assert_eq!(by_address, Err(AddressCallError::Dial(expected)));
-    // It joins, and all is well without anyone doing more.
+    // Once it joins, the connection recovers automatically.
     b.peers.set_cluster_id(ours);
     connected(&a, 2).await;
 }
@@ -130,7 +130,7 @@ async fn connection_to_self() {
     assert_eq!(dial_error(&a, 2).await, DialError::Myself { address: a.address.clone() });
     let by_address = a.peers.hello_at(&a.address, SOON).await;
     assert_eq!(by_address, Err(AddressCallError::Dial(DialError::Myself { address: a.address.clone() })));
-    // Its own id is passed over.
+    // Its own id is skipped.
     a.peers.set_addresses(vec![(1, a.address.clone())]);
     assert!(a.peers.status().is_empty());
 }
@@ -141,7 +141,7 @@ async fn two_nodes_have_one_id() {
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     let error = dial_error(&a, 2).await;
     assert!(matches!(error, DialError::WrongNode { expected: 2, found: 1, .. }), "{error}");
-    // A node that takes the id of a node it is connected to greets again, and is refused.
+    // A node that takes the id of a connected peer repeats the handshake, and is rejected.
     let (c, d) = (node(2).await, node(3).await);
     c.peers.set_addresses(vec![(3, d.address.clone())]);
     connected(&c, 3).await;
@@ -152,7 +152,7 @@ async fn two_nodes_have_one_id() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_protocol_version() {
-    // A node of the future: the same first bytes, then another version.
+    // A future version: the same magic, then another protocol version.
     let future = listener(|mut socket| async move {
         let mut bytes = MAGIC.to_vec();
         bytes.extend([9; 60]);
@@ -164,7 +164,7 @@ async fn wrong_protocol_version() {
     a.peers.set_addresses(vec![(2, future.clone())]);
     assert_eq!(dial_error(&a, 2).await, DialError::Version { address: future, theirs: 9 });
 
-    // And a node that dials: it gets the refusal in the format of this version.
+    // A dialler of that version gets the rejection in this version's format.
     let mut socket = raw_connection(&a).await;
     let mut bytes = MAGIC.to_vec();
     bytes.extend([9; 60]);

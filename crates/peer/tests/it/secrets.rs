@@ -1,4 +1,4 @@
-//! Nodes prove to each other that they know the cluster's secret, and nothing else is taken before.
+//! Nodes authenticate each other with the cluster secret, and accept nothing else before that.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,26 +10,26 @@ use chronik_peer::{AddressCallError, ClusterSecret, DialError, Hello, PeerSettin
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
-/// The code of a refusal for want of a proof.
+/// The rejection code for failed authentication.
 const UNAUTHENTICATED: u8 = 9;
 
-/// The code of a refusal because another node was expected.
+/// The rejection code for a wrong node.
 const WRONG_NODE: u8 = 2;
 
-/// What a node knows and wants.
+/// A node's secrets and requirements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Knows {
     /// The first is used for dialling.
     secrets: &'static [&'static str],
     is_required: bool,
     encryption: Encryption,
-    /// A node of a version that knows nothing of secrets.
+    /// A node of a version without secrets.
     is_old: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encryption {
-    /// As in a version that can't.
+    /// Behaves like a version without encryption.
     Off,
     Preferred,
     Required,
@@ -39,14 +39,14 @@ const fn knows(secrets: &'static [&'static str], is_required: bool) -> Knows {
     Knows { secrets, is_required, encryption: Encryption::Off, is_old: false }
 }
 
-/// A node that encrypts, and wants to know whom it talks to.
+/// A node that encrypts and requires authentication.
 pub const fn encrypts(secrets: &'static [&'static str], encryption: Encryption) -> Knows {
     Knows { encryption, ..knows(secrets, true) }
 }
 
 const OLD: Knows = Knows { is_old: true, ..knows(&[], false) };
 
-/// Every kind of node that there may be while secret and encryption are introduced, used and changed.
+/// Every node configuration that can occur while a secret and encryption are introduced, used and rotated.
 const ALL: [Knows; 14] = [
     OLD,
     encrypts(&["one"], Encryption::Preferred),
@@ -106,7 +106,7 @@ impl Knows {
     }
 }
 
-/// The rule: whether the two talk, and if so, whether they encrypt.
+/// The expected result: whether the two connect, and if so, whether they encrypt.
 fn may_talk(dialler: Knows, acceptor: Knows) -> Option<bool> {
     let both = [dialler, acceptor];
     let is_authenticated = dialler.secrets.first().is_some_and(|secret| acceptor.secrets.contains(secret));
@@ -116,7 +116,7 @@ fn may_talk(dialler: Knows, acceptor: Knows) -> Option<bool> {
     (may && (encrypts || !must_encrypt)).then_some(encrypts)
 }
 
-/// Answers one connection as an old node does, which ignores what it doesn't know of a greeting.
+/// Serves one connection like an old node, which ignores unknown parts of a hello.
 async fn accept_as_old(listener: TcpListener) {
     let (mut socket, _) = listener.accept().await.unwrap();
     assert_eq!(soon("the greeting", read_raw(&mut socket)).await.unwrap().0, HELLO);
@@ -124,7 +124,7 @@ async fn accept_as_old(listener: TcpListener) {
     while read_raw(&mut socket).await.is_some() {}
 }
 
-/// The greeting of a node that was dialled.
+/// An acceptor's hello.
 fn raw_hello(hello: &Hello) -> Vec<u8> {
     let greeting = raw_greeting(hello, -1, 0);
     raw_frame(HELLO, 0, 0, &greeting[32..greeting.len() - 12])
@@ -166,7 +166,7 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
         response.map(|(echo, _)| assert_eq!(echo, "hi")).err().map(|error| names_remedy(error.to_string()))
     };
     let Some(refused) = refused else {
-        // Node 1 knows it first.
+        // Node 1 sees the failure first.
         until("node 2 hears of the connection", || !b.recorder.links.lock().unwrap().is_empty()).await;
         return Ok(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted);
     };
@@ -211,7 +211,7 @@ async fn a_secret_is_changed_while_nodes_talk() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replayed_exchange_is_rejected() {
     let b = knows(&["one"], true).node(2).await;
-    // Somebody between the two records what the dialler says.
+    // A proxy between the two records the dialler's bytes.
     let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = between.local_addr().unwrap().to_string();
     let a = knows(&["one"], true).node(1).await;
@@ -243,7 +243,7 @@ async fn a_replayed_exchange_is_rejected() {
 async fn a_proof_for_one_node_is_rejected_by_another() {
     let b = knows(&["one"], true).node(2).await;
     for expected in [4, 2] {
-        // Node 1 looks for node 4, and finds somebody who passes everything on to node 2.
+        // Node 1 dials node 4, and reaches a proxy that relays everything to node 2.
         let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let a = knows(&["one"], true).node(1).await;
         a.peers.set_addresses(vec![(4, between.local_addr().unwrap().to_string())]);
@@ -265,7 +265,7 @@ async fn a_proof_for_one_node_is_rejected_by_another() {
     assert!(b.recorder.links.lock().unwrap().is_empty());
 }
 
-/// What a greeting claims: `first` begins the only conversation.
+/// The claim in a hello: `first` starts the only conversation.
 fn claim(first: &[u8]) -> Vec<u8> {
     [&[1, 1], &(first.len() as u16).to_be_bytes()[..], first].concat()
 }
@@ -316,7 +316,7 @@ async fn only_a_proof_is_accepted_during_authentication() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proof_is_not_waited_for_forever() {
-    // Long enough for a busy machine to come as far as the proof.
+    // Long enough for a busy machine to reach the proof.
     let impatient = PeerSettings { greeting_timeout: Duration::from_secs(2), ..settings() };
     let b = knows(&["one"], true).node_with(2, impatient).await;
     let mut socket = raw_connection(&b).await;

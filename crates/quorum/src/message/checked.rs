@@ -1,4 +1,4 @@
-//! A call that is served only if the caller's metadata belong to the receiver's history.
+//! A call that is served only if the caller's metadata belongs to the receiver's history.
 
 use bytes::Bytes;
 use chronik_base::NodeId;

@@ -1,4 +1,4 @@
-//! Whether a caller's metadata belong to this node's history.
+//! Checks whether a caller's metadata belongs to this node's history.
 
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{HistoryPosition, Image, Lineage};
@@ -10,7 +10,7 @@ pub(crate) struct HistoryClaim {
     pub(crate) position: HistoryPosition,
     /// The voter generation of the metadata. Metadata of other generations is replaced anyway.
     pub(crate) generation: u64,
-    /// The caller's data directory, if its own metadata have it registered; else zero.
+    /// The caller's directory id, if its own metadata has it registered; otherwise zero.
     pub(crate) directory: Uuid,
 }
 

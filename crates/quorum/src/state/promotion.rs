@@ -16,7 +16,7 @@ pub(crate) struct Promotion {
     pub(crate) standing: VoterState,
     /// The last view that an observer got.
     pub(crate) view: LeaderView,
-    /// This node has just become the voter, and its metadata have yet to get their new epochs.
+    /// This node has just become the voter, and has not raised the epochs yet.
     pub(crate) is_taking_over: bool,
 }
 

@@ -34,7 +34,7 @@ pub(crate) enum VoterAdmission {
 /// Decides on the admission of the empty node `node`.
 pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> VoterAdmission {
     let is_voter = status.voters.contains_key(&node);
-    // With two voters every committed entry is on both, and an empty node can't win against the other one.
+    // With two voters every committed entry is on both, and an empty node cannot win against the other one.
     let is_partner =
         is_voter && status.voters.len() == 2 && !status.changing && status.voters.contains_key(&status.node);
     if is_partner || (is_voter && Mutant::EmptyVoterVotes.is_planted()) {

@@ -1,4 +1,4 @@
-//! How quorums begin, in any order and from any beginning.
+//! Quorum bootstrap, in any start order and from any initial state.
 
 use crate::common::*;
 use chronik_meta::{Command, MetaError};
@@ -88,7 +88,7 @@ async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
     until("all three vote", || one.status().voters.len() == 3).await;
     done(&three, vec![topic("in-cluster", 2, &[&[1, 2, 3]])]).await;
 
-    // Back: not while others vote.
+    // Returning to standalone is rejected while there are other voters.
     all_alike(&[&one, &two, &three]).await;
     for node in [3, 2] {
         until("it is removed", || {
@@ -114,7 +114,7 @@ async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
     net.close().await;
 }
 
-/// Whoever does not know it gets snapshots from the others, and no news.
+/// A node that does not know the generation gets snapshots from the others instead of changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_voter_learns_the_initial_generation() {
     let net = Net::new();

@@ -1,4 +1,4 @@
-//! Nodes that ask to join, and nodes that are asked.
+//! Join requests and invitations.
 
 use crate::common::*;
 use chronik_base::{NodeId, Uuid};
@@ -72,7 +72,7 @@ async fn a_node_that_returns_with_an_empty_disk_gets_its_old_id() {
     assert_eq!(one.join(at(3, 60)).await.unwrap().node_id, 3, "another address is another node");
     assert_eq!(one.join(at(2, 50)).await.unwrap().node_id, 2);
     assert_eq!(one.image().broker(2).unwrap().directory, uuid(50));
-    // Only a node that gives the voter's id can take the voter's place.
+    // Only a node that requests the voter's id can replace the voter.
     assert_eq!(one.join(at(1, 70)).await.unwrap().node_id, 4);
     net.close().await;
 }
@@ -81,7 +81,7 @@ async fn a_node_that_returns_with_an_empty_disk_gets_its_old_id() {
 async fn a_node_that_retried_its_join_keeps_its_id_with_a_new_disk() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
-    // A voter that has followers asks for each of them every few seconds.
+    // A voter with followers repeats the request for each of them every few seconds.
     for _ in 0..3 {
         assert_eq!(one.join(request(50)).await.unwrap().node_id, 2);
     }
@@ -127,7 +127,7 @@ async fn an_empty_node_follows_an_invitation_and_one_with_topics_does_not() {
     let again = two.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
     assert_eq!(InviteAnswer::decode(again).unwrap(), InviteAnswer::Member);
 
-    // A node that was started as node 4 stays node 4, whoever invites it.
+    // A node that was started as node 4 stays node 4, regardless of invitations.
     let four = net.start_as(4, Mode::Single, How { keeps_id: true, ..How::new(4) }).await;
     let response = four.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
     let InviteAnswer::Refused(problem) = InviteAnswer::decode(response).unwrap() else {

@@ -1,4 +1,4 @@
-//! Tests of the quorum from outside: one file for each thing that happens to it.
+//! Integration tests of the quorum, one file per scenario.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests fail by panicking")]
 

@@ -1,4 +1,4 @@
-//! Nodes that change the same things: every change is carried out once, and none undoes another one.
+//! Concurrent changes to the same resources: each is applied exactly once, and none undoes another.
 
 use crate::common::*;
 use chronik_base::{ErrorCode, NodeId};
@@ -20,7 +20,7 @@ fn delete(topic: u8) -> Command {
     Command::DeleteTopic { id: topic_id(topic) }
 }
 
-/// A node that goes on asking for as long as a test takes.
+/// A node whose submission timeout outlasts the test.
 fn long_timeout(node: NodeId) -> How {
     let mut how = How::new(node);
     (how.timing.request, how.timing.no_leader) = (LONG, LONG);
@@ -32,7 +32,7 @@ fn topics_of(node: NodeId) -> [u8; 4] {
     [0, 1, 2, 3].map(|number| 10 * node as u8 + number)
 }
 
-/// `submitter` changes settings and topics, and no answer of `leader` arrives. Then `other` changes the same ones.
+/// `submitter` changes settings and topics, and the responses of `leader` are lost. Then `other` changes the same ones.
 async fn change_with_lost_response(
     net: &Net,
     submitter: &Quorum,
@@ -52,12 +52,12 @@ async fn change_with_lost_response(
     })
     .await;
     done(other, vec![note(settings, "theirs"), delete(new), create("old", again)]).await;
-    // If it had to get a whole image from the next leader, it could not tell what was carried out.
+    // If it needed a snapshot from the next leader, it could not determine which commands were applied.
     until("it has heard of that", || submitter.image().topic_by_id(&topic_id(again)).is_some()).await;
     submitting
 }
 
-/// What was asked for is answered as done, and what the other one changed since is as it left it.
+/// The requests are reported as done, and the other node's later changes are intact.
 async fn stays_as_the_other_one_left_it(submitting: JoinHandle<Results>, submitter: &Quorum) {
     let results = tokio::time::timeout(LONG, submitting).await.unwrap().unwrap();
     assert!(results.len() == 3 && results.iter().all(Result::is_ok), "{results:?}");
@@ -67,7 +67,7 @@ async fn stays_as_the_other_one_left_it(submitting: JoinHandle<Results>, submitt
     assert!(image.topic_by_id(&topic_id(again)).is_some());
 }
 
-/// Two of those who ask have a vote, and one of them is the next leader.
+/// Two of the submitters are voters, and one of them is the next leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_repeats_nothing() {
     let net = Net::new();
@@ -132,7 +132,7 @@ async fn concurrently_changed_settings_are_recomputed() {
     net.close().await;
 }
 
-/// Adds a word to a list, as often as it takes.
+/// Appends a word to a list setting, retrying on conflicts.
 async fn add(node: Quorum, word: String) {
     loop {
         node.catch_up().await.unwrap();

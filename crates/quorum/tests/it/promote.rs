@@ -17,7 +17,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
     all_alike(&[&one, &two, &three]).await;
     let cluster = one.image().cluster_id();
 
-    // For a while the voter goes on with changes that no other node hears of.
+    // For a while the voter continues with changes that are not replicated.
     net.isolate(1);
     done(&one, vec![topic("lost", 2, &[&[1]])]).await;
     net.kill(1, true).await;
@@ -42,7 +42,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
     assert!(one.image().topic("new").is_some());
     done(&one, vec![topic("by-the-old-one", 4, &[&[1]])]).await;
 
-    // All remember over a restart, however they are started.
+    // The roles survive a restart, regardless of the start mode.
     for node in [1, 3] {
         net.kill(node, true).await;
     }
@@ -102,7 +102,7 @@ async fn no_producer_id_is_given_out_by_two_voters() {
     net.close().await;
 }
 
-/// A follower that heard of a new voter, and became a voter of a quorum before it had that one's metadata.
+/// A follower that learned of a new voter, and joined a Raft quorum before it had that voter's metadata.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_hands_on_its_metadata_whatever_its_voters_followed_before() {
     let net = Net::new();
@@ -116,7 +116,7 @@ async fn a_quorum_hands_on_its_metadata_whatever_its_voters_followed_before() {
     net.close().await;
 }
 
-/// Two operators, and a network between them that is cut.
+/// Two operators on opposite sides of a network partition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_that_were_promoted_at_once_one_goes_on() {
     let net = Net::new();
@@ -190,8 +190,8 @@ async fn isolated_voters_assign_different_epochs() {
     net.close().await;
 }
 
-/// Voters are cut off and replaced at random moments, also while they still take in the metadata of the one
-/// before. What only the replaced one decided is given up on all nodes, or on none.
+/// Voters are isolated and replaced at random moments, even while they are still receiving their predecessor's
+/// metadata. Changes that only the replaced voter committed are discarded on all nodes or on none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn however_voters_are_replaced_all_nodes_come_to_the_same_metadata() {
     let first = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
@@ -220,14 +220,14 @@ async fn replace_voters(seed: u64) {
         net.isolate(voter as NodeId + 1);
         nodes[next].promote().await.unwrap();
         let (old, new) = (nodes[voter].clone(), nodes[next].clone());
-        // The old voter decides something that nobody hears of, at the very moment when it is replaced.
+        // The old voter commits an unreplicated change at the moment when it is replaced.
         let lost = tokio::spawn(async move {
             for change in 0..4 {
                 let name = format!("lost-{round}-{change}");
                 let _ = old.commit(vec![topic(&name, 100 + round * 10 + change, &[&[1]])]).await;
             }
         });
-        // It takes topics as soon as it has let itself in.
+        // It accepts topics as soon as it has unfenced itself.
         let (id, name) = (new.status().node, format!("kept-{round}"));
         let taken = async {
             while new.image().topic(&name).is_none() {
@@ -262,7 +262,7 @@ async fn observers_of_a_quorum_are_not_promoted() {
     net.close().await;
 }
 
-/// Both remember the promotion when they get their votes. What they decide together counts from then on.
+/// Both remember the promotion when they become voters. From then on, the quorum's commits are authoritative.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_promoted_before_a_quorum_follows_after_it() {
     let net = Net::new();
@@ -314,7 +314,7 @@ async fn a_node_promoted_before_a_quorum_follows_after_it() {
     net.close().await;
 }
 
-/// It was killed when others could hear that it decides, and before its metadata had their new epochs.
+/// It was killed after its promotion became visible, and before it had raised the epochs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_that_was_interrupted_is_completed_once() {
     let net = Net::new();

@@ -59,7 +59,7 @@ async fn catch_up_includes_changes_seen_by_other_nodes() {
     net.close().await;
 }
 
-/// The leader's own broker has many partitions to open, say. The others are faster.
+/// For example, the leader's own broker has many partitions to open. The others are faster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_busy_leader_catches_up_with_changes_seen_by_other_nodes() {
     let net = Net::new();
@@ -145,7 +145,7 @@ async fn a_silent_leader_is_replaced_and_learns_of_it() {
     net.isolate(first_id);
     until("it knows that it may be voted out", || nodes[first].is_cut_off(net.now_ms())).await;
     assert!(!nodes[second].is_cut_off(net.now_ms()));
-    // A change that is asked for meanwhile is carried out by the next leader.
+    // A change submitted meanwhile is applied by the next leader.
     let results = nodes[second].commit(vec![topic("b", 2, &[&[second as i32 + 1]])]).await;
     assert!(results[0].is_ok(), "{results:?}");
     assert!(!nodes[first].is_leader());
@@ -184,13 +184,13 @@ async fn a_voter_partitioned_from_the_leader_learns_that_it_is_fenced() {
     until("it is let in again", || nodes[severed].not_ready().is_none()).await;
     done(&nodes[severed], vec![topic("c", 3, &[&[ids[1]]])]).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
-    // Its owner heard of everything once, in order.
+    // Its owner saw every change once, in order.
     let seen = net.changes(ids[1]);
     assert!(seen.iter().zip(seen.iter().skip(1)).all(|(one, next)| one.after == next.before), "{seen:?}");
     net.close().await;
 }
 
-/// As where its disk is slow: Raft tells a voter of a decision only once the voter has flushed it.
+/// Simulates a slow disk: Raft reports a commit to a voter only after the voter has fsynced the entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_push_reaches_a_voter_before_raft_does() {
     let net = Net::new();
@@ -203,11 +203,11 @@ async fn metadata_push_reaches_a_voter_before_raft_does() {
         let late = (first + 1) % 3;
         let ids = [first, late, (first + 2) % 3].map(|index| index as i32 + 1);
         net.lose_calls(ids[0], ids[1], 2);
-        // The third one would tell it, too, after a while.
+        // The third voter would also deliver the change after a while.
         net.sever(ids[1], ids[2]);
         let name = format!("t{number}");
-        // On a busy machine nodes may take the leader for gone meanwhile. Then nothing may be decided, or this one
-        // listens to it no more.
+        // On a busy machine, nodes may consider the leader dead meanwhile. Then nothing may be committed, or this node
+        // stops following it.
         let made = nodes[first].commit(vec![topic(&name, number, &[&[ids[0]]])]).await;
         let has_seen = || nodes[late].image().topic(&name).is_some();
         if made.iter().all(Result::is_ok) {
@@ -349,7 +349,7 @@ async fn a_node_that_is_to_get_a_vote_waits_for_a_leader_that_does_not_reach_it(
     until("node 4 is instructed to restart", || !net.restarts().is_empty()).await;
     net.kill(4, false).await;
     drop(four);
-    // The leader does not hear that the node has anything of the log: it gives it no vote yet.
+    // The leader gets no log acknowledgement from the node, so it does not promote it yet.
     for kind in [2, 3] {
         net.lose_responses(id, 4, kind);
     }
@@ -363,7 +363,7 @@ async fn a_node_that_is_to_get_a_vote_waits_for_a_leader_that_does_not_reach_it(
     net.close().await;
 }
 
-/// Nobody finds it before its new address is registered, and so no leader speaks to it.
+/// It is unreachable until its new address is registered, so no leader contacts it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_has_moved_registers() {
     let net = Net::new();
@@ -379,7 +379,7 @@ async fn a_voter_that_has_moved_registers() {
     let how = How { cluster_id: Some(cluster), port: 9093, ..How::new(moved) };
     let back = net.start_as(moved, voters(&[1, 2, 3]), how).await;
     until("the leader knows where it is", || process() != before).await;
-    // So do nodes that join, and ask the voters first.
+    // So do joining nodes, which contact the voters first.
     let voters = leads.status().voters;
     assert!(voters.iter().any(|voter| voter.address == format!("10.0.0.{moved}:9093")), "{voters:?}");
     net.heal();
@@ -416,7 +416,7 @@ async fn a_copy_of_a_voter_does_not_replace_it() {
     net.close().await;
 }
 
-/// The only voter is the one that gives the vote, and the one that must let the new voter in.
+/// The only voter must both add the new voter and unfence it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_of_one_gets_another_voter() {
     let net = Net::new();
@@ -473,14 +473,14 @@ async fn a_voter_with_a_new_disk_votes_again_though_the_leader_that_let_it_in_is
     let wiped = gone % 5 + 1;
     net.kill(wiped, true).await;
     net.wipe(wiped);
-    // The leader waits until the node has the log, and does not hear of that: of its calls of Raft that append and
-    // that send a snapshot no answer arrives.
+    // The leader waits until the node has the log, but never learns that it does: the responses to its append and
+    // snapshot calls are lost.
     for kind in [2, 3] {
         net.lose_responses(gone, wiped, kind);
     }
     let back = net.start_as(wiped, voters(&all), How { directory: 77, ..How::new(wiped) }).await;
     until("the leader has let it in", || back.leader() == Some(gone)).await;
-    // The other voters have heard of that, too.
+    // The other voters have seen that too.
     tokio::time::sleep(Duration::from_millis(500)).await;
     net.kill(gone, true).await;
     let stays = net.quorum(wiped % 5 + 1);
@@ -496,7 +496,7 @@ async fn one_of_two_voters_gets_everything_again() {
     all_ready(&[&one, &two]).await;
     done(&one, vec![topic("a", 1, &[&[1, 2]])]).await;
     all_alike(&[&one, &two]).await;
-    // The leader loses the other voter. It can decide nothing until that one is back.
+    // The leader loses the other voter, and can commit nothing until that one returns.
     let (stays, wiped) = if one.is_leader() { (one, 2) } else { (two, 1) };
     net.kill(wiped, true).await;
     net.wipe(wiped);

@@ -1,4 +1,4 @@
-//! Brokers that die, come back, and stop in order.
+//! Brokers that crash, return, and perform a controlled shutdown.
 
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,7 @@ async fn a_broker_that_starts_again_gets_a_new_epoch() {
     let net = Net::new();
     let [one, two, _] = standalone_with_followers(&net).await;
     let epoch = two.broker_epoch().unwrap();
-    // No other node hears that it is gone.
+    // No other node is notified of the disconnect.
     net.kill(2, false).await;
     let how = How { cluster_id: Some(one.image().cluster_id()), ..How::new(2) };
     let two = net.start_as(2, observer(&[1]), how).await;
@@ -101,7 +101,7 @@ async fn leaders_move_before_a_broker_stops() {
     two.begin_shutdown().await;
     let took = begun.elapsed();
     assert!(took < Duration::from_secs(4), "{took:?}");
-    // Everybody knows, the moment it may stop.
+    // Every node has applied the change by the time the broker may stop.
     for node in [&one, &two, &three] {
         assert_ne!(leader_of(&node.image(), "a", 0), 2);
     }
@@ -121,7 +121,7 @@ async fn yielded_leaderships_return_on_request() {
         configs.insert("min.insync.replicas".to_owned(), "3".to_owned());
     }
     done(&one, vec![needed]).await;
-    // What the brokers' start had the leader look at is over.
+    // The placement check triggered by the brokers' start has completed.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let epoch = two.broker_epoch().unwrap();
     done(&two, vec![Command::YieldLeaderships { id: 2, epoch }]).await;
@@ -136,7 +136,7 @@ async fn yielded_leaderships_return_on_request() {
 async fn a_new_preferred_leader_is_elected_if_rebalancing_is_enabled() {
     let net = Net::new();
     let [one, _, three] = standalone_with_followers(&net).await;
-    // What the brokers' start had the leader look at is over.
+    // The placement check triggered by the brokers' start has completed.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let first = |node| {
         let others = [1, 2, 3].into_iter().filter(move |other| *other != node);
@@ -207,7 +207,7 @@ async fn a_second_process_with_a_used_id_is_rejected() {
     let net = Net::new();
     let [one, two, _] = standalone_with_followers(&net).await;
     let epoch = two.broker_epoch();
-    // Another directory, under the id of a node that lives.
+    // Another directory, with the id of a live node.
     let elsewhere = Net::new();
     let other_process =
         elsewhere.start_beside(&net, 2, observer(&[1]), How { directory: 9, ..How::new(2) }).await;
@@ -217,7 +217,7 @@ async fn a_second_process_with_a_used_id_is_rejected() {
     .await;
     assert_eq!(two.not_ready(), None);
     assert_eq!(two.broker_epoch(), epoch);
-    // The other one goes: then it is a disk that was replaced.
+    // Once the other process exits, this counts as a replaced disk.
     net.kill(2, true).await;
     until("it is let in", || other_process.not_ready().is_none()).await;
     assert_eq!(one.image().broker(2).unwrap().directory, uuid(9));
@@ -235,7 +235,7 @@ async fn a_copied_data_directory_does_not_replace_a_live_node() {
     until("it says so", || copy.not_ready().is_some_and(|problem| problem.contains("has a copy"))).await;
     assert_eq!(two.not_ready(), None);
     assert_eq!(two.broker_epoch(), epoch);
-    // The other one goes: then its data have moved.
+    // Once the other process exits, this counts as moved data.
     net.kill(2, true).await;
     until("it is let in", || copy.not_ready().is_none()).await;
     assert_eq!(one.image().broker(2).unwrap().endpoints[0].port, 9093);

@@ -47,7 +47,7 @@ async fn followers_learn_by_commands_and_by_snapshot() {
     assert_eq!(two.leader(), Some(1));
     assert!(!two.is_leader());
 
-    // One change, one answer; and the owner hears of each command.
+    // Each change gets one result, and the owner sees each command.
     let taken = two.counters().snapshots_taken;
     let before = net.changes(2).len();
     done(&one, vec![topic("later", 50, &[&[1, 2]])]).await;
@@ -60,12 +60,12 @@ async fn followers_learn_by_commands_and_by_snapshot() {
     }
     assert!(changes[before..].iter().all(|change| change.after - change.before == change.commands as u64));
 
-    // An idle observer doesn't ask all the time.
+    // An idle observer does not busy-poll.
     let requested = net.calls(kind::FETCH_METADATA);
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     assert!(net.calls(kind::FETCH_METADATA) - requested <= 2);
 
-    // A copy that was away for a while goes on from where it was.
+    // A follower that was offline resumes from its last offset.
     net.kill(2, true).await;
     done(&one, vec![topic("while-away", 51, &[&[1]])]).await;
     let two = net

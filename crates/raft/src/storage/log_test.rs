@@ -1,5 +1,4 @@
-//! The log's files against a model: after any restart and any torn write, everything that was flushed is
-//! there.
+//! Model test of the log files: after any restart and any torn write, all fsynced data is present.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +22,7 @@ fn open(directory: &Path, snapshot: Option<LogId>) -> (LogFile, ReplayedLog) {
     (log, replayed)
 }
 
-/// What a log should hold.
+/// The expected content of the log.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     entries: Vec<Entry>,
@@ -48,7 +47,7 @@ enum Step {
     Truncate(usize),
     /// Remove this many from the front.
     Purge(usize),
-    /// Forget all, and go on behind a gap: a snapshot came.
+    /// Purge everything and continue after a gap, as when a snapshot is installed.
     Jump(u64),
     /// Open the files again.
     Reopen,
@@ -153,7 +152,7 @@ proptest! {
         for end in (kept..whole.len()).step_by(step) {
             let mut torn = whole[..end].to_vec();
             torn.resize(end + zeros, 0);
-            // Where the last bytes are zeros, the write may be whole all the same.
+            // If the last bytes are zeros, the write may still be complete.
             if torn.starts_with(&whole) {
                 continue;
             }
@@ -194,7 +193,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
     assert_eq!(replayed.last, Some(log_id(1, 11)));
     assert!(replayed.purged.is_some());
     assert!(!segments[0].0.exists(), "what is in front of the gap is removed");
-    // In the middle of the log a torn end is damage.
+    // A torn frame in the middle of the log is corruption.
     let (path, bytes) = &segments[2];
     fs::write(path, &bytes[..bytes.len() - 1]).expect("written");
     let error = LogFile::open(&options, Some(log_id(1, 11))).map(drop).expect_err("it is torn").to_string();

@@ -1,4 +1,4 @@
-//! The library's own tests for storage.
+//! openraft's storage test suite.
 
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;

@@ -189,7 +189,7 @@ mod tests {
             last: None,
             broken: None,
         };
-        // EMFILE passes.
+        // EMFILE is transient.
         let mut tries = 0;
         let written = thread.attempt(|_| {
             tries += 1;
@@ -197,7 +197,7 @@ mod tests {
         });
         assert!(written.is_ok());
         assert_eq!((tries, thread.broken.as_ref()), (2, None));
-        // EIO does not.
+        // EIO is not.
         assert!(thread.attempt(|_| Err(io::Error::from_raw_os_error(5))).is_err());
         assert!(thread.broken.is_some());
     }

@@ -1,4 +1,4 @@
-//! Files that are torn are cut, and files that are damaged are never started on.
+//! Torn files are truncated, and a node never starts on corrupt files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ async fn start(path: &Path) -> Result<RaftNode, RaftStartError> {
     RaftNode::start(RaftOptions::new(1, path, Arc::new(NoTransport))).await
 }
 
-/// A copy of the directory, to be damaged.
+/// A copy of the directory, to be corrupted.
 fn copy(path: &Path) -> TempDir {
     let directory = TempDir::new().expect("a temporary directory");
     for file in files(path, "") {
@@ -49,7 +49,7 @@ fn copy(path: &Path) -> TempDir {
     directory
 }
 
-/// Bytes without the zeros at the end, which make room for what comes next.
+/// The bytes without the preallocated zeros at the end.
 fn used(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
@@ -119,8 +119,8 @@ async fn every_damaged_byte_of_the_log_is_found() {
     for position in 0..used(&fs::read(&log).expect("read")) {
         let copied = copy(&path);
         flip(&copied.path().join(&name), position);
-        // In the middle, damage shows by itself. At the end it looks like a torn write, and only the note of
-        // what was committed shows it.
+        // Corruption in the middle is self-evident. At the end it looks like a torn write, and only the commit hint
+        // reveals it.
         let error = start(copied.path()).await.expect_err("it is damaged");
         assert!(error.to_string().contains("/log-"), "byte {position}: {error}");
         if let RaftStartError::Damaged { problem, .. } = &error {
@@ -128,7 +128,7 @@ async fn every_damaged_byte_of_the_log_is_found() {
             assert!(error.to_string().contains("replace-a-node.md"), "it says what to do: {error}");
         }
     }
-    // A refused start changes nothing.
+    // A failed start changes nothing.
     assert_eq!(fs::read(&log).expect("read").len(), length);
     start(&path).await.expect("the undamaged one starts");
 }
@@ -140,7 +140,7 @@ async fn a_torn_tail_is_truncated_and_reported() {
     let name = log.file_name().expect("a name").to_owned();
     let mut whole = fs::read(&log).expect("read");
     whole.truncate(used(&whole));
-    // A write that was cut short leaves the beginning of a frame, and zeros where its bytes had not arrived.
+    // A torn write leaves the start of a frame, and zeros where its bytes were not written.
     let frame = whole[whole.windows(4).rposition(|w| w == b"crf\x01").expect("a frame")..].to_vec();
     let half = [&frame[..frame.len() / 2], &[0; 5000]].concat();
     let tails =
@@ -166,7 +166,7 @@ async fn a_log_that_lost_its_end_or_its_beginning_is_found() {
     fs::remove_file(copied.path().join(&name)).expect("removed");
     let error = start(copied.path()).await.expect_err("the log is gone").to_string();
     assert!(error.contains("the end of the log was lost"), "{error}");
-    // A torn note says nothing, and does not keep a node from starting.
+    // A torn commit hint is ignored, and does not prevent the start.
     let copied = copy(&path);
     fs::write(copied.path().join("committed"), b"CHRONCMTtorn").expect("written");
     start(copied.path()).await.expect("it starts");

@@ -62,7 +62,7 @@ async fn a_healed_partition_does_not_depose_the_leader() {
     cluster.network.isolate(away, [1, 2, 3]);
     eventually("it misses its leader", || cluster.nodes[&away].leader().is_none()).await;
     cluster.write(vec![ids(1)]).await;
-    // Long enough for it to have asked for votes, several times.
+    // Long enough for it to have requested votes several times.
     let started = Instant::now();
     eventually("time passes", || started.elapsed() > Duration::from_secs(2)).await;
     assert_eq!(cluster.nodes[&away].status().term, term, "it stands for no election that it can't win");
@@ -96,8 +96,8 @@ async fn a_partitioned_leader_stops_serving_before_another_starts() {
         let old = cluster.leader().await;
         cluster.network.isolate(old, [1, 2, 3]);
         let next = loop {
-            // The new leader is asked first. In the other order, the old one might end and the new one begin
-            // between the two questions.
+            // Check the new leader first. In the other order, the old one might stop and the new one start between the
+            // two checks.
             let others = cluster.nodes.iter().filter(|(id, node)| **id != old && node.is_leader());
             let next = others.map(|(id, _)| *id).next();
             let old_serves = cluster.nodes[&old].is_leader();

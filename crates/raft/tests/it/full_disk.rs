@@ -33,7 +33,7 @@ async fn a_voter_waits_for_room_and_loses_nothing() {
     assert_eq!(cluster.nodes[&1].status().problem, None, "it waits, and has not stopped");
     fs::remove_file(&filler).expect("removed");
     cluster.write(vec![ids(1)]).await;
-    // The one of unknown outcome came in once there was room.
+    // The write with an unknown outcome was committed once there was space.
     let expected = written + 2;
     assert_eq!(cluster.nodes[&1].image().offset(), expected);
     cluster.kill(1);
@@ -46,7 +46,7 @@ async fn a_voter_waits_for_room_and_loses_nothing() {
 async fn a_voter_that_waits_for_room_can_be_stopped() {
     let mut cluster = Cluster::empty(|_| {});
     cluster.start(1).await;
-    // The file that its first vote is written to takes nothing, as on a full disk.
+    // The file for its first vote rejects writes, as on a full disk.
     symlink("/dev/full", cluster.path(1).join("vote.new")).expect("a link");
     let node = cluster.nodes[&1].clone();
     tokio::spawn(async move { node.initialize(addresses([1])).await });

@@ -1,4 +1,4 @@
-//! Tests of the metadata log and its consensus with clusters in one process: one file for each promise.
+//! Tests of the metadata log and its consensus with in-process clusters, one file per guarantee.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests fail by panicking")]
 

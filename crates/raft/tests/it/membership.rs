@@ -1,4 +1,4 @@
-//! Voters come and go.
+//! Adding and removing voters.
 
 use crate::common::{Cluster, addresses, eventually, ids};
 use chronik_raft::{ChangeError, RaftRole, WriteError};
@@ -79,7 +79,7 @@ async fn invalid_changes_are_rejected_with_a_reason() {
 async fn a_node_that_follows_without_a_vote_stays_a_learner() {
     let mut cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
-    // Added while it is away: it stays a learner, and learns when it comes.
+    // A node added while it is down stays a learner, and catches up when it starts.
     cluster.nodes[&leader].add_learner(4, "host-4:9092".to_owned()).await.expect("it may come later");
     cluster.write(vec![ids(1)]).await;
     cluster.start(4).await;

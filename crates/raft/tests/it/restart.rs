@@ -49,7 +49,7 @@ async fn a_node_that_starts_alone_knows_what_was_committed() {
     }
     cluster.agree(5).await;
     for node in 1..=3 {
-        // A clean stop, so that the note of what was committed is written too: it has no flush of its own.
+        // A clean shutdown, so that the commit hint is written too: it has no fsync of its own.
         cluster.stop(node).await;
     }
     cluster.start(2).await;
@@ -67,7 +67,7 @@ async fn a_restarted_leader_serves_only_when_it_knows_everything() {
     for round in 1..=5 {
         cluster.write(vec![ids(1)]).await;
         cluster.kill(1);
-        // Without the note it has to find out what is committed.
+        // Without the hint it has to learn the commit index from the others.
         cluster.start_without_note(1).await;
         cluster.leader().await;
         assert_eq!(cluster.nodes[&1].image().offset(), round);
@@ -105,7 +105,7 @@ async fn a_follower_that_lost_its_disk_is_sent_everything_again() {
     assert_eq!(cluster.leader().await, leader);
 }
 
-/// Without flushes, as it takes many entries until one is removed.
+/// Without fsync, because it takes many entries until one is purged.
 fn small_snapshots(options: &mut chronik_raft::RaftOptions) {
     options.durable = false;
     options.snapshot_after_bytes = 20_000;

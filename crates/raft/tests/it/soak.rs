@@ -1,6 +1,5 @@
-//! Measures, and judges nothing: how long a write takes, how soon another node leads, and whether the
-//! leadership stays where it is on a busy machine. `cargo test -p chronik-raft --test it -- soak:: --ignored
-//! --nocapture`
+//! Measurements without assertions: write latency, failover time, and leadership stability on a busy machine. `cargo
+//! test -p chronik-raft --test it -- soak:: --ignored --nocapture`
 
 use std::time::{Duration, Instant};
 

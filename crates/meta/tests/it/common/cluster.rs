@@ -1,11 +1,11 @@
-//! A small cluster to give commands to.
+//! A small test cluster.
 
 use chronik_base::Uuid;
 use chronik_meta::{AlterPartition, Command, Image, MetaError, Partition, Reply};
 
 pub const TOPIC: Uuid = Uuid([0x70; 16]);
 
-/// An image, with short ways to send commands. Most tests look at partition 0 of its only topic.
+/// An image with helpers for applying commands. Most tests look at partition 0 of its only topic.
 pub struct Cluster {
     pub image: Image,
 }
@@ -38,7 +38,7 @@ impl Cluster {
         })
     }
 
-    /// Checks a command and applies it; a refused one changes nothing.
+    /// Checks a command and applies it; a rejected one changes nothing.
     pub fn run(&mut self, command: Command) -> Result<Reply, MetaError> {
         self.image.check(&command)?;
         Ok(self.image.apply(&command))
@@ -77,7 +77,7 @@ impl Cluster {
         self.run(Command::BeginShutdown { id, epoch }).unwrap();
     }
 
-    /// What the leader would propose.
+    /// Builds the proposal that the leader would send.
     pub fn proposal(&self, isr: &[i32]) -> AlterPartition {
         let current = self.partition();
         AlterPartition {

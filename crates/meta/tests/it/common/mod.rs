@@ -11,7 +11,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-/// One of twelve identifiers, so that commands meet.
+/// One of twelve ids, so that commands collide.
 fn id() -> impl Strategy<Value = Uuid> {
     (1u8..13).prop_map(|n| Uuid([n; 16]))
 }
@@ -90,7 +90,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Some commands, the first of which make the brokers known.
+/// A list of commands that starts by registering the brokers.
 pub fn commands(count: usize) -> impl Strategy<Value = Vec<Command>> {
     vec(command(), 0..count).prop_map(|commands| {
         let brokers = (1..4).map(|id| Command::RegisterBroker {

@@ -1,5 +1,4 @@
-//! A model of a cluster: the image, what each broker has heard of it, and which acknowledged records each
-//! replica holds.
+//! A model of a cluster: the image, each broker's view of it, and the acknowledged records that each replica holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +11,7 @@ const BROKERS: i32 = 5;
 /// A partition, by the number of its topic.
 type Key = (u8, i32);
 
-/// What histories came across.
+/// Counts of the scenarios that the histories reached.
 #[derive(Debug, Default)]
 pub struct Seen {
     pub acknowledged: u64,
@@ -31,16 +30,16 @@ pub struct Seen {
 pub struct World {
     image: Image,
     applied: Vec<Command>,
-    /// What each broker has heard so far.
+    /// Each broker's current view.
     views: BTreeMap<i32, Image>,
-    /// Proposals on their way to the metadata.
+    /// In-flight ISR proposals.
     proposals: Vec<AlterPartition>,
-    /// Proposals whose outcome the leader has not heard. It counts those members in.
+    /// Proposals whose outcome the leader does not know yet. It treats their members as in sync.
     pending: BTreeMap<(Key, i32), Vec<i32>>,
     /// How many records were acknowledged, and how many of them each replica holds.
     acknowledged: BTreeMap<Key, u64>,
     held: BTreeMap<(Key, i32), u64>,
-    /// Partitions that had an unclean election: all bets are off.
+    /// Partitions that had an unclean election, for which nothing is guaranteed.
     tainted: BTreeSet<Key>,
     /// Partitions of which a last copy was wiped.
     wiped: BTreeSet<Key>,
@@ -87,7 +86,7 @@ impl World {
         }
     }
 
-    /// Bytes give the image back, and the same commands make the same one.
+    /// The image round-trips, and replaying the same commands gives the same image.
     pub fn check_copies(&self) {
         let bytes = self.image.encode();
         let decoded = Image::decode(&bytes).unwrap();
@@ -242,7 +241,7 @@ impl World {
         (!led.is_empty()).then(|| led.swap_remove(draw(r, led.len())))
     }
 
-    /// Whether `follower` follows the leader of that epoch, as far as it has heard.
+    /// Whether `follower`, in its own view, follows the leader of that epoch.
     fn follows(&self, follower: i32, key: Key, leader_epoch: i32) -> bool {
         let known = self.views.get(&follower).and_then(|view| find(view, key));
         known.is_some_and(|known| known.leader_epoch == leader_epoch && known.replicas.contains(&follower))
@@ -288,7 +287,7 @@ impl World {
             self.seen.accepted += 1;
         } else {
             self.seen.refused += 1;
-            // The refusal of an earlier proposal says nothing about the one that is pending now.
+            // The rejection of an earlier proposal does not affect the pending one.
             let known = self.views.get(&leader).and_then(|view| find(view, key));
             if known.is_none_or(|known| (known.leader_epoch, known.partition_epoch) == epochs) {
                 self.pending.remove(&(key, leader));
@@ -330,7 +329,7 @@ impl World {
         self.held.get(&(key, id)).copied().unwrap_or(0)
     }
 
-    /// What must hold after each command.
+    /// Checks the invariants after each command.
     fn check(&mut self, before: &Image, command: &Command) {
         let after = self.image.clone();
         self.check_changes(before, &after);
@@ -373,7 +372,7 @@ impl World {
         }
     }
 
-    /// The shared pieces tell the same difference as looking at everything.
+    /// The structural diff matches a full comparison.
     fn check_changes(&self, before: &Image, after: &Image) {
         let changes = Image::changed_partitions(before, after);
         for TopicChange { id, before: old, after: new, .. } in &changes {

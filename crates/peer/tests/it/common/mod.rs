@@ -1,4 +1,4 @@
-//! Nodes that each listen on loopback, with a handler that records what it gets.
+//! Test nodes that listen on loopback, each with a handler that records what it receives.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -17,17 +17,17 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-/// Answers with the payload.
+/// Responds with the payload.
 pub const ECHO: u8 = 1;
-/// Answers when the test allows it.
+/// Responds when the test allows it.
 pub const WAIT: u8 = 2;
-/// Never answers.
+/// Never responds.
 pub const NEVER: u8 = 3;
 /// Panics.
 pub const PANIC: u8 = 4;
 /// A message that waits until the test lets it through.
 pub const HELD: u8 = 9;
-/// How long a test waits for what must come.
+/// The timeout for expected events.
 pub const SOON: Duration = Duration::from_secs(20);
 
 pub struct Recorder {
@@ -113,8 +113,7 @@ impl Handler for TestHandler {
     }
 
     fn closed(&self, link: &InboundLink) {
-        // Called while a failed test is cleaned up, too: a second panic would end all tests, without a word of
-        // the first.
+        // Also called while a failed test unwinds: a second panic would abort all tests and hide the first.
         let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.push(("closed", link.clone()));
     }
@@ -174,7 +173,7 @@ pub fn node_on(listener: TcpListener, me: Hello, settings: PeerSettings) -> Node
     node_knowing(ClusterSecret::default(), listener, me, settings)
 }
 
-/// A node that wants others to know the secret.
+/// A node that requires peers to authenticate with the secret.
 pub fn node_knowing(secret: ClusterSecret, listener: TcpListener, me: Hello, settings: PeerSettings) -> Node {
     let recorder = Recorder::new();
     let handler = Arc::new(TestHandler(recorder.clone()));
@@ -229,7 +228,7 @@ pub const MESSAGE: u8 = 7;
 pub const PROOF: u8 = 8;
 pub const ENCRYPT: u8 = 9;
 
-/// A frame's bytes, made by the page and not by the crate.
+/// Builds a frame from the specification, independently of the crate.
 pub fn raw_frame(frame_type: u8, kind: u8, request: u64, payload: &[u8]) -> Vec<u8> {
     raw_header(frame_type, kind, request, payload.len() as u32, payload)
         .into_iter()
@@ -248,12 +247,12 @@ pub fn raw_header(frame_type: u8, kind: u8, request: u64, length: u32, checked: 
     bytes
 }
 
-/// The greeting of a node that dials and has no secret, as in earlier versions.
+/// The hello of a dialler without a secret, as in earlier versions.
 pub fn raw_greeting(hello: &Hello, expected: NodeId, dial: u64) -> Vec<u8> {
     raw_greeting_and(hello, expected, dial, &[])
 }
 
-/// A greeting with further bytes.
+/// A hello with trailing bytes.
 pub fn raw_greeting_and(hello: &Hello, expected: NodeId, dial: u64, further: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for id in [hello.cluster_id, hello.incarnation, hello.directory] {
@@ -279,7 +278,7 @@ pub async fn read_raw(socket: &mut TcpStream) -> Option<(u8, u8, u64, Vec<u8>)> 
     Some((header[5], header[6], (u64::from(number(8)) << 32) | u64::from(number(12)), payload))
 }
 
-/// Connects to `node` with the greeting `hello`, and returns after both sides have greeted.
+/// Connects to `node` with `hello`, and returns after the handshake.
 pub async fn raw_peer(node: &Node, hello: &Hello, dial: u64) -> TcpStream {
     let mut socket = raw_connection(node).await;
     socket.write_all(&raw_greeting(hello, node.peers.hello().node_id, dial)).await.unwrap();

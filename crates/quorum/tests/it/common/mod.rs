@@ -1,4 +1,4 @@
-//! Nodes in one process, with a network in memory that can be cut, halted and restored.
+//! In-process nodes, with an in-memory network that can be partitioned, halted and restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -28,13 +28,13 @@ impl Clock for RealClock {
 #[derive(Default)]
 struct NetState {
     nodes: BTreeMap<NodeId, Quorum>,
-    /// (from, to): calls get no answer.
+    /// (from, to): calls get no response.
     silent: BTreeSet<(NodeId, NodeId)>,
     /// (from, to, kind): the calls get lost.
     lost: BTreeSet<(NodeId, NodeId, u8)>,
-    /// (from, to, kind): the answers are lost, the calls are not.
+    /// (from, to, kind): the responses are lost, the calls are not.
     deaf: BTreeSet<(NodeId, NodeId, u8)>,
-    /// They have moved, and nobody knows where they are.
+    /// Nodes that have moved to an unknown address.
     moved: BTreeSet<NodeId>,
     calls: BTreeMap<u8, u64>,
 }
@@ -52,7 +52,7 @@ pub struct Net {
     busy: Arc<Mutex<Option<NodeId>>>,
 }
 
-/// What a node's owner heard.
+/// The changes reported to a node's owner.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     pub before: MetaOffset,
@@ -128,7 +128,7 @@ pub fn observer(sources: &[NodeId]) -> Mode {
 /// How a node starts, in addition to its mode.
 #[derive(Clone, Copy)]
 pub struct How {
-    /// It was asked to have its id.
+    /// The operator chose the node's id.
     pub keeps_id: bool,
     pub cluster_id: Option<Uuid>,
     pub replicate_everything: bool,
@@ -287,7 +287,7 @@ impl Net {
         }
     }
 
-    /// Calls between the node and all others get no answer, in both directions.
+    /// Partitions the node from all others, in both directions.
     pub fn isolate(&self, node: NodeId) {
         let mut state = self.state();
         let others: Vec<_> = state.nodes.keys().copied().filter(|other| *other != node).collect();
@@ -307,7 +307,7 @@ impl Net {
         self.clock.monotonic_ms()
     }
 
-    /// Calls between two nodes get no answer, in both directions.
+    /// Partitions two nodes from each other, in both directions.
     pub fn sever(&self, one: NodeId, other: NodeId) {
         self.state().silent.extend([(one, other), (other, one)]);
     }
@@ -320,7 +320,7 @@ impl Net {
         state.moved.clear();
     }
 
-    /// No other node finds this one any more. Its own calls are answered.
+    /// Makes this node unreachable. Its own calls still succeed.
     pub fn move_away(&self, node: NodeId) {
         self.state().moved.insert(node);
     }
@@ -330,7 +330,7 @@ impl Net {
         self.state().lost.insert((from, to, kind));
     }
 
-    /// Calls of a kind from one node to another arrive, and their answers don't.
+    /// Delivers calls of a kind from one node to another, but drops their responses.
     pub fn lose_responses(&self, from: NodeId, to: NodeId, kind: u8) {
         self.state().deaf.insert((from, to, kind));
     }
@@ -351,7 +351,7 @@ impl Net {
         self.state().nodes.get(&node).cloned().expect("the node runs")
     }
 
-    /// Ends all nodes.
+    /// Shuts down all nodes.
     pub async fn close(&self) {
         let nodes: Vec<_> = std::mem::take(&mut self.state().nodes).into_values().collect();
         for node in nodes {
@@ -410,7 +410,7 @@ pub fn leader_of(image: &Image, name: &str, partition: i32) -> NodeId {
     image.partition(name, partition).unwrap().leader
 }
 
-/// All commands were carried out.
+/// Asserts that all commands were applied.
 pub async fn done(node: &Quorum, commands: Vec<Command>) {
     for result in node.commit(commands).await {
         result.unwrap();

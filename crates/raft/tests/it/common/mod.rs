@@ -1,4 +1,4 @@
-//! Nodes of a quorum in one process, with a network whose links can be cut.
+//! In-process Raft nodes, with a network that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// How long a test waits for an expected event. Far more than it takes, as the machine may be busy.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The network: which nodes run, and which links are cut, by direction.
+/// The network: the running nodes, and the blocked links by direction.
 #[derive(Default)]
 pub struct Network {
     nodes: Mutex<BTreeMap<NodeId, RaftNode>>,
@@ -23,19 +23,19 @@ pub struct Network {
 }
 
 impl Network {
-    /// Cuts all links of a node, in both directions. Messages get lost without an error.
+    /// Blocks all links of a node, in both directions. Messages are dropped silently.
     pub fn isolate(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) {
         for other in others {
             self.blocked.lock().unwrap().extend([(node, other), (other, node)]);
         }
     }
 
-    /// Cuts one direction.
+    /// Blocks one direction.
     pub fn block(&self, from: NodeId, to: NodeId) {
         self.blocked.lock().unwrap().insert((from, to));
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub fn heal(&self) {
         self.blocked.lock().unwrap().clear();
     }
@@ -70,7 +70,7 @@ impl Transport for Wire {
             let Some(node) = network.nodes.lock().unwrap().get(&to).cloned() else {
                 return Err(CallError::Disconnected { node: to, problem: "connection refused".to_owned() });
             };
-            // The request is carried out even if the caller no longer waits for the answer.
+            // The request is executed even if the caller no longer waits for the response.
             let handled = node.handle(me, kind, payload);
             drop(node);
             let response = match tokio::time::timeout(timeout, tokio::spawn(handled)).await {
@@ -85,7 +85,7 @@ impl Transport for Wire {
     }
 }
 
-/// A change of the image, as `on_change` told it.
+/// An image change, as reported to `on_change`.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub before: u64,
@@ -95,7 +95,7 @@ pub struct Change {
 
 pub type Changes = Arc<Mutex<Vec<Change>>>;
 
-/// The nodes, and where they keep what they have.
+/// The nodes and their directories.
 pub struct Cluster {
     pub network: Arc<Network>,
     pub directory: TempDir,
@@ -140,17 +140,17 @@ impl Cluster {
         self.try_start(node).await.expect("starts");
     }
 
-    /// Starts a node that has lost its note of what was committed.
+    /// Starts a node that has lost its commit hint file.
     pub async fn start_without_note(&mut self, node: NodeId) {
         let path = self.path(node);
-        // Not before the killed node is gone: it might write the note again.
+        // Wait until the killed node is gone: it might write the file again.
         eventually("it is gone", || fs::File::open(path.join("lock")).expect("a lock").try_lock().is_ok())
             .await;
         fs::remove_file(path.join("committed")).expect("a note");
         self.start(node).await;
     }
 
-    /// Starts a node, or says why not.
+    /// Starts a node, or returns the error.
     pub async fn try_start(&mut self, node: NodeId) -> Result<(), RaftStartError> {
         let begun = Instant::now();
         let changes = Changes::default();
@@ -182,13 +182,13 @@ impl Cluster {
         }
     }
 
-    /// Ends a node without notice to the others.
+    /// Kills a node without notifying the others.
     pub fn kill(&mut self, node: NodeId) {
         self.network.nodes.lock().unwrap().remove(&node);
         self.nodes.remove(&node);
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down cleanly.
     pub async fn stop(&mut self, node: NodeId) {
         self.network.nodes.lock().unwrap().remove(&node);
         if let Some(node) = self.nodes.remove(&node) {
@@ -226,7 +226,7 @@ impl Cluster {
         }
     }
 
-    /// Has `leader` give a node a vote.
+    /// Has `leader` add a node as a voter.
     pub async fn add_voter(&self, leader: NodeId, node: NodeId, address: &str) {
         let leader = &self.nodes[&leader];
         leader.add_learner(node, String::new()).await.expect("it learns");
@@ -270,7 +270,7 @@ pub fn ids(count: u32) -> Command {
     Command::AllocateProducerIds { count }
 }
 
-/// A command that is always refused.
+/// A command that is always rejected.
 pub fn refused() -> Command {
     Command::AllocateProducerIds { count: 0 }
 }
