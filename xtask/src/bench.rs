@@ -7,10 +7,10 @@
 mod awake;
 mod certificates;
 mod growth;
+mod interference;
 mod kafka;
 mod matrix;
 mod measures;
-mod neighbours;
 mod results;
 #[path = "../../tools/load-generator/src/run_queue.rs"]
 mod run_queue;
@@ -22,11 +22,11 @@ mod transactions;
 use crate::apache_kafka::KafkaDistribution;
 use crate::shell;
 use anyhow::{Context, Result, ensure};
-use matrix::{Row, Setup, TURNS, sections};
+use matrix::{RUN_ORDER, Row, Setup, sections};
 use measures::Tools;
-use results::{Plan, Results, wanted};
+use results::{Plan, Results, select_rows};
 use run_queue::RunQueue;
-use runner::{Contenders, Runner};
+use runner::{AvailableServers, Runner};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -129,8 +129,8 @@ pub fn run(args: &Args) -> Result<()> {
     let home = shell::target_dir()?.join("bench");
     let root = shell::root()?;
     let kept = root.join("benchmarks/results");
-    let folder = match &args.results {
-        Some(folder) => folder.clone(),
+    let directory = match &args.results {
+        Some(directory) => directory.clone(),
         None if args.quick => home.join("results"),
         None => kept.clone(),
     };
@@ -142,19 +142,20 @@ pub fn run(args: &Args) -> Result<()> {
     };
     // A smoke test checks the current code, so earlier results are discarded.
     let is_trial = args.quick && !args.report_only;
-    let results = Results::open(&folder, (!args.report_only).then_some(plan), args.fresh || is_trial)?;
-    let mut rows = if args.report_only { Vec::new() } else { wanted(&sections, &args.rows, args.quick)? };
+    let results = Results::open(&directory, (!args.report_only).then_some(plan), args.fresh || is_trial)?;
+    let mut rows =
+        if args.report_only { Vec::new() } else { select_rows(&sections, &args.rows, args.quick)? };
     let generator = match &args.generator {
         Some(given) => given.clone(),
         None => build_generator(&mut rows)?,
     };
     let measured = if args.report_only { Ok(()) } else { measure(args, &rows, &results, plan, &generator) };
     // Write the report even if some runs failed.
-    let published = folder == kept;
+    let published = directory == kept;
     let docs = if published { root.join("docs/benchmarks") } else { home.join("report") };
     let page = home.join("report/report.html");
     results.write_layout(&sections, CLOSING, INTRO)?;
-    report(&generator, &folder, &docs, &page)?;
+    report(&generator, &directory, &docs, &page)?;
     measured
 }
 
@@ -174,7 +175,7 @@ fn build_generator(rows: &mut Vec<Row>) -> Result<PathBuf> {
     Ok(shell::build_release_with(&["chronik-bench"], options)?.join("chronik-bench"))
 }
 
-fn report(generator: &Path, folder: &Path, docs: &Path, page: &Path) -> Result<()> {
+fn report(generator: &Path, directory: &Path, docs: &Path, page: &Path) -> Result<()> {
     let charts = docs.join("charts");
     if charts.is_dir() {
         // Remove the charts of rows that no longer exist.
@@ -182,7 +183,7 @@ fn report(generator: &Path, folder: &Path, docs: &Path, page: &Path) -> Result<(
     }
     let markdown = docs.join("report.md");
     let mut command = Command::new(generator);
-    command.arg("report").arg(folder).arg("--markdown").arg(&markdown);
+    command.arg("report").arg(directory).arg("--markdown").arg(&markdown);
     command.arg("--charts").arg(&charts).arg("--html").arg(page);
     shell::run(&mut command)
 }
@@ -229,14 +230,14 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         run: run.clone(),
         missed: 0,
     };
-    let contenders = Contenders { chronik, kafka, baseline };
+    let servers = AvailableServers { chronik, kafka, baseline };
     if plan.keep_awake {
         awake::keep_awake()?;
     }
-    for turn in TURNS {
+    for turn in RUN_ORDER {
         let rows: Vec<&Row> = rows.iter().filter(|row| (row.setup, row.sweep) == turn).collect();
         if !rows.is_empty() {
-            runner.measure(&mut queue, &rows, contenders.sides(turn.0, &run)?)?;
+            runner.measure(&mut queue, &rows, servers.sides(turn.0, &run)?)?;
         }
     }
     ensure!(runner.missed == 0, "{} Chronik runs could not run; see the errors above", runner.missed);

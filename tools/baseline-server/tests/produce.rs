@@ -1,6 +1,6 @@
 //! Acknowledged records are in the log file of every node.
 
-#![cfg(test)]
+#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::net::TcpStream;
 use std::process::{Child, Command};

@@ -1,4 +1,4 @@
-//! The command line. What is written here is also what a result file says under `settings`.
+//! Command-line arguments. Result files record them under `settings`.
 
 use crate::message::{KeySpec, PayloadSpec, SizeSpec};
 use crate::producers::Pace;
@@ -16,7 +16,7 @@ use std::str::FromStr;
 #[command(
     name = "chronik-bench",
     version,
-    about = "Load generator for Kafka-compatible brokers, honest first of all",
+    about = "Load generator for Kafka-compatible brokers",
     after_help = "Examples:\n  \
         chronik-bench produce\n  \
         chronik-bench produce --rate 2000 --acks all --duration 10s --warmup 2s --json\n  \
@@ -26,7 +26,7 @@ use std::str::FromStr;
         chronik-bench mixed --share 1=70 --share all=30 --consumers 2\n  \
         chronik-bench saturate --acks all --p99-limit 10ms\n  \
         chronik-bench connect --ca certs/ca.pem --rate 1000\n\n\
-        Exit code: 0 when all is well; 1 when messages were lost, corrupt or failed; 2 when it could not run."
+        Exit code: 0 on success; 1 when messages were lost, corrupt or failed; 2 when the load could not run."
 )]
 pub struct Cli {
     #[command(subcommand)]
@@ -35,33 +35,33 @@ pub struct Cli {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Produces in a closed loop, at a rate, or as fast as a queue takes it.
+    /// Produces in a closed loop, at a fixed rate, or as fast as the client's queue accepts.
     Produce(ProduceArgs),
-    /// Reads as groups of consumers, from the start of a topic or its tail, and checks what comes.
+    /// Consumes from the start or the tail of a topic, and verifies the messages.
     Consume(ConsumeArgs),
-    /// Measures from when a message should have been sent to its receipt, at a rate.
+    /// Measures end-to-end latency at a fixed rate, from the scheduled send time to receipt.
     E2e(E2eArgs),
-    /// Produces with several kinds of acknowledgement and consumes, all at once, each reported apart.
+    /// Produces with several acks values and consumes at the same time, and reports each separately.
     Mixed(MixedArgs),
-    /// Raises the rate until p99 passes a limit: latency over load, and the knee.
+    /// Raises the rate until p99 latency exceeds a limit, and reports the highest rate within it.
     Saturate(SaturateArgs),
-    /// Opens connections, signs in and hangs up: how many a second, and how long each takes.
+    /// Opens, authenticates and closes connections, and reports their rate and latency.
     Connect(crate::connect::ConnectArgs),
-    /// Limits what a client id may produce, to see what that is worth to others.
+    /// Sets or removes the produce quota of a client id.
     Quota(crate::quota::QuotaArgs),
-    /// Runs many loads against one broker, with results in a folder; goes on where it was stopped.
+    /// Runs a suite of loads against one broker. An interrupted suite resumes where it stopped.
     Suite(crate::suite::SuiteArgs),
-    /// Compares results and says whether a difference is more than noise.
+    /// Compares results and reports whether a difference exceeds the noise.
     Compare(crate::compare::CompareArgs),
-    /// Makes a report of results: Markdown, charts, and one HTML page.
+    /// Generates a report from results: Markdown, charts and an HTML page.
     Report(crate::report_page::ReportArgs),
-    /// Produces a number of messages in bulk, so that a topic has a known size, and keeps the topic.
+    /// Fills a topic with a given number of messages, and keeps the topic.
     Fill(FillArgs),
-    /// Waits until the port opens, has one message acknowledged, and prints when that was.
+    /// Waits for a starting broker, and prints when its first write was acknowledged.
     FirstWrite(FirstWriteArgs),
 }
 
-/// Where the load goes.
+/// The cluster and topic of a load.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Target {
@@ -71,42 +71,42 @@ pub struct Target {
     #[command(flatten)]
     #[serde(flatten)]
     pub security: SecurityArgs,
-    /// Topic to use; created for the run and removed after it.
+    /// Topic to use. It is created for the run and deleted afterwards.
     #[arg(long, default_value = "chronik-bench", value_parser = topic_name)]
     pub topic: String,
-    /// Partitions of the topic (of an existing one, as many as it has).
+    /// Number of partitions (ignored for an existing topic).
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..=1_000_000))]
     pub partitions: i32,
-    /// Replicas of each partition.
+    /// Replication factor of the topic.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=32767))]
     pub replication_factor: i32,
-    /// A setting of the topic, such as min.insync.replicas=2.
+    /// A topic config, such as min.insync.replicas=2.
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
     #[serde(serialize_with = "as_map")]
     pub topic_config: Vec<(String, String)>,
-    /// Uses a topic that is there already; it is never removed.
+    /// Uses an existing topic, which is never deleted.
     #[arg(long, conflicts_with_all = ["topic_config", "keep_topic"])]
     pub use_existing: bool,
-    /// Leaves the topic there at the end.
+    /// Keeps the topic after the run.
     #[arg(long)]
     pub keep_topic: bool,
-    /// Any setting of librdkafka; wins over the options.
+    /// Any librdkafka property. Overrides the other options.
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_value)]
     #[serde(serialize_with = "as_map_without_secrets", rename = "X")]
     pub settings: Vec<(String, String)>,
 }
 
-/// What is watched and where the result goes.
+/// Monitoring and output options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Output {
-    /// Server processes on this machine whose CPU, memory, writes and context switches to report.
+    /// Local server processes whose CPU, memory, disk writes and context switches are reported.
     #[arg(long, visible_alias = "pid", value_delimiter = ',', value_name = "PIDS")]
     pub server_pids: Vec<u32>,
     /// Prometheus metrics of a server, such as http://localhost:9092/metrics.
     #[arg(long, value_name = "URL")]
     pub server_metrics: Vec<String>,
-    /// Prints JSON on a terminal too; what is piped is always JSON.
+    /// Prints JSON on a terminal too. Piped output is always JSON.
     #[arg(long)]
     pub json: bool,
     /// Also writes the result to a file.
@@ -118,54 +118,53 @@ pub struct Output {
     /// A name for the run, for reports.
     #[arg(long)]
     pub label: Option<String>,
-    /// Messages a second that this tool reached with these settings against a server that does next to
-    /// nothing.
+    /// The rate that this tool reaches with these settings against the baseline server, in msg/s.
     #[arg(long, value_name = "RATE", value_parser = rate)]
     pub generator_ceiling: Option<f64>,
-    /// Folder where the time of a disk flush is measured before the run.
+    /// Directory in which fsync latency is measured before the run.
     #[arg(long, value_name = "FOLDER", default_value = ".")]
     pub disk_probe: PathBuf,
-    /// Leaves that measurement out.
+    /// Skips the fsync measurement.
     #[arg(long)]
     pub no_disk_probe: bool,
 }
 
-/// What messages are like.
+/// Message content options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Content {
-    /// Bytes of a value: 256, 1KiB, uniform:64..1KiB, or 64=3,16KiB=1 with weights.
+    /// Value size in bytes: 256, 1KiB, uniform:64..1KiB, or 64=3,16KiB=1 with weights.
     #[arg(long, default_value = "256", value_name = "SIZE")]
     pub message_size: SizeSpec,
-    /// none, uniform:COUNT, zipf:COUNT or zipf:COUNT:EXPONENT.
+    /// Key distribution: none, uniform:COUNT, zipf:COUNT or zipf:COUNT:EXPONENT.
     #[arg(long, default_value = "none")]
     pub keys: KeySpec,
-    /// random (does not compress), ratio:NUMBER (compresses by that factor), or file:PATH (its lines in
-    /// turn).
+    /// random (incompressible), ratio:NUMBER (compressible by that factor), or file:PATH (one line per
+    /// message).
     #[arg(long, default_value = "random")]
     pub payload: PayloadSpec,
-    /// Compression of batches.
+    /// Compression codec.
     #[arg(long, value_enum, default_value_t = Compression::None)]
     pub compression: Compression,
 }
 
-/// How producers send.
+/// Producer options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Sending {
-    /// Closed loop: messages that wait for their answer at any time, over all clients.
+    /// Closed loop: number of messages in flight, across all clients.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub concurrency: u32,
-    /// Independent librdkafka producers, each with connections of its own.
+    /// Number of librdkafka producers, each with its own connections.
     #[arg(long, visible_alias = "handles", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub clients: u32,
     /// How long librdkafka waits for a batch to fill.
     #[arg(long, default_value = "0s", value_name = "DURATION")]
     pub linger: Span,
-    /// Largest batch (default: librdkafka's).
+    /// Maximum batch size (default: librdkafka's).
     #[arg(long, value_name = "SIZE")]
     pub batch_size: Option<Bytes>,
-    /// Requests in flight on a connection (default: librdkafka's).
+    /// Maximum requests in flight per connection (default: librdkafka's).
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub max_in_flight: Option<u32>,
     /// Idempotent producers (KIP-98).
@@ -173,20 +172,20 @@ pub struct Sending {
     pub idempotent: bool,
 }
 
-/// Whether messages are sent in transactions.
+/// Transaction options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct InTransactions {
-    /// Transactions, one after the other; a message is acknowledged by the commit.
+    /// Produces in consecutive transactions. A message counts as acknowledged when its transaction commits.
     #[arg(long)]
     pub transactional: bool,
-    /// Messages of each transaction.
+    /// Messages per transaction.
     #[arg(long, default_value_t = 100, requires = "transactional", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub transaction_size: u32,
 }
 
 impl InTransactions {
-    /// How messages are sent, if it is in transactions.
+    /// Returns the transactional pace, or `None` without `--transactional`.
     pub fn pace(&self, acks: Acks) -> Result<Option<Pace>> {
         if self.transactional && acks != Acks::All {
             bail!("--transactional needs acks=all (KIP-98): add --acks all");
@@ -195,14 +194,14 @@ impl InTransactions {
     }
 }
 
-/// How long a run lasts, and whether it is checked.
+/// Duration and verification options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Timing {
-    /// Load before the measurement: nothing that begins in it counts.
+    /// Warm-up time. Messages sent during it are not measured.
     #[arg(long, default_value = "5s", value_name = "DURATION")]
     pub warmup: Span,
-    /// Length of the measurement.
+    /// Duration of the measurement.
     #[arg(long, default_value = "30s", value_name = "DURATION")]
     pub duration: Span,
     /// Reads everything back at the end and compares it with what was acknowledged.
@@ -228,13 +227,13 @@ pub struct ProduceArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub output: Output,
-    /// What an answer means.
+    /// The producer's acks setting.
     #[arg(long, value_enum, default_value_t = Acks::Leader, allow_hyphen_values = true)]
     pub acks: Acks,
-    /// Open loop: messages a second over all clients; latency counts from when a message was due.
+    /// Open loop: messages per second across all clients. Latency starts at the scheduled send time.
     #[arg(long, conflicts_with_all = ["queue", "transactional"], value_parser = rate, allow_negative_numbers = true)]
     pub rate: Option<f64>,
-    /// Open loop: as fast as a queue of so many messages takes them.
+    /// Open loop: sends as fast as a queue of this size accepts messages.
     #[arg(long, value_name = "MESSAGES", num_args = 0..=1, default_missing_value = "100000", conflicts_with = "transactional", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub queue: Option<u32>,
     #[command(flatten)]
@@ -257,48 +256,48 @@ pub struct ConsumeArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub output: Output,
-    /// Where reading begins.
+    /// Where to start consuming.
     #[arg(long, value_enum, default_value_t = From::Earliest)]
     pub from: From,
-    /// From the earliest: messages that each group reads. A topic made for the run is filled with so many.
+    /// With --from earliest: messages that each group reads. A new topic is filled with this many.
     #[arg(long, default_value = "1M", value_parser = count)]
     pub messages: u64,
-    // From the earliest: how a topic made for the run is filled.
+    // With --from earliest: how a new topic is filled.
     #[command(flatten)]
     #[serde(flatten)]
     pub transactions: InTransactions,
-    /// From the earliest: whether the broker's machine has the data in memory; cold needs root on this
-    /// machine.
+    /// With --from earliest: state of the page cache. cold requires root and a local broker.
     #[arg(long, value_enum, default_value_t = Cache::Warm)]
     pub cache: Cache,
-    /// From the tail: messages a second that are produced meanwhile (without it, others must produce).
+    /// With --from tail: messages per second to produce. Without it, another client must produce.
     #[arg(long, value_parser = rate, allow_negative_numbers = true)]
     pub rate: Option<f64>,
-    /// From the tail: what an answer means to the producer.
+    /// With --from tail: the producer's acks setting.
     #[arg(long, value_enum, default_value_t = Acks::Leader, allow_hyphen_values = true)]
     pub acks: Acks,
-    /// From the tail: load before the measurement.
+    /// With --from tail: warm-up time.
     #[arg(long, default_value = "5s", value_name = "DURATION")]
     pub warmup: Span,
-    /// From the tail: length of the measurement.
+    /// With --from tail: duration of the measurement.
     #[arg(long, default_value = "30s", value_name = "DURATION")]
     pub duration: Span,
-    /// From the earliest: gives up when nothing arrives for this long.
-    #[arg(long, default_value = "30s", value_name = "DURATION")]
-    pub patience: Span,
+    /// With --from earliest: fails if no message arrives for this long.
+    #[arg(long, default_value = "30s", value_name = "DURATION", alias = "patience")]
+    #[serde(rename = "patience")]
+    pub timeout: Span,
 }
 
-/// Who reads.
+/// Consumer options.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct Readers {
-    /// Members of each group.
+    /// Consumers per group.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub consumers: u32,
-    /// Groups; each reads everything.
+    /// Number of consumer groups. Each reads every message.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub groups: u32,
-    /// Gives each member its partitions instead of letting the broker's group coordinator do it.
+    /// Assigns partitions manually, without the group coordinator.
     #[arg(long)]
     pub no_group: bool,
 }
@@ -324,10 +323,10 @@ pub struct E2eArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub output: Output,
-    /// What an answer means.
+    /// The producer's acks setting.
     #[arg(long, value_enum, default_value_t = Acks::Leader, allow_hyphen_values = true)]
     pub acks: Acks,
-    /// Messages a second.
+    /// Messages per second.
     #[arg(long, default_value = "1000", conflicts_with = "transactional", value_parser = rate, allow_negative_numbers = true)]
     pub rate: f64,
     #[command(flatten)]
@@ -356,13 +355,13 @@ pub struct MixedArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub output: Output,
-    /// A kind of acknowledgement and its part of the concurrency or of the rate: 1=70, all=30.
+    /// An acks value and its share of the concurrency or rate: 1=70, all=30.
     #[arg(long = "share", value_name = "ACKS=PART", allow_hyphen_values = true, default_values = ["1=50", "all=50"])]
     pub shares: Vec<Share>,
-    /// Open loop: messages a second over all shares.
+    /// Open loop: messages per second across all shares.
     #[arg(long, value_parser = rate, allow_negative_numbers = true)]
     pub rate: Option<f64>,
-    /// Leaves the consumers out.
+    /// Runs without consumers.
     #[arg(long, conflicts_with_all = ["consumers", "groups", "no_group"])]
     pub no_consumers: bool,
 }
@@ -382,28 +381,28 @@ pub struct SaturateArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub output: Output,
-    /// What an answer means.
+    /// The producer's acks setting.
     #[arg(long, value_enum, default_value_t = Acks::Leader, allow_hyphen_values = true)]
     pub acks: Acks,
-    /// The 99th percentile that must be kept, from when a message was due.
+    /// The limit for p99 latency, measured from the scheduled send time.
     #[arg(long, default_value = "10ms", value_name = "DURATION")]
     pub p99_limit: Span,
-    /// The first rate, in messages a second.
+    /// The first rate, in messages per second.
     #[arg(long, default_value = "1000", value_name = "RATE", value_parser = rate)]
     pub start_rate: f64,
-    /// The highest rate that is tried.
+    /// The highest rate to try.
     #[arg(long, default_value = "2M", value_name = "RATE", value_parser = rate)]
     pub highest_rate: f64,
-    /// By which factor the rate rises at first.
+    /// The factor by which the rate increases until it exceeds the limit.
     #[arg(long, default_value_t = 2.0, value_name = "FACTOR")]
     pub factor: f64,
-    /// Rates tried between the last that kept the limit and the first that did not.
+    /// Number of rates to try between the last one within the limit and the first one above it.
     #[arg(long, default_value_t = 4, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=20))]
     pub refine: u32,
-    /// Load before each step's measurement.
+    /// Warm-up time of each step.
     #[arg(long, default_value = "2s", value_name = "DURATION")]
     pub warmup: Span,
-    /// Length of each step's measurement.
+    /// Measured duration of each step.
     #[arg(long, default_value = "10s", value_name = "DURATION")]
     pub duration: Span,
     /// Reads everything back at the end and compares it with what was acknowledged.
@@ -429,30 +428,30 @@ pub struct FillArgs {
 pub struct FirstWriteArgs {
     #[command(flatten)]
     pub target: Target,
-    /// Gives up after this long.
-    #[arg(long, default_value = "300s", value_name = "DURATION")]
-    pub patience: Span,
+    /// Fails after this long.
+    #[arg(long, default_value = "300s", value_name = "DURATION", alias = "patience")]
+    pub timeout: Span,
     /// Prints JSON on a terminal too.
     #[arg(long)]
     pub json: bool,
 }
 
-/// What an acknowledgement means.
+/// The `acks` setting of a producer.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum, Debug)]
 pub enum Acks {
-    /// Nothing: the broker does not answer.
+    /// The broker sends no response.
     #[value(name = "0")]
     None,
-    /// The leader has it.
+    /// The leader has written the message.
     #[value(name = "1")]
     Leader,
-    /// Every replica in sync has it.
+    /// Every in-sync replica has the message.
     #[value(name = "all", alias = "-1")]
     All,
 }
 
 impl Acks {
-    /// As librdkafka and result files spell it.
+    /// Returns the value as librdkafka and result files spell it.
     pub fn name(self) -> &'static str {
         match self {
             Acks::None => "0",
@@ -468,7 +467,7 @@ impl Serialize for Acks {
     }
 }
 
-/// Compression of batches.
+/// Compression codec.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
@@ -480,7 +479,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// As librdkafka spells it.
+    /// Returns the value as librdkafka spells it.
     pub fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -492,34 +491,34 @@ impl Compression {
     }
 }
 
-/// Where reading begins.
+/// Where to start consuming.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum From {
-    /// The first message there is.
+    /// The earliest message.
     Earliest,
-    /// What comes from now on.
+    /// New messages only.
     Tail,
 }
 
-/// Whether the data are in memory.
+/// The state of the page cache.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cache {
-    /// As they are.
+    /// Leave the page cache as it is.
     Warm,
-    /// The machine's page cache is dropped first.
+    /// Drop the page cache first.
     Cold,
-    /// First cold, then once more.
+    /// One cold pass, then one warm pass.
     Both,
 }
 
-/// A kind of acknowledgement and its part of the load.
+/// An `acks` value and its share of the load.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Share {
-    /// The kind.
+    /// The `acks` value.
     pub acks: Acks,
-    /// Its part, in proportion to the other parts.
+    /// The weight, relative to the other shares.
     pub part: u32,
 }
 
@@ -537,7 +536,7 @@ impl FromStr for Share {
         };
         match part.parse() {
             Ok(part) if (1..=1_000_000).contains(&part) => Ok(Share { acks, part }),
-            _ => Err(format!("\"{text}\": the part is not a whole number between 1 and 1,000,000")),
+            _ => Err(format!("\"{text}\": the part must be an integer between 1 and 1,000,000")),
         }
     }
 }
@@ -558,7 +557,7 @@ fn as_map<S: Serializer>(pairs: &[(String, String)], serializer: S) -> Result<S:
     serializer.collect_map(pairs.iter().map(|(key, value)| (key, value)))
 }
 
-/// Results are passed on.
+/// Redacts secrets, because result files are shared.
 fn as_map_without_secrets<S: Serializer>(
     pairs: &[(String, String)],
     serializer: S,
@@ -580,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_those_of_the_first_report() {
+    fn defaults_are_stable() {
         let Command::Produce(args) = Cli::parse_from(["chronik-bench", "produce"]).command else { panic!() };
         let settings = serde_json::to_value(&args).unwrap();
         for (name, value) in [
@@ -598,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn combinations_that_cannot_be_are_refused() {
+    fn invalid_combinations_are_rejected() {
         let refused = |args: &[&str]| {
             let all = ["chronik-bench", "produce"].iter().chain(args);
             Cli::try_parse_from(all).is_err()

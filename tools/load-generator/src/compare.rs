@@ -9,23 +9,23 @@ use clap::Args;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// What `compare` takes.
+/// Arguments of `compare`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     chronik-bench compare before.json after.json\n  \
     chronik-bench compare a1.json,a2.json,a3.json b1.json,b2.json,b3.json\n  \
     chronik-bench compare before/ after/ --json")]
 pub struct CompareArgs {
-    /// Result files of the first: a file, several with commas between them, or a folder.
+    /// The first set of results: a file, a comma-separated list of files, or a directory.
     #[arg(value_name = "A")]
     first: String,
-    /// Result files of the second.
+    /// The second set of results.
     #[arg(value_name = "B")]
     second: String,
-    /// Compares runs of different settings or machines, too.
+    /// Compares runs even if their settings or machines differ.
     #[arg(long)]
     force: bool,
-    /// JSON instead of the table.
+    /// Prints JSON instead of a table.
     #[arg(long)]
     json: bool,
 }
@@ -34,17 +34,18 @@ pub struct CompareArgs {
 struct Comparison<'a> {
     first: &'a str,
     second: &'a str,
-    /// What the runs do not have in common; only with `--force`.
+    /// Differences in settings or machine; non-empty only with `--force`.
     differences: Vec<String>,
-    /// How likely runs of the same thing are to lie apart like that by chance.
+    /// The probability that two sets of identical runs do not overlap by chance.
     chance: f64,
     lines: Vec<Line>,
 }
 
-/// Compares and prints.
+/// Compares the results and prints the comparison.
 ///
 /// # Errors
-/// A file is no result, or the runs may not be compared.
+///
+/// A file is not a result, or the runs are not comparable.
 pub fn run(args: &CompareArgs) -> Result<bool> {
     let (first, second) = (load(&args.first)?, load(&args.second)?);
     let mut differing = Vec::new();
@@ -59,7 +60,7 @@ pub fn run(args: &CompareArgs) -> Result<bool> {
     }
     if !differing.is_empty() && !args.force {
         bail!(
-            "the runs are of different settings or machines, so a difference would say nothing (--force compares them all the same):\n  {}",
+            "cannot compare runs with different settings or machines (--force overrides this):\n  {}",
             differing.join("\n  ")
         );
     }
@@ -95,15 +96,15 @@ fn load(given: &str) -> Result<Vec<RunResult>> {
         }
     }
     paths.sort();
-    ensure!(!paths.is_empty(), "{given}: no result file there (files that end in .json)");
+    ensure!(!paths.is_empty(), "{given} contains no result files (*.json)");
     paths.iter().map(|path| read(path)).collect()
 }
 
-/// One result file.
+/// Reads one result file.
 pub fn read(path: &Path) -> Result<RunResult> {
     let text = read_text(path).with_context(|| format!("reading {}", path.display()))?;
     let run: RunResult = serde_json::from_str(&text)
-        .with_context(|| format!("{} is no result file of chronik-bench", path.display()))?;
+        .with_context(|| format!("{} is not a chronik-bench result file", path.display()))?;
     ensure!(
         run.schema == SCHEMA,
         "{} has schema {:?}; this version reads {SCHEMA:?}",
@@ -142,17 +143,18 @@ fn print(comparison: &Comparison<'_>, fewest: usize) {
     }
     if fewest < RUNS_NEEDED {
         print::line(format_args!(
-            "{RUNS_NEEDED} runs of each are needed before a difference can be told from noise."
+            "At least {RUNS_NEEDED} runs per side are needed to distinguish a difference from noise."
         ));
     } else {
         print::line(format_args!(
-            "\"No difference\": the runs overlap. Runs of the same thing lie apart by chance in {:.1} % of cases.",
+            "\"No difference\" means that the ranges overlap. Identical setups fail to overlap by chance \
+             in {:.1} % of cases.",
             comparison.chance * 100.0
         ));
     }
 }
 
-/// Three or four digits that matter.
+/// Formats a number with at least three significant digits, or two decimals below 1.
 pub fn number(value: f64) -> String {
     match value.abs() {
         v if v >= 1000.0 => {

@@ -1,11 +1,11 @@
-//! Whether two sets of runs differ by more than noise, and whether they may be compared at all.
+//! Decides whether two sets of runs are comparable, and whether they differ by more than noise.
 
 use crate::result::{RunResult, Stream};
 use serde::Serialize;
 use serde_json::Value;
 
-/// Settings that say where a run went or what it left, not what it did.
-const OF_NO_MATTER: &[&str] = &[
+/// Settings that affect only the target or the output of a run, not its workload.
+const IGNORED_SETTINGS: &[&str] = &[
     "bootstrap-server",
     "disk-probe",
     "generator-ceiling",
@@ -20,24 +20,24 @@ const OF_NO_MATTER: &[&str] = &[
     "topic",
 ];
 
-/// Runs of each side that a verdict needs.
+/// The minimum number of runs per side for a verdict.
 pub const RUNS_NEEDED: usize = 3;
 
-/// Smallest, middle and largest of some runs' values.
+/// The minimum, median and maximum of a figure over several runs.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Spread {
-    /// How many values.
+    /// The number of values.
     pub runs: usize,
-    /// The smallest.
+    /// The minimum.
     pub min: f64,
-    /// The middle one; of an even number, between the two in the middle.
+    /// The median; for an even count, the mean of the two middle values.
     pub median: f64,
-    /// The largest.
+    /// The maximum.
     pub max: f64,
 }
 
 impl Spread {
-    /// `None` of nothing.
+    /// Returns the spread of `values`, or `None` if there are none.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -46,13 +46,13 @@ impl Spread {
         Some(Self { runs: sorted.len(), min, median: (low + high) / 2.0, max })
     }
 
-    /// True where some value of the one lies among the values of the other.
+    /// Returns whether the two ranges overlap.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.min <= other.max && other.min <= self.max
     }
 }
 
-/// What may be said of two spreads.
+/// The result of comparing two spreads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -62,12 +62,12 @@ pub enum Verdict {
     Lower,
     /// The runs overlap.
     NoDifference,
-    /// Fewer than [`RUNS_NEEDED`] runs of one of them.
+    /// One side has fewer than [`RUNS_NEEDED`] runs.
     TooFewRuns,
 }
 
 impl Verdict {
-    /// Of the second against the first.
+    /// Compares `second` with `first`.
     pub fn of(first: &Spread, second: &Spread) -> Self {
         if first.runs < RUNS_NEEDED || second.runs < RUNS_NEEDED {
             Verdict::TooFewRuns
@@ -81,23 +81,23 @@ impl Verdict {
     }
 }
 
-/// How likely it is that so many runs of the same thing lie apart by chance, in one direction or the other.
+/// Returns the probability that two sets of identical runs do not overlap, in either direction.
 pub fn chance(first: usize, second: usize) -> f64 {
     // All orders are equally likely; two of them keep the sets apart.
     let orders = (1..=second).fold(1.0, |orders, k| orders * (first + k) as f64 / k as f64);
     (2.0 / orders).min(1.0)
 }
 
-/// Something that runs are compared by.
+/// A metric by which runs are compared.
 pub struct Figure {
-    /// Its name and unit.
+    /// The name and unit.
     pub name: &'static str,
-    /// True where more is better.
+    /// Whether a higher value is better.
     pub more_is_better: bool,
     value: fn(&RunResult, &Stream) -> Option<f64>,
 }
 
-/// All figures, in the order in which they are shown.
+/// All figures, in display order.
 pub const FIGURES: &[Figure] = &[
     Figure { name: "msg/s", more_is_better: true, value: |_, stream| Some(stream.messages_per_second) },
     Figure {
@@ -138,15 +138,15 @@ pub struct Line {
     pub first: Spread,
     /// The second.
     pub second: Spread,
-    /// The second's median over the first's.
+    /// The second median divided by the first.
     pub ratio: f64,
-    /// What may be said.
+    /// The result of the comparison.
     pub verdict: Verdict,
-    /// True where the second is better by more than noise, false where it is worse by that.
+    /// Whether the second side is better or worse; `None` if the difference is within the noise.
     pub better: Option<bool>,
 }
 
-/// All figures that both sides have.
+/// Compares all figures that both sides have.
 pub fn compare(first: &[RunResult], second: &[RunResult]) -> Vec<Line> {
     let mut lines = Vec::new();
     for name in first.first().map(|run| run.streams.as_slice()).unwrap_or_default().iter().map(|s| &s.name) {
@@ -173,7 +173,7 @@ pub fn compare(first: &[RunResult], second: &[RunResult]) -> Vec<Line> {
     lines
 }
 
-/// One figure of one stream over some runs; `None` where no run has it.
+/// Returns the spread of a figure for one stream, or `None` if no run has it.
 pub fn spread(runs: &[RunResult], stream: &str, figure: &Figure) -> Option<Spread> {
     let of_run = |run: &RunResult| {
         run.streams.iter().find(|found| found.name == stream).and_then(|found| (figure.value)(run, found))
@@ -181,7 +181,7 @@ pub fn spread(runs: &[RunResult], stream: &str, figure: &Figure) -> Option<Sprea
     Spread::of(&runs.iter().filter_map(of_run).collect::<Vec<_>>())
 }
 
-/// Where the second run was made otherwise than the first, or elsewhere: a sentence for each difference.
+/// Describes each difference in settings or machine between two runs.
 pub fn differences(first: &RunResult, second: &RunResult) -> Vec<String> {
     let mut found = Vec::new();
     let mut check = |what: &str, one: String, other: String| {
@@ -192,7 +192,7 @@ pub fn differences(first: &RunResult, second: &RunResult) -> Vec<String> {
     check("command", first.command.clone(), second.command.clone());
     let names =
         first.settings.keys().chain(second.settings.keys().filter(|k| !first.settings.contains_key(*k)));
-    for name in names.filter(|name| !OF_NO_MATTER.contains(&name.as_str())) {
+    for name in names.filter(|name| !IGNORED_SETTINGS.contains(&name.as_str())) {
         check(&format!("--{name}"), shown(first.settings.get(name)), shown(second.settings.get(name)));
     }
     check("seconds of warm-up", first.warmup_seconds.to_string(), second.warmup_seconds.to_string());
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_named_and_where_it_went_is_not() {
+    fn workload_differences_are_reported_and_output_settings_ignored() {
         let (one, mut other) = (run(1.0, 1.0), run(2.0, 1.0));
         assert_eq!(differences(&one, &other), Vec::<String>::new());
         other.settings.insert("acks".to_owned(), "all".into());

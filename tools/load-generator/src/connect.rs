@@ -1,14 +1,14 @@
-//! `connect`: opens connections as every client does, with TLS and a user if there is one, and hangs up.
+//! `connect`: opens and closes connections, with TLS and authentication if configured.
 //!
-//! librdkafka has no part in it: it keeps its connections. Each TLS handshake is a whole one.
+//! This command does not use librdkafka, which keeps its connections open. Every TLS handshake is a full one.
 
 use crate::args::Output;
 use crate::histogram::Latencies;
 use crate::progress::Live;
 use crate::result::Stream;
-use crate::scenario::{Found, TICK, Watched, counted, until_next_second};
+use crate::scenario::{Monitors, ScenarioResult, TICK, counted, until_next_second};
 use crate::security::SecurityArgs;
-use crate::tally::{Answer, Board, Gathered, second_of};
+use crate::tally::{CollectedSamples, Completion, LoadCounters, second_of};
 use crate::units::{Span, rate, servers};
 use crate::window::Window;
 use crate::{hlog, interrupt, server, session, verdict};
@@ -20,29 +20,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Pause after a connection that was refused: the next one would be, too.
+/// Backoff after a failed connection, because the next attempt would fail too.
 const REFUSED: Duration = Duration::from_millis(20);
 
-/// What `connect` takes.
+/// Arguments of `connect`.
 #[derive(Args, Serialize, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub struct ConnectArgs {
-    /// Broker addresses, HOST:PORT[,…]; connections go to them in turn.
+    /// Broker addresses, HOST:PORT[,…], used round-robin.
     #[arg(long, visible_alias = "bootstrap", default_value = "localhost:9092", value_name = "ADDRESSES", value_parser = servers)]
     bootstrap_server: String,
     #[command(flatten)]
     #[serde(flatten)]
     security: SecurityArgs,
-    /// Connections that are being opened at any time, at most.
+    /// Maximum number of concurrent connection attempts.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     concurrency: u32,
-    /// Open loop: connections a second; the time of each counts from when it was due.
+    /// Open loop: connections per second. Latency starts at the scheduled time.
     #[arg(long, value_parser = rate, allow_negative_numbers = true)]
     rate: Option<f64>,
-    /// Load before the measurement.
+    /// Warm-up time.
     #[arg(long, default_value = "1s", value_name = "DURATION")]
     warmup: Span,
-    /// Length of the measurement.
+    /// Duration of the measurement.
     #[arg(long, default_value = "10s", value_name = "DURATION")]
     duration: Span,
     #[command(flatten)]
@@ -50,19 +50,19 @@ pub struct ConnectArgs {
     output: Output,
 }
 
-/// Opens connections; false when one could not be opened.
+/// Runs the load. Returns false if any connection failed.
 pub fn run(args: &ConnectArgs) -> Result<bool> {
     session::check_duration(args.duration.0)?;
     interrupt::listen();
     let security = args.security.settings()?.load()?.without_resumption();
-    let server = server::ask(&args.bootstrap_server, &security)?;
+    let server = server::probe(&args.bootstrap_server, &security)?;
     let mut result = session::opened("connect", args, &args.output, args.warmup.0)?;
     let load = Arc::new(Load {
         addresses: chronik_base::parse_servers(&args.bootstrap_server)?,
         options: server::options(&security),
         rate: args.rate,
         window: Window::new(),
-        board: Board::new(args.concurrency as usize, false)?,
+        board: LoadCounters::new(args.concurrency as usize, false)?,
         taken: AtomicU64::new(0),
         lag: Mutex::new(Latencies::new()?),
     });
@@ -89,21 +89,21 @@ pub fn run(args: &ConnectArgs) -> Result<bool> {
     session::deliver(&result, &args.output)
 }
 
-/// What all who connect share.
+/// State shared by the workers.
 struct Load {
     addresses: Vec<String>,
     options: Options,
     rate: Option<f64>,
     window: Window,
-    board: Board,
-    /// Connections that somebody has begun with.
+    board: LoadCounters,
+    /// The number of connections that workers have claimed.
     taken: AtomicU64,
-    /// How late connections began although somebody was free for them.
+    /// How late connections started although a worker was free.
     lag: Mutex<Latencies>,
 }
 
 impl Load {
-    /// Opens one connection after the other until the measurement is over.
+    /// Opens connections sequentially until the measurement ends.
     async fn connect(&self, worker: usize) {
         loop {
             let number = self.taken.fetch_add(1, Ordering::Relaxed);
@@ -114,8 +114,8 @@ impl Load {
             let (now_ns, measured) = (self.window.now(), self.window.counts(begun_ns));
             match outcome {
                 Ok(_) => {
-                    let answer = Answer { begun_ns, now_ns, bytes: 0, measured };
-                    self.board.tally(worker).answered(&answer);
+                    let completion = Completion { begun_ns, now_ns, bytes: 0, measured };
+                    self.board.tally(worker).record(&completion);
                 }
                 Err(reason) => {
                     self.board.tally(worker).failed(reason, measured);
@@ -125,7 +125,7 @@ impl Load {
         }
     }
 
-    /// Waits until a connection is due, and returns when that was; none after the end.
+    /// Waits until a connection is due and returns its scheduled time, or `None` after the end.
     async fn wait_for(&self, number: u64) -> Option<u64> {
         let now = self.window.now();
         let Some(rate) = self.rate else { return (now < self.window.end()).then_some(now) };
@@ -141,7 +141,7 @@ impl Load {
         (self.window.now() < self.window.end()).then_some(due)
     }
 
-    /// Counts the connections that were due while all who could open them were busy to the end.
+    /// Counts the connections that were due but never started, because all workers were busy.
     fn count_unsent(&self) {
         let Some(rate) = self.rate else { return };
         let window = &self.window;
@@ -156,15 +156,15 @@ impl Load {
     }
 }
 
-fn measure(args: &ConnectArgs, load: &Arc<Load>) -> Result<Found> {
+fn measure(args: &ConnectArgs, load: &Arc<Load>) -> Result<ScenarioResult> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let Output { server_pids, server_metrics, .. } = &args.output;
     let window = &load.window;
-    let mut found = Found::default();
-    let mut gathered = Gathered::new(args.output.hlog.is_some())?;
+    let mut found = ScenarioResult::default();
+    let mut gathered = CollectedSamples::new(args.output.hlog.is_some())?;
     let mut live = Live::new("connect", args.warmup.0 + args.duration.0);
-    // Servers are watched from before the load on, so that a wrong process id ends the run at its beginning.
-    let mut watched = Watched::start(server_pids, server_metrics)?;
+    // Start monitoring before the load, so that a wrong process id fails the run immediately.
+    let mut watched = Monitors::start(server_pids, server_metrics)?;
     window.open(args.warmup.0, args.duration.0);
     found.measured_from = Some(SystemTime::now() + args.warmup.0);
     let workers: Vec<_> = (0..args.concurrency as usize)
@@ -184,7 +184,7 @@ fn measure(args: &ConnectArgs, load: &Arc<Load>) -> Result<Found> {
         }
         if now >= window.start() && !is_measuring {
             is_measuring = true;
-            watched = Watched::start(server_pids, server_metrics)?;
+            watched = Monitors::start(server_pids, server_metrics)?;
         }
         if second_of(window, now) > second {
             gathered.gather(&load.board, second)?;
@@ -202,7 +202,10 @@ fn measure(args: &ConnectArgs, load: &Arc<Load>) -> Result<Found> {
     let lag = load.lag.lock().unwrap_or_else(PoisonError::into_inner);
     let (loop_kind, latency_from) = match args.rate {
         Some(_) => ("rate", "when a connection was due"),
-        None => ("closed", "the first packet (closed loop: a broker that stalls is not asked meanwhile)"),
+        None => (
+            "closed",
+            "the first packet (closed loop: while the broker stalls, nothing is sent that could show it)",
+        ),
     };
     let stream = Stream {
         name: "connect".to_owned(),
@@ -224,8 +227,7 @@ fn failures(streams: &[Stream]) -> Vec<String> {
 
 fn too_slow(stream: &Stream) -> Option<String> {
     let (unsent, rate) = (stream.counts.unsent, stream.target_rate?);
-    let warning = format!(
-        "{unsent} connections were due and not opened: {rate:.0} a second are more than there can be"
-    );
+    let warning =
+        format!("{unsent} scheduled connections were never opened: {rate:.0} per second is not sustainable");
     (unsent > 0).then_some(warning)
 }

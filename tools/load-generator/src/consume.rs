@@ -1,4 +1,4 @@
-//! `consume`: groups that read what is there, or the tail.
+//! `consume`: consumer groups that read a topic from the start or at the tail.
 
 use crate::args::{Cache, ConsumeArgs, From, Sending};
 use crate::machine::ProcessorWatch;
@@ -6,9 +6,9 @@ use crate::procfs::Watch;
 use crate::producers::Pace;
 use crate::readers::{Group, ReadSpec};
 use crate::result::Stream;
-use crate::scenario::{self, Found, counted};
+use crate::scenario::{self, ScenarioResult, counted};
 use crate::session::{self, Session};
-use crate::tally::{Gathered, second_of};
+use crate::tally::{CollectedSamples, second_of};
 use crate::units::Span;
 use crate::window::Window;
 use crate::{fill, interrupt, progress, together, verdict};
@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(20);
-/// Reading what is there has no end in time.
+/// Reading existing messages has no time limit.
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
-/// Reads; false when something was lost or corrupt.
+/// Runs the load. Returns false if a message was lost or corrupt.
 pub fn run(args: &ConsumeArgs) -> Result<bool> {
     match args.from {
         From::Earliest => earliest(args),
@@ -43,13 +43,13 @@ fn tail(args: &ConsumeArgs) -> Result<bool> {
     session::check(&args.content, &sending(), &[args.acks], args.rate, true)?;
     session::check_duration(args.duration.0)?;
     if args.cache != Cache::Warm {
-        bail!("--cache goes with --from earliest: the tail is never cold");
+        bail!("--cache requires --from earliest: the tail is never cold");
     }
     if args.transactions.transactional {
-        bail!("--transactional goes with --from earliest; `e2e --transactional` reads at the tail");
+        bail!("--transactional requires --from earliest; `e2e --transactional` reads at the tail");
     }
     if args.rate.is_none() && !args.target.use_existing {
-        bail!("--from tail: a topic made for the run stays empty; add --rate to produce, or --use-existing");
+        bail!("--from tail: a new topic would stay empty; add --rate to produce, or --use-existing");
     }
     let session = Session::begin("consume", args, &args.target, &args.output, args.warmup.0)?;
     session.require(true, false, &args.content)?;
@@ -66,7 +66,7 @@ fn tail(args: &ConsumeArgs) -> Result<bool> {
 fn earliest(args: &ConsumeArgs) -> Result<bool> {
     session::check(&args.content, &sending(), &[], None, true)?;
     if args.rate.is_some() {
-        bail!("--rate goes with --from tail; from the earliest, a topic made for the run is filled first");
+        bail!("--rate requires --from tail; with --from earliest, a new topic is filled first");
     }
     let session = Session::begin("consume", args, &args.target, &args.output, Duration::ZERO)?;
     let transactions = args.transactions.pace(fill::ACKS)?;
@@ -78,18 +78,14 @@ fn earliest(args: &ConsumeArgs) -> Result<bool> {
     }
     let present = present(&session)?;
     if present < args.messages {
-        bail!(
-            "topic {} holds {present} messages; {} are wanted (--messages)",
-            args.target.topic,
-            args.messages
-        );
+        bail!("topic {} has {present} messages, but --messages is {}", args.target.topic, args.messages);
     }
     let passes: &[(&str, bool)] = match args.cache {
         Cache::Warm => &[("consume", false)],
         Cache::Cold => &[("consume", true)],
         Cache::Both => &[("cold", true), ("warm", false)],
     };
-    let mut all = Found::default();
+    let mut all = ScenarioResult::default();
     for (name, cold) in passes {
         if *cold {
             drop_page_cache()?;
@@ -111,8 +107,8 @@ fn present(session: &Session) -> Result<u64> {
     Ok(present)
 }
 
-/// One pass of all groups over the topic.
-fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut Found) -> Result<()> {
+/// Runs one pass of all groups over the topic.
+fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut ScenarioResult) -> Result<()> {
     let window = Arc::new(Window::new());
     let spec = ReadSpec {
         members: args.readers.consumers as usize,
@@ -136,7 +132,7 @@ fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut Found) -> R
         let id = format!("chronik-bench-{:016x}-{pass}-{group}", session.run);
         groups.push(Group::start(&spec, &session.topic, &id, &window)?);
     }
-    let mut gathered = groups.iter().map(|_| Gathered::new(false)).collect::<Result<Vec<_>>>()?;
+    let mut gathered = groups.iter().map(|_| CollectedSamples::new(false)).collect::<Result<Vec<_>>>()?;
     let wanted = args.messages * u64::from(args.readers.groups);
     let bar = progress::bar(wanted, "{prefix} {wide_bar} {human_pos}/{human_len} {per_sec}");
     bar.set_prefix(pass.to_owned());
@@ -152,7 +148,7 @@ fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut Found) -> R
             }
             second = now;
         }
-        if groups.iter().any(|group| !done(group) && group.quiet_for() > args.patience.0) {
+        if groups.iter().any(|group| !done(group) && group.quiet_for() > args.timeout.0) {
             break;
         }
     }
@@ -173,14 +169,14 @@ fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut Found) -> R
         let missing = args.messages.saturating_sub(received.get(index).copied().unwrap_or(0));
         if missing > 0 && !all.interrupted {
             all.failures.push(format!(
-                "{name}: {missing} of {} messages did not come within {} (--patience)",
-                args.messages, args.patience
+                "{name}: {missing} of {} messages did not arrive within {} (--timeout)",
+                args.messages, args.timeout
             ));
         }
         let stream = finish(&name, &mut group, &mut gathered, &window, second, session, all)?;
         all.streams.push(stream);
     }
-    // Of two passes, what was used is that of the second one.
+    // With two passes, resource usage is that of the second.
     let messages = all.streams.iter().skip(before_this_pass).map(|stream| stream.messages).sum();
     all.server_cpu_us_per_message = verdict::cpu_per_message(&all.servers, &all.metrics, messages);
     all.processor_time = watched.2.finish();
@@ -191,11 +187,11 @@ fn read(args: &ConsumeArgs, session: &Session, pass: &str, all: &mut Found) -> R
 fn finish(
     name: &str,
     group: &mut Group,
-    gathered: &mut Gathered,
+    gathered: &mut CollectedSamples,
     window: &Window,
     second: i64,
     session: &Session,
-    all: &mut Found,
+    all: &mut ScenarioResult,
 ) -> Result<Stream> {
     let seen = group.finish(&session.topic)?;
     gathered.gather(&group.board(), second)?;
@@ -204,7 +200,7 @@ fn finish(
     stream.kind = "consume".to_owned();
     stream.loop_kind = "read".to_owned();
     stream.latency_from = "none".to_owned();
-    // What was written before has no latency to speak of.
+    // Latency is meaningless for messages that were written earlier.
     stream.latency = None;
     for second in &mut stream.series {
         (second.p50_ms, second.p99_ms, second.max_ms) = (0.0, 0.0, 0.0);

@@ -1,7 +1,7 @@
-//! Producing a known number of messages in bulk.
+//! `fill`: produces a known number of messages in bulk.
 
 use crate::args::{Acks, FillArgs, Output, Sending};
-use crate::maker::Maker;
+use crate::maker::MessageBuilder;
 use crate::producers::{Load, Pace};
 use crate::session::{self, Session};
 use crate::topic;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What is to be read back is acknowledged by all.
+/// Messages that will be read back must be on all in-sync replicas.
 pub const ACKS: Acks = Acks::All;
 const FLUSH_WITHIN: Duration = Duration::from_secs(120);
 
@@ -32,7 +32,7 @@ struct FillReport {
     seconds: f64,
 }
 
-/// Large batches from one producer.
+/// Returns the settings for large batches from one producer.
 pub fn sending() -> Sending {
     Sending {
         concurrency: 1,
@@ -44,7 +44,7 @@ pub fn sending() -> Sending {
     }
 }
 
-/// Creates the topic, fills it, and leaves it there.
+/// Creates and fills the topic, and keeps it.
 pub fn run(args: &FillArgs) -> Result<bool> {
     session::check(&args.content, &sending(), &[ACKS], None, false)?;
     let target = topic::to_keep(&args.target);
@@ -77,7 +77,7 @@ pub fn run(args: &FillArgs) -> Result<bool> {
     Ok(true)
 }
 
-/// Counts what could not be delivered.
+/// Counts delivery failures.
 #[derive(Default)]
 struct Failures(AtomicU64);
 
@@ -96,15 +96,15 @@ impl ProducerContext for Failures {
 
 fn commit(producer: &BaseProducer<Failures>) -> Result<()> {
     let started = Instant::now();
-    // The library itself would look every 100 ms.
+    // librdkafka's own wait polls only every 100 ms.
     while producer.in_flight_count() > 0 && started.elapsed() < FLUSH_WITHIN {
         producer.poll(Duration::from_millis(1));
     }
-    producer.commit_transaction(FLUSH_WITHIN).context("committing what the topic is filled with")
+    producer.commit_transaction(FLUSH_WITHIN).context("committing the transaction that fills the topic")
 }
 
-/// Produces so many messages and waits until all are acknowledged, and committed if the load is in
-/// transactions.
+/// Produces `messages` messages and waits until all are acknowledged, and committed if the load is
+/// transactional.
 pub fn produce(load: &Load, messages: u64) -> Result<()> {
     let mut config = load.config.clone();
     let transaction = match load.pace {
@@ -115,13 +115,13 @@ pub fn produce(load: &Load, messages: u64) -> Result<()> {
         config.set("transactional.id", format!("chronik-bench-{:016x}-fill", load.content.run));
     }
     let producer: BaseProducer<Failures> =
-        config.create_with_context(Failures::default()).context("making the producer")?;
+        config.create_with_context(Failures::default()).context("creating the producer")?;
     if transaction.is_some() {
         producer.init_transactions(FLUSH_WITHIN).context("filling the topic in transactions")?;
         producer.begin_transaction().context("filling the topic in transactions")?;
     }
     let window = Window::new();
-    let mut maker = Maker::new(load.content.clone(), load.first_producer);
+    let mut maker = MessageBuilder::new(load.content.clone(), load.first_producer);
     let bar = progress::bar(messages, "    fill {wide_bar} {human_pos}/{human_len} {per_sec}");
     let mut sent = 0u64;
     while sent < messages {

@@ -1,4 +1,4 @@
-//! How soon a broker that is starting takes its first write.
+//! `first-write`: measures how soon a starting broker accepts a write.
 
 use crate::args::FirstWriteArgs;
 use crate::{print, topic};
@@ -17,7 +17,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 #[derive(Serialize)]
 struct FirstWriteReport {
     kind: &'static str,
-    /// When the port took a connection and when the write was acknowledged, in milliseconds since 1970.
+    /// When the port accepted a connection and when the write was acknowledged, in milliseconds since the
+    /// Unix epoch.
     port_open_epoch_ms: f64,
     acknowledged_epoch_ms: f64,
 }
@@ -25,24 +26,24 @@ struct FirstWriteReport {
 /// Waits for the port, then creates the topic and writes one message with acks=all.
 pub fn run(args: &FirstWriteArgs) -> Result<bool> {
     let started = Instant::now();
-    // What can't be is not tried again and again.
+    // Fail on an invalid configuration now, instead of retrying it.
     topic::client_config(&args.target)?;
     while !accepts(&args.target.bootstrap_server) {
-        if started.elapsed() > args.patience.0 {
+        if started.elapsed() > args.timeout.0 {
             bail!(
-                "{} takes no connection within {} s (--patience)",
+                "{} did not accept a connection within {} s (--timeout)",
                 args.target.bootstrap_server,
-                args.patience.0.as_secs()
+                args.timeout.0.as_secs()
             );
         }
         std::thread::sleep(Duration::from_millis(1));
     }
     let port_open_epoch_ms = epoch_ms();
-    // A broker that has just opened its port may not answer yet; a failed attempt is tried again at once.
+    // A broker that has just opened its port may not respond yet, so retry quickly.
     loop {
         match attempt(args) {
             Ok(()) => break,
-            Err(error) if started.elapsed() > args.patience.0 => return Err(error),
+            Err(error) if started.elapsed() > args.timeout.0 => return Err(error),
             Err(_) => std::thread::sleep(Duration::from_millis(5)),
         }
     }
@@ -65,22 +66,22 @@ fn accepts(bootstrap: &str) -> bool {
     addresses.into_iter().any(|address| TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok())
 }
 
-/// Keeps the answer to the one message.
+/// Stores the delivery report of the single message.
 #[derive(Default)]
-struct Answer(Mutex<Option<Result<(), KafkaError>>>);
+struct DeliveryReport(Mutex<Option<Result<(), KafkaError>>>);
 
-impl ClientContext for Answer {
+impl ClientContext for DeliveryReport {
     fn error(&self, _error: KafkaError, _reason: &str) {}
     fn log(&self, _level: RDKafkaLogLevel, _facility: &str, _message: &str) {}
 }
 
-impl ProducerContext for Answer {
+impl ProducerContext for DeliveryReport {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        let answer = result.as_ref().map(|_| ()).map_err(|(error, _)| error.clone());
+        let report = result.as_ref().map(|_| ()).map_err(|(error, _)| error.clone());
         if let Ok(mut slot) = self.0.lock() {
-            *slot = Some(answer);
+            *slot = Some(report);
         }
     }
 }
@@ -90,8 +91,8 @@ fn attempt(args: &FirstWriteArgs) -> Result<()> {
     let mut config = topic::client_config(&args.target)?;
     config.set("acks", "all").set("linger.ms", "0");
     topic::apply_settings(&mut config, &args.target);
-    let producer: BaseProducer<Answer> =
-        config.create_with_context(Answer::default()).context("making the producer")?;
+    let producer: BaseProducer<DeliveryReport> =
+        config.create_with_context(DeliveryReport::default()).context("creating the producer")?;
     let record: BaseRecord<'_, [u8], [u8]> =
         BaseRecord::to(&args.target.topic).partition(0).payload(b"first");
     producer.send(record).map_err(|(error, _)| error).context("queueing the first message")?;
@@ -99,8 +100,8 @@ fn attempt(args: &FirstWriteArgs) -> Result<()> {
         producer.poll(Duration::from_millis(1));
     }
     match producer.context().0.lock().ok().and_then(|mut slot| slot.take()) {
-        Some(answer) => answer.context("the first message"),
-        None => bail!("the first message got no answer"),
+        Some(report) => report.context("producing the first message"),
+        None => bail!("the first message got no response"),
     }
 }
 

@@ -1,5 +1,4 @@
-//! Latencies in microseconds with three significant digits; the range grows with what comes, so nothing is
-//! clipped.
+//! Latency histograms in microseconds, with three significant digits. They resize, so no value is clipped.
 
 use crate::result::Latency;
 use anyhow::{Context, Result, anyhow};
@@ -8,57 +7,56 @@ use base64::engine::general_purpose::STANDARD;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 
-/// A growing set of latencies.
+/// An auto-resizing histogram of latencies.
 #[derive(Clone)]
 pub struct Latencies(Histogram<u64>);
 
 impl Latencies {
-    /// An empty set.
+    /// Creates an empty histogram.
     pub fn new() -> Result<Self> {
-        Ok(Self(Histogram::new(3).context("making a histogram")?))
+        Ok(Self(Histogram::new(3).context("creating a histogram")?))
     }
 
-    /// Adds one latency. Less than a microsecond counts as one.
+    /// Records a latency. Values below a microsecond are rounded up.
     pub fn record(&mut self, latency_ns: u64) {
         let us = (latency_ns / 1000).max(1);
-        // It grows as far as memory goes; a value beyond that counts as the highest, so that no sample is
-        // dropped.
+        // If the histogram cannot grow, record the highest value, so that no sample is dropped.
         if self.0.record(us).is_err() {
             self.0.saturating_record(us);
         }
     }
 
-    /// Adds all of another set.
+    /// Adds all samples of another histogram.
     pub fn merge(&mut self, other: &Self) -> Result<()> {
-        self.0.add(&other.0).context("adding up histograms")
+        self.0.add(&other.0).context("merging histograms")
     }
 
-    /// Forgets everything.
+    /// Removes all samples.
     pub fn clear(&mut self) {
         self.0.reset();
     }
 
-    /// How many latencies there are.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.0.len()
     }
 
-    /// A quantile in milliseconds; 0 of an empty set.
+    /// Returns a quantile in milliseconds, or 0 if the histogram is empty.
     pub fn quantile_ms(&self, quantile: f64) -> f64 {
         if self.0.is_empty() { 0.0 } else { self.0.value_at_quantile(quantile) as f64 / 1000.0 }
     }
 
-    /// The longest in milliseconds; 0 of an empty set.
+    /// Returns the maximum in milliseconds, or 0 if the histogram is empty.
     pub fn max_ms(&self) -> f64 {
         self.0.max() as f64 / 1000.0
     }
 
-    /// The histogram itself, for an interval log.
+    /// Returns the underlying histogram, for an interval log.
     pub fn inner(&self) -> &Histogram<u64> {
         &self.0
     }
 
-    /// For the result file.
+    /// Summarizes the histogram for the result file.
     pub fn describe(&self) -> Result<Latency> {
         Ok(Latency {
             count: self.0.len(),
@@ -73,14 +71,14 @@ impl Latencies {
         })
     }
 
-    /// HdrHistogram V2, deflated, base64.
+    /// Encodes the histogram as HdrHistogram V2, deflated, in base64.
     fn encode(&self) -> Result<String> {
         let mut bytes = Vec::new();
         V2DeflateSerializer::new().serialize(&self.0, &mut bytes).context("writing a histogram")?;
         Ok(STANDARD.encode(&bytes))
     }
 
-    /// Reads what a result file holds; an error when it is no histogram.
+    /// Decodes a histogram from a result file.
     pub fn decode(text: &str) -> Result<Self> {
         let bytes = STANDARD.decode(text).context("the histogram is not base64")?;
         let read = Deserializer::new().deserialize(&mut bytes.as_slice());

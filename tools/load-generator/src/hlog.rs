@@ -1,4 +1,4 @@
-//! Interval logs: the histogram of each second, as HdrHistogram's own tools read them.
+//! Interval logs: one histogram per second, in the format of HdrHistogram's tools.
 
 use crate::histogram::Latencies;
 use anyhow::{Context, Result, anyhow};
@@ -9,29 +9,29 @@ use std::io::BufWriter;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-/// One stream's seconds.
+/// The per-second histograms of one stream.
 pub struct Intervals {
-    /// Its name, which becomes the tag of its lines.
+    /// The stream name, used as the tag of its lines.
     pub stream: String,
     /// Seconds from the start of the measurement, and their latencies.
     pub seconds: Vec<(i64, Latencies)>,
 }
 
-/// Writes the log. Values are microseconds, the line's maximum milliseconds; `start` is when the measurement
-/// began.
+/// Writes the log. Values are in microseconds, and each line's maximum in milliseconds. `start` is the start
+/// of the measurement.
 pub fn write(path: &Path, start: SystemTime, streams: &[Intervals]) -> Result<()> {
     let named = || format!("writing {} (--hlog)", path.display());
     let mut out = BufWriter::new(File::create(path).with_context(named)?);
     let mut serializer = V2DeflateSerializer::new();
     let mut log = IntervalLogWriterBuilder::new()
-        .add_comment("chronik-bench: latencies in microseconds of what began after the warm-up")
+        .add_comment("chronik-bench: latencies in microseconds of operations started after the warm-up")
         .with_start_time(start)
         .with_base_time(start)
         .with_max_value_divisor(1000.0)
         .begin_log_with(&mut out, &mut serializer)
         .with_context(named)?;
     for stream in streams {
-        // A tag holds no comma, space or line end.
+        // A tag must not contain commas, spaces or line breaks.
         let tag: String =
             stream.stream.chars().map(|c| if c.is_alphanumeric() || c == '=' { c } else { '-' }).collect();
         for (second, latencies) in &stream.seconds {

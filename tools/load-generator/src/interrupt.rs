@@ -1,4 +1,5 @@
-//! Ctrl-C (and SIGTERM): the first ends the run early, with what there is; the second ends the tool at once.
+//! Handles Ctrl-C and SIGTERM. The first signal ends the run with a partial result; the second exits
+//! immediately.
 
 use crate::print;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,12 +7,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// True once the run is to end.
+/// Returns whether the run should stop.
 pub fn requested() -> bool {
     REQUESTED.load(Ordering::Relaxed)
 }
 
-/// Listens from now on. Where the signals cannot be caught, they end the tool as usual.
+/// Installs the signal handlers. If that fails, signals terminate the process as usual.
 pub fn listen() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     let Ok(runtime) = runtime else { return };
@@ -25,7 +26,7 @@ pub fn listen() {
                     _ = terminate.recv() => {}
                 }
                 if REQUESTED.swap(true, Ordering::Relaxed) {
-                    print::note("chronik-bench: stopped at once; the topic of the run may still be there");
+                    print::note("chronik-bench: aborted; the run's topic may still exist");
                     std::process::exit(130);
                 }
             }

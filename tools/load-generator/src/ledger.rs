@@ -1,21 +1,21 @@
-//! The books of a run: which messages were acknowledged, and which of all messages came back.
+//! Tracks which messages of a run were acknowledged and which were read back.
 //!
-//! A message is known by run, producer, partition and its number within these, which counts from 0 without
-//! gaps. Both sides are one bit a message, so that a run of a hundred million messages fits in memory.
+//! A message is identified by run, producer, partition and a sequence number that starts at 0 and has no
+//! gaps. Both sets use one bit per message, so a hundred million messages fit in memory.
 
 use crate::message::{Stamp, Stamped};
 use crate::result::{Integrity, Verification};
 use std::collections::HashMap;
 
-/// Examples that a verification names.
+/// The maximum number of examples in a verification.
 const EXAMPLES: usize = 10;
 
-/// A set of numbers that begins at 0 and is mostly dense.
+/// A bit set for mostly dense numbers that start at 0.
 #[derive(Default, Clone)]
 pub struct Numbers(Vec<u64>);
 
 impl Numbers {
-    /// Adds a number; false when it was there.
+    /// Adds a number. Returns false if it was already present.
     pub fn insert(&mut self, number: u64) -> bool {
         let (word, bit) = ((number / 64) as usize, 1u64 << (number % 64));
         if word >= self.0.len() {
@@ -31,12 +31,12 @@ impl Numbers {
         }
     }
 
-    /// How many numbers there are.
+    /// Returns the size of the set.
     pub fn len(&self) -> u64 {
         self.0.iter().map(|bits| u64::from(bits.count_ones())).sum()
     }
 
-    /// The lowest number and the highest one.
+    /// Returns the lowest and highest number.
     pub fn ends(&self) -> Option<(u64, u64)> {
         let (first, low) = self.0.iter().enumerate().find(|(_, bits)| **bits != 0)?;
         let (last, high) = self.0.iter().enumerate().rfind(|(_, bits)| **bits != 0)?;
@@ -59,7 +59,7 @@ impl Numbers {
         both
     }
 
-    /// The numbers that are here and not in the other set, in order.
+    /// Returns the numbers that are not in `other`, in order.
     fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = u64> + 'a {
         self.0.iter().enumerate().flat_map(|(word, bits)| {
             let rest = bits & !other.0.get(word).copied().unwrap_or(0);
@@ -78,27 +78,27 @@ pub struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Notes one acknowledgement.
+    /// Records an acknowledgement.
     pub fn insert(&mut self, lane: Lane, sequence: u64) {
         self.lanes.entry(lane).or_default().insert(sequence);
     }
 
-    /// Adds another part of the books.
+    /// Adds the acknowledgements of another shard.
     pub fn merge(&mut self, other: &Self) {
         for (lane, numbers) in &other.lanes {
             self.lanes.entry(*lane).or_default().merge(numbers);
         }
     }
 
-    /// How many messages were acknowledged.
+    /// Returns the number of acknowledged messages.
     pub fn len(&self) -> u64 {
         self.lanes.values().map(Numbers::len).sum()
     }
 }
 
-/// Everything that came back, as one reader saw it.
+/// The messages that one consumer received.
 #[derive(Default)]
-pub struct Seen {
+pub struct ReceivedMessages {
     lanes: HashMap<(u64, Lane), LaneSeen>,
     counts: Integrity,
     corrupt_at: Vec<String>,
@@ -110,8 +110,8 @@ struct LaneSeen {
     highest: Option<u64>,
 }
 
-impl Seen {
-    /// Checks one value; if it is whole, returns its stamp, and true unless it came before.
+impl ReceivedMessages {
+    /// Verifies a value. If it is intact, returns its stamp and whether it is new.
     pub fn check(&mut self, value: &[u8], partition: i32, offset: i64) -> Option<(Stamp, bool)> {
         self.counts.checked += 1;
         let stamp = match Stamp::open(value) {
@@ -136,7 +136,7 @@ impl Seen {
         Some((stamp, new))
     }
 
-    /// Notes a message that is not what it was.
+    /// Records a corrupt message.
     pub fn corrupt(&mut self, partition: i32, offset: i64) {
         self.counts.corrupt += 1;
         if self.corrupt_at.len() < EXAMPLES {
@@ -145,7 +145,7 @@ impl Seen {
         }
     }
 
-    /// Adds what another reader of the same group saw. A message that both saw is a duplicate.
+    /// Merges the messages of another member of the group. A message that both received is a duplicate.
     pub fn merge(&mut self, other: Self) {
         for (key, lane) in other.lanes {
             let mine = self.lanes.entry(key).or_default();
@@ -163,8 +163,8 @@ impl Seen {
         self.corrupt_at.truncate(EXAMPLES);
     }
 
-    /// What was found when nothing is known of what was sent: numbers that are left out count as lost, from 0
-    /// where the partitions were read from their beginning, else from the first one seen.
+    /// Returns the integrity counts without knowing what was sent. Gaps in the sequence count as lost: from 0
+    /// if the partitions were read from the start, otherwise from the first number received.
     pub fn integrity(&self, from_zero: bool) -> Integrity {
         let mut found = self.counts;
         for lane in self.lanes.values() {
@@ -176,7 +176,7 @@ impl Seen {
         found
     }
 
-    /// How many of the run's acknowledged messages were not seen.
+    /// Returns how many of the run's acknowledged messages were not received.
     pub fn missing(&self, run: u64, acknowledged: &Acknowledged) -> u64 {
         let none = Numbers::default();
         let missing = acknowledged.lanes.iter().map(|(lane, numbers)| {
@@ -188,7 +188,8 @@ impl Seen {
         missing.sum()
     }
 
-    /// Compares with what was acknowledged. In a topic of the run's own, a foreign message is a corrupt one.
+    /// Compares the received messages with the acknowledged ones. In a topic that the run created, a foreign
+    /// message counts as corrupt.
     pub fn verify(&self, run: u64, acknowledged: &Acknowledged, own_topic: bool) -> Verification {
         let mut found = Verification {
             acknowledged: acknowledged.len(),
@@ -238,7 +239,7 @@ mod tests {
     #[test]
     fn a_lost_and_a_corrupt_record_are_found_and_named() {
         let mut acknowledged = Acknowledged::default();
-        let mut seen = Seen::default();
+        let mut seen = ReceivedMessages::default();
         for sequence in 0..1000 {
             acknowledged.insert((0, 3), sequence);
             let mut value = value(0, sequence);
@@ -251,7 +252,7 @@ mod tests {
         }
         let found = seen.verify(RUN, &acknowledged, true);
         assert!(!found.passed);
-        // The corrupt record is not there whole, so it is lost as well.
+        // The corrupt record is not intact, so it also counts as lost.
         assert_eq!((found.lost, found.corrupt, found.found), (2, 1, 998));
         assert_eq!(
             found.examples,
@@ -266,7 +267,7 @@ mod tests {
     #[test]
     fn an_intact_run_passes_with_what_was_never_acknowledged() {
         let mut acknowledged = Acknowledged::default();
-        let mut seen = Seen::default();
+        let mut seen = ReceivedMessages::default();
         for sequence in 0..10 {
             seen.check(&value(1, sequence), 0, sequence as i64);
             if sequence != 4 {
@@ -279,8 +280,8 @@ mod tests {
     }
 
     #[test]
-    fn duplicates_and_reordering_are_told_apart() {
-        let mut seen = Seen::default();
+    fn duplicates_and_reordering_are_distinguished() {
+        let mut seen = ReceivedMessages::default();
         for sequence in [0, 1, 3, 2, 2, 4] {
             seen.check(&value(0, sequence), 0, 0);
         }
@@ -290,7 +291,7 @@ mod tests {
 
     #[test]
     fn gaps_count_from_zero_or_from_the_first_seen() {
-        let mut seen = Seen::default();
+        let mut seen = ReceivedMessages::default();
         for sequence in [100, 101, 103] {
             seen.check(&value(0, sequence), 0, 0);
         }
@@ -300,7 +301,7 @@ mod tests {
 
     #[test]
     fn members_of_a_group_are_added_up() {
-        let (mut one, mut two) = (Seen::default(), Seen::default());
+        let (mut one, mut two) = (ReceivedMessages::default(), ReceivedMessages::default());
         for sequence in 0..5 {
             one.check(&value(0, sequence), 0, 0);
             two.check(&value(0, sequence + 4), 0, 0);
@@ -312,8 +313,8 @@ mod tests {
 
     #[test]
     fn a_foreign_record_spoils_only_a_topic_of_our_own() {
-        let mut seen = Seen::default();
-        seen.check(b"somebody else's", 0, 0);
+        let mut seen = ReceivedMessages::default();
+        seen.check(b"foreign value", 0, 0);
         assert!(!seen.verify(RUN, &Acknowledged::default(), true).passed);
         assert!(seen.verify(RUN, &Acknowledged::default(), false).passed);
     }

@@ -1,4 +1,4 @@
-//! The machine that the tool runs on, and how long its disk takes for a flush.
+//! Describes the local machine and measures its fsync latency.
 
 use crate::result::{DiskFlush, Machine, ProcessorTime};
 use anyhow::{Context, Result};
@@ -7,12 +7,12 @@ use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Flushes that are timed, and the longest time for all of them.
+/// The number of fsyncs to time, and the time limit for all of them.
 const FLUSHES: usize = 100;
 const FLUSHES_WITHIN: Duration = Duration::from_millis(500);
 const WRITE: usize = 4096;
 
-/// What is known without measuring.
+/// Returns the static properties of the machine.
 pub fn describe() -> Machine {
     let field = |path: &str, name: &str| {
         let text = fs::read_to_string(path).unwrap_or_default();
@@ -31,13 +31,12 @@ pub fn describe() -> Machine {
     }
 }
 
-/// Times writes with their flush in a file of the folder, which is removed again.
+/// Times writes with fsync in a temporary file in the directory.
 pub fn probe_disk(folder: &Path) -> Result<DiskFlush> {
     let path = folder.join(format!(".chronik-bench-probe-{}", std::process::id()));
     let times = time_flushes(&path);
     let _ = fs::remove_file(&path);
-    let mut times =
-        times.with_context(|| format!("timing flushes in {} (--disk-probe)", folder.display()))?;
+    let mut times = times.with_context(|| format!("timing fsync in {} (--disk-probe)", folder.display()))?;
     times.sort_unstable();
     let at = |part: f64| {
         let index = ((times.len() as f64 * part).ceil() as usize).saturating_sub(1);
@@ -55,7 +54,7 @@ pub fn probe_disk(folder: &Path) -> Result<DiskFlush> {
 
 fn time_flushes(path: &Path) -> Result<Vec<Duration>> {
     let mut file = fs::File::create(path)?;
-    // As a log that is written into space it already has: the length does not change with each flush.
+    // Preallocate like a log does, so that an fsync does not have to persist a new file length.
     file.write_all(&vec![0; WRITE * FLUSHES])?;
     file.sync_all()?;
     file.seek(SeekFrom::Start(0))?;
@@ -70,7 +69,7 @@ fn time_flushes(path: &Path) -> Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// What became of this machine's processor time between two calls.
+/// Measures the machine's CPU usage between two calls.
 pub struct ProcessorWatch(Option<Ticks>);
 
 /// Clock ticks of all cores since the machine started.
@@ -83,12 +82,12 @@ struct Ticks {
 }
 
 impl ProcessorWatch {
-    /// Begins now.
+    /// Starts measuring.
     pub fn start() -> Self {
         Self(fs::read_to_string("/proc/stat").ok().as_deref().and_then(ticks))
     }
 
-    /// The shares since the start; none where the kernel does not tell.
+    /// Returns the shares since the start, or `None` if the kernel does not report them.
     pub fn finish(&self) -> Option<ProcessorTime> {
         shares(self.0?, Self::start().0?)
     }
@@ -118,11 +117,11 @@ fn ticks(stat: &str) -> Option<Ticks> {
     Some(Ticks { idle, nice: *fields.get(1)?, stolen: *fields.get(7)?, all: fields.iter().sum() })
 }
 
-/// A time of day as `2026-11-25T03:10:00Z`.
+/// Formats a time as `2026-11-25T03:10:00Z`.
 pub fn utc(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    // Years of 400 repeat; counting them from 1 March puts the leap day last.
+    // The calendar repeats every 400 years. Starting the year on 1 March puts the leap day last.
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;

@@ -1,9 +1,9 @@
 //! `chronik-bench`: a load generator for any Kafka-compatible broker.
 //!
-//! It drives the broker through librdkafka, the client that most languages use, and never links the
-//! broker: what it measures, any client can have.
+//! It drives the broker through librdkafka, the client that most languages use, and does not link the broker.
+//! Any client can therefore achieve the measured results.
 
-// They panic where nobody reads on, as in `… | head`: print::line and print::note don't.
+// `println!` panics on a closed pipe, as in `… | head`. Use `print::line` and `print::note`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod args;

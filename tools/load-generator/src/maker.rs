@@ -1,4 +1,4 @@
-//! Makes the messages of one producer: key, partition, value and stamp.
+//! Builds the messages of one producer: key, partition, value and stamp.
 
 use crate::message::{Keys, Payloads, Sizes, Stamp};
 use crate::random::Random;
@@ -6,39 +6,39 @@ use crate::window::Window;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, ProducerContext};
 
-/// What the messages of a load are like.
+/// Describes the messages of a load.
 #[derive(Clone)]
 pub struct Content {
-    /// Topic that they go to.
+    /// The target topic.
     pub topic: String,
-    /// Its partitions.
+    /// The topic's partition count.
     pub partitions: u32,
-    /// Choice of keys.
+    /// The key generator.
     pub keys: Keys,
-    /// Choice of sizes.
+    /// The size generator.
     pub sizes: Sizes,
-    /// Choice of bytes.
+    /// The payload generator.
     pub payloads: Payloads,
-    /// True if values bear a stamp.
+    /// Whether values carry a stamp.
     pub stamped: bool,
-    /// The number of the run, for the stamps.
+    /// The run id for the stamps.
     pub run: u64,
 }
 
 /// One producer's state.
-pub struct Maker {
+pub struct MessageBuilder {
     content: Content,
     producer: u32,
     random: Random,
     /// Partition of the next message without a key.
     round: u32,
-    /// Number of the next message in each partition.
+    /// The next sequence number of each partition.
     next: Vec<u64>,
     value: Vec<u8>,
 }
 
-impl Maker {
-    /// The first message goes to a partition by the producer's number, so that many producers spread from the
+impl MessageBuilder {
+    /// Creates a builder. Its first partition depends on `producer`, so that producers are spread from the
     /// start.
     pub fn new(content: Content, producer: u32) -> Self {
         let partitions = content.partitions.max(1);
@@ -52,8 +52,8 @@ impl Maker {
         }
     }
 
-    /// Queues the next message, due at `due` nanoseconds of the run. One that the queue does not take is as
-    /// if it had never been made.
+    /// Enqueues the next message, scheduled at `due` nanoseconds into the run. A rejected message uses no
+    /// sequence number.
     pub fn send<C>(&mut self, to: &BaseProducer<C>, window: &Window, due: u64) -> Result<(), KafkaError>
     where
         C: ProducerContext<DeliveryOpaque = usize>,

@@ -1,4 +1,4 @@
-//! A server's Prometheus metrics, before and after.
+//! Scrapes a server's Prometheus metrics before and after a run.
 
 use crate::result::MetricsDelta;
 use anyhow::{Context, Result, bail};
@@ -7,21 +7,21 @@ use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(10);
-/// No page of metrics is larger.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum size of a metrics response.
 const LONGEST: u64 = 64 << 20;
 
-/// One reading of a server's metrics.
+/// One scrape of a server's metrics.
 pub struct Reading {
     url: String,
     /// Values, summed over their labels.
     values: BTreeMap<String, f64>,
-    /// Name and version, if a metric tells them.
+    /// The server's name and version, if a metric has them.
     pub software: Option<String>,
 }
 
 impl Reading {
-    /// Asks the server. Only plain HTTP is spoken.
+    /// Scrapes the server. Only plain HTTP is supported.
     pub fn take(url: &str) -> Result<Self> {
         let text = get(url).with_context(|| format!("reading --server-metrics {url}"))?;
         let mut values: BTreeMap<String, f64> = BTreeMap::new();
@@ -31,12 +31,12 @@ impl Reading {
         Ok(Self { url: url.to_owned(), values, software: software(&text) })
     }
 
-    /// Where it was asked.
+    /// Returns the scraped URL.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// What changed from this reading to a later one.
+    /// Returns the change from this scrape to a later one.
     pub fn until(&self, later: &Self) -> MetricsDelta {
         let grown = |name: &String, now: f64| now - self.values.get(name).copied().unwrap_or(0.0);
         let is_counter = |name: &str| ["_total", "_count", "_sum"].iter().any(|end| name.ends_with(end));
@@ -59,7 +59,7 @@ impl Reading {
     }
 }
 
-/// Name, labels and value of a sample.
+/// Parses the name, labels and value of a sample.
 fn parse(line: &str) -> Option<(&str, &str, f64)> {
     if line.starts_with('#') {
         return None;
@@ -78,7 +78,7 @@ fn parse(line: &str) -> Option<(&str, &str, f64)> {
     Some((name, labels, value))
 }
 
-/// `…_build_info{version="…"}`, as many servers have it.
+/// Extracts the name and version from the conventional `…_build_info{version="…"}` metric.
 fn software(text: &str) -> Option<String> {
     let (name, labels) = text.lines().filter_map(parse).find_map(|(name, labels, _)| {
         let name = name.strip_suffix("_build_info").or_else(|| name.strip_suffix("_build"))?;
@@ -90,21 +90,21 @@ fn software(text: &str) -> Option<String> {
 }
 
 fn get(url: &str) -> Result<String> {
-    let Some(rest) = url.strip_prefix("http://") else { bail!("http://HOST:PORT/PATH is wanted") };
+    let Some(rest) = url.strip_prefix("http://") else { bail!("expected http://HOST:PORT/PATH") };
     let (host, path) = rest.split_once('/').unwrap_or((rest, "metrics"));
     let with_port = if host.contains(':') { host.to_owned() } else { format!("{host}:80") };
-    let address = with_port.to_socket_addrs()?.next().context("the name has no address")?;
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    // HTTP 1.0: the answer is not in chunks and ends with the connection.
+    let address = with_port.to_socket_addrs()?.next().context("the host name did not resolve")?;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    // With HTTP 1.0, the response is not chunked and ends when the connection closes.
     let request = format!("GET /{path} HTTP/1.0\r\nHost: {host}\r\nAccept: text/plain\r\n\r\n");
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.take(LONGEST).read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("the answer is no HTTP")?;
+    let mut response = String::new();
+    stream.take(LONGEST).read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").context("the response is not HTTP")?;
     let status = head.lines().next().unwrap_or_default();
     if status.split(' ').nth(1) != Some("200") {
-        bail!("the answer is \"{status}\"");
+        bail!("unexpected response \"{status}\"");
     }
     Ok(body.to_owned())
 }
@@ -113,15 +113,15 @@ fn get(url: &str) -> Result<String> {
 mod tests {
     use super::*;
 
-    fn serve(answers: Vec<&'static str>) -> String {
+    fn serve(responses: Vec<&'static str>) -> String {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/metrics", listener.local_addr().unwrap());
         std::thread::spawn(move || {
-            for answer in answers {
+            for response in responses {
                 let (mut stream, _) = listener.accept().unwrap();
                 let mut request = [0; 1024];
                 let _ = stream.read(&mut request).unwrap();
-                stream.write_all(answer.as_bytes()).unwrap();
+                stream.write_all(response.as_bytes()).unwrap();
             }
         });
         url
@@ -144,8 +144,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_page_of_metrics_is_refused() {
-        let missing = serve(vec!["HTTP/1.0 404 Not Found\r\n\r\n"]);
+    fn invalid_metrics_responses_are_rejected() {
+        let missing = serve(vec!["HTTP/1.0 404 Not ScenarioResult\r\n\r\n"]);
         let error = format!("{:#}", Reading::take(&missing).err().unwrap());
         assert!(error.contains("404") && error.contains(&missing), "{error}");
         assert!(Reading::take("https://localhost/metrics").is_err());

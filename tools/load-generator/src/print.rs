@@ -1,4 +1,4 @@
-//! What a run found, for people; and the one line of JSON for everything else.
+//! Prints results as a table for terminals, or as one line of JSON.
 
 use crate::result::{ProcessUse, RunResult, SaturationStep, Stream};
 use anyhow::Result;
@@ -6,17 +6,17 @@ use serde::Serialize;
 use std::fmt::Display;
 use std::io::{IsTerminal, Write};
 
-/// A line on standard output. A reader who has seen enough, as `head` has, is no error.
+/// Prints a line to standard output. A closed pipe, as with `head`, is not an error.
 pub fn line(text: impl Display) {
     let _ = writeln!(std::io::stdout().lock(), "{text}");
 }
 
-/// A line on standard error, under the same rule.
+/// Prints a line to standard error, ignoring a closed pipe.
 pub fn note(text: impl Display) {
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
-/// One line of JSON on standard output.
+/// Prints one line of JSON to standard output.
 pub fn json(found: &impl Serialize) -> Result<()> {
     let mut out = std::io::stdout().lock();
     serde_json::to_writer(&mut out, found)?;
@@ -24,7 +24,7 @@ pub fn json(found: &impl Serialize) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// A step of a saturation run, as it ends, on a terminal.
+/// Prints a finished saturation step, on a terminal only.
 pub fn step(step: &SaturationStep) {
     if std::io::stderr().is_terminal() {
         note(step_line(step));
@@ -44,9 +44,9 @@ fn step_line(step: &SaturationStep) -> String {
     )
 }
 
-/// The whole result as text.
+/// Prints the result as text.
 pub fn table(result: &RunResult) {
-    // A reader that has gone away is no reason to complain.
+    // Ignore a closed pipe.
     let _ = std::io::stdout().lock().write_all(text(result).as_bytes());
 }
 
@@ -60,18 +60,18 @@ fn text(result: &RunResult) -> String {
     }
     for server in &result.servers {
         let per_message = match (result.servers.len(), result.server_cpu_us_per_message) {
-            (1, Some(us)) => format!("{us:.2} µs a message   "),
+            (1, Some(us)) => format!("{us:.2} µs/msg   "),
             _ => String::new(),
         };
         process(&format!("server {}", server.pid), server, &per_message, &mut out);
     }
     if let Some(us) = result.server_cpu_us_per_message.filter(|_| result.servers.len() != 1) {
-        out += &format!("  servers      {us:.2} µs CPU a message\n");
+        out += &format!("  servers      {us:.2} µs CPU/msg\n");
     }
     process("client", &result.client, "", &mut out);
     if let Some(flush) = &result.machine.disk_flush {
         out += &format!(
-            "  disk         {:.0} µs a flush (p99 {:.0})   {}\n",
+            "  disk         {:.0} µs per fsync (p99 {:.0})   {}\n",
             flush.p50_us, flush.p99_us, flush.folder
         );
     }
@@ -111,7 +111,7 @@ fn describe(stream: &Stream, out: &mut String) {
     *out += &match stream.kind.as_str() {
         "connect" => {
             format!(
-                "  connections  {:>12}   {:>12.0} a second\n",
+                "  connections  {:>12}   {:>12.0} per second\n",
                 stream.messages, stream.messages_per_second
             )
         }
@@ -129,7 +129,7 @@ fn describe(stream: &Stream, out: &mut String) {
     if let Some(transactions) = &stream.transactions {
         let latency = &transactions.latency;
         *out += &format!(
-            "  transactions {:>12}   {:>12.0} a second   p50 {:.2} ms   p99 {:.2} ms   max {:.2} ms\n",
+            "  transactions {:>12}   {:>12.0} per second   p50 {:.2} ms   p99 {:.2} ms   max {:.2} ms\n",
             latency.count, transactions.commits_per_second, latency.p50_ms, latency.p99_ms, latency.max_ms
         );
     }
@@ -170,9 +170,9 @@ fn describe_saturation(saturation: &crate::result::Saturation, out: &mut String)
     }
     *out += &match saturation.knee_messages_per_second {
         Some(knee) => {
-            format!("knee: {knee:.0} messages a second with p99 within {} ms\n", saturation.p99_limit_ms)
+            format!("knee: {knee:.0} msg/s with p99 within {} ms\n", saturation.p99_limit_ms)
         }
-        None => "knee: none of the rates kept the limit\n".to_owned(),
+        None => "knee: no rate stayed within the limit\n".to_owned(),
     };
 }
 

@@ -1,4 +1,4 @@
-//! What the kernel says about processes on this machine: CPU time, memory, disk writes, context switches.
+//! Reads the CPU time, memory, disk writes and context switches of local processes from `/proc`.
 
 use crate::result::ProcessUse;
 use anyhow::{Context, Result, anyhow};
@@ -6,14 +6,14 @@ use std::collections::HashMap;
 use std::fs;
 use std::time::Instant;
 
-/// Linux reports process times in hundredths of a second on every architecture that Rust serves.
+/// Linux reports process times in hundredths of a second on every architecture that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Watches processes between [`Watch::start`] and [`Watch::finish`].
 pub struct Watch {
     started: Instant,
     processes: Vec<(u32, Sample)>,
-    /// CPU ticks of each thread, where they are wanted.
+    /// CPU ticks per thread, if they are tracked.
     threads: Option<HashMap<String, u64>>,
 }
 
@@ -25,12 +25,11 @@ struct Sample {
 }
 
 impl Watch {
-    /// Notes what the processes have used so far.
+    /// Records the current usage of the processes.
     pub fn start(pids: &[u32]) -> Result<Self> {
         let mut processes = Vec::with_capacity(pids.len());
         for &pid in pids {
-            // Forgets the peak so far; where the kernel refuses, the peak is that of the process's whole
-            // life.
+            // Reset the peak. If the kernel rejects this, the peak covers the whole life of the process.
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
             processes.push((pid, sample(pid)?));
         }
@@ -42,7 +41,7 @@ impl Watch {
         Ok(Self { threads: Some(thread_ticks()), ..Self::start(&[std::process::id()])? })
     }
 
-    /// What they used since then; an error for each that is gone.
+    /// Returns each process's usage since the start, or an error if it has exited.
     pub fn finish(&self) -> Vec<Result<ProcessUse>> {
         let seconds = self.started.elapsed().as_secs_f64().max(0.001);
         let busiest_thread = self.threads.as_ref().map(|before| {
@@ -78,16 +77,15 @@ impl Watch {
 fn sample(pid: u32) -> Result<Sample> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path)
-        .with_context(|| format!("reading {path} (is {pid} of --server-pids a process of this machine?)"))?;
-    let ticks =
-        cpu_ticks(&stat).ok_or_else(|| anyhow!("{path} is not in the form this tool knows: {stat:?}"))?;
+        .with_context(|| format!("reading {path} (is {pid} in --server-pids a local process?)"))?;
+    let ticks = cpu_ticks(&stat).ok_or_else(|| anyhow!("{path} has an unknown format: {stat:?}"))?;
     // Readable only for processes of the same user.
     let written = fs::read_to_string(format!("/proc/{pid}/io"))
         .ok()
         .and_then(|io| io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()));
     let (mut voluntary, mut involuntary) = (0, 0);
     for task in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-        // A thread that ends meanwhile takes its counts with it; what is left is a lower bound.
+        // The counts of a thread that has exited are lost, so the sum is a lower bound.
         let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
         voluntary += number_after(&status, "voluntary_ctxt_switches:").unwrap_or(0);
         involuntary += number_after(&status, "nonvoluntary_ctxt_switches:").unwrap_or(0);
@@ -95,9 +93,9 @@ fn sample(pid: u32) -> Result<Sample> {
     Ok(Sample { ticks, written, voluntary, involuntary })
 }
 
-/// User and system time since the start, in clock ticks, from a `stat` file.
+/// Parses user plus system time, in clock ticks, from a `stat` file.
 fn cpu_ticks(stat: &str) -> Option<u64> {
-    // The command name may hold spaces and brackets; the numbers follow its last bracket.
+    // The command name may contain spaces and parentheses. The numbers follow the last parenthesis.
     let numbers = stat.rsplit_once(')')?.1;
     let mut fields = numbers.split_ascii_whitespace().skip(11);
     let mut tick = || fields.next()?.parse::<u64>().ok();

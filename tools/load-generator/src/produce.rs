@@ -1,4 +1,4 @@
-//! `produce`: one load.
+//! `produce`: a single producer load.
 
 use crate::args::ProduceArgs;
 use crate::producers::Pace;
@@ -6,7 +6,7 @@ use crate::scenario;
 use crate::session::{self, Session};
 use anyhow::Result;
 
-/// Runs the load; false when something was lost, corrupt or failed.
+/// Runs the load. Returns false if a message was lost, corrupt or failed.
 pub fn run(args: &ProduceArgs) -> Result<bool> {
     let timing = &args.timing;
     session::check(&args.content, &args.sending, &[args.acks], args.rate, timing.verify)?;

@@ -1,20 +1,20 @@
-//! The producers of a load.
+//! The producers of a load, in one of four modes.
 //!
-//! - Closed loop: each answer's callback notes the latency and sends the next message, so a fixed number of
-//!   messages wait at any time and no task switch of ours stands between an answer and the next message.
-//! - At a rate: a thread for each handle sends what is due; latency counts from when a message was due. If
-//!   the queue is full, the message stays due, and so do all after it.
-//! - Queue: a thread for each handle sends as fast as the queue takes.
-//! - Transactions: a thread for each handle begins, sends and commits; a message is acknowledged by the
-//!   commit.
+//! - Closed loop: the delivery callback records the latency and sends the next message. A fixed number of
+//!   messages is in flight, and no task switch separates a response from the next send.
+//! - Fixed rate: one thread per handle sends messages on schedule, and latency starts at the scheduled time.
+//!   If the queue is full, the message and all later ones are delayed, not skipped.
+//! - Queue: one thread per handle sends as fast as the queue accepts.
+//! - Transactions: one thread per handle begins, sends and commits. The commit acknowledges the messages.
 //!
-//! When a message was due travels with it as librdkafka's opaque value: nanoseconds since the run began.
+//! The scheduled time travels with a message as librdkafka's opaque value, in nanoseconds since the run
+//! began.
 
 use crate::interrupt;
 use crate::ledger::Lane;
-use crate::maker::{Content, Maker};
+use crate::maker::{Content, MessageBuilder};
 use crate::message::Stamp;
-use crate::tally::{Answer, Board};
+use crate::tally::{Completion, LoadCounters};
 use crate::transactions::{self, Commits, Delivered, Transactions};
 use crate::window::{Window, nanos};
 use anyhow::{Context, Result, bail};
@@ -27,39 +27,40 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Longest sleep of a thread that takes answers; it only bounds how late the end is noticed. With a thousand
-/// clients, shorter ones would keep the machine busy by themselves.
+/// The poll timeout for delivery reports. It only bounds how late the end of the run is noticed. With a
+/// thousand clients, a shorter timeout would saturate the machine.
 const POLL: Duration = Duration::from_millis(200);
-/// Sleep of a sender that finds the queue full.
+/// Backoff when the queue is full.
 const FULL: Duration = Duration::from_micros(500);
-/// Sleep of a sender whose message was refused.
+/// Backoff after a message was rejected.
 const REFUSED: Duration = Duration::from_millis(20);
-/// Longest sleep of a sender that is ahead of its rate.
+/// The longest sleep of a sender that is ahead of its schedule.
 const NAP: Duration = Duration::from_millis(5);
-/// What was sent in time is waited for this long after the end; after Ctrl-C, shorter.
+/// How long to wait for outstanding messages after the end. The wait is shorter after Ctrl-C.
 pub const DRAIN: Duration = Duration::from_secs(30);
 const DRAIN_INTERRUPTED: Duration = Duration::from_secs(3);
-/// A sender that is behind its schedule by more, although the queue took everything, has itself to blame.
+/// A sender that is less late than this has caught up, so later delays are its own unless the queue fills
+/// again.
 const CAUGHT_UP_NS: u64 = 1_000_000;
 
 /// How messages are sent.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Pace {
-    /// So many wait for their answer at any time, over all handles.
+    /// This many messages in flight, across all handles.
     Closed(usize),
-    /// So many a second over all handles.
+    /// This many messages per second, across all handles.
     Rate(f64),
-    /// As fast as the queue takes them.
+    /// As fast as the queue accepts them.
     Queue,
-    /// So many in each transaction.
+    /// This many messages per transaction.
     Transactions(usize),
 }
 
-/// A load.
+/// The configuration of a producer load.
 pub struct Load {
     /// How messages are sent.
     pub pace: Pace,
-    /// Independent producers, each with connections of its own.
+    /// The number of producers, each with its own connections.
     pub handles: usize,
     /// Number of the first producer in the run's stamps.
     pub first_producer: u32,
@@ -67,9 +68,9 @@ pub struct Load {
     pub config: ClientConfig,
     /// The messages.
     pub content: Content,
-    /// True if it is to be known which messages were acknowledged.
-    pub keeps_books: bool,
-    /// Where it is noted when transactions are committed, if somebody has to know.
+    /// Whether to track which messages were acknowledged.
+    pub tracks_acks: bool,
+    /// The record of commit times, if consumers need it.
     pub commits: Option<Arc<Commits>>,
 }
 
@@ -79,14 +80,14 @@ pub struct Handle {
     pace: Pace,
     stamped: bool,
     pub(crate) window: Arc<Window>,
-    board: Arc<Board>,
-    maker: Mutex<Maker>,
+    board: Arc<LoadCounters>,
+    maker: Mutex<MessageBuilder>,
     itself: OnceLock<Weak<BaseProducer<Handle>>>,
-    /// Closed loop: messages that wait to be sent, at the start and after the queue refused one.
+    /// Closed loop: messages still to be sent, at the start or after the queue rejected one.
     missing: AtomicI64,
-    /// True while a thread of its own sends.
+    /// Whether a dedicated sender thread is running.
     sending: AtomicBool,
-    /// How late the sender was although the queue took messages.
+    /// How late the sender was although the queue had room.
     lag: Mutex<crate::histogram::Latencies>,
     pub(crate) transactions: Option<Transactions>,
 }
@@ -130,7 +131,7 @@ impl Handle {
     pub(crate) fn acknowledged(&self, begun_ns: u64, now_ns: u64, bytes: usize, booked: Option<(Lane, u64)>) {
         let measured = self.window.counts(begun_ns);
         let mut tally = self.board.tally(self.index);
-        tally.answered(&Answer { begun_ns, now_ns, bytes, measured });
+        tally.record(&Completion { begun_ns, now_ns, bytes, measured });
         if let Some((lane, sequence)) = booked {
             tally.book(lane, sequence);
         }
@@ -138,7 +139,7 @@ impl Handle {
 }
 
 impl ClientContext for Handle {
-    // Lost connections show as failed or late messages; a line for each would tear the live display.
+    // Connection errors show up as failed or late messages. Logging them would corrupt the live display.
     fn error(&self, _error: KafkaError, _reason: &str) {}
     fn log(&self, _level: rdkafka::config::RDKafkaLogLevel, _facility: &str, _message: &str) {}
 }
@@ -156,14 +157,14 @@ impl ProducerContext for Handle {
                 let booked = if self.stamped { Stamp::fields(value) } else { None }
                     .map(|stamp| ((stamp.producer, message.partition()), stamp.sequence));
                 match &self.transactions {
-                    Some(open) => open.answered(Some(Delivered { begun_ns: due, bytes, booked })),
+                    Some(open) => open.record_delivery(Some(Delivered { begun_ns: due, bytes, booked })),
                     None => self.acknowledged(due, now, bytes, booked),
                 }
             }
             Err((error, _)) => {
                 self.failed(error, due);
                 if let Some(open) = &self.transactions {
-                    open.answered(None);
+                    open.record_delivery(None);
                 }
             }
         }
@@ -184,8 +185,8 @@ pub struct Producers {
 }
 
 impl Producers {
-    /// Makes the clients. Errors name the setting that librdkafka refused.
-    pub fn new(load: &Load, window: &Arc<Window>, board: &Arc<Board>) -> Result<Self> {
+    /// Creates the clients. Errors name the setting that librdkafka rejected.
+    pub fn new(load: &Load, window: &Arc<Window>, board: &Arc<LoadCounters>) -> Result<Self> {
         let mut handles = Vec::with_capacity(load.handles);
         for index in 0..load.handles {
             let concurrency = match load.pace {
@@ -200,10 +201,10 @@ impl Producers {
             let handle = Handle {
                 index,
                 pace: load.pace,
-                stamped: load.content.stamped && load.keeps_books,
+                stamped: load.content.stamped && load.tracks_acks,
                 window: window.clone(),
                 board: board.clone(),
-                maker: Mutex::new(Maker::new(load.content.clone(), number)),
+                maker: Mutex::new(MessageBuilder::new(load.content.clone(), number)),
                 itself: OnceLock::new(),
                 missing: AtomicI64::new(i64::try_from(concurrency).unwrap_or(i64::MAX)),
                 sending: AtomicBool::new(!matches!(load.pace, Pace::Closed(_))),
@@ -215,7 +216,7 @@ impl Producers {
                 config.set("transactional.id", format!("chronik-bench-{:016x}-{index}", load.content.run));
             }
             let producer: BaseProducer<Handle> =
-                config.create_with_context(handle).context("making a producer")?;
+                config.create_with_context(handle).context("creating a producer")?;
             let producer = Arc::new(producer);
             let _ = producer.context().itself.set(Arc::downgrade(&producer));
             if is_transactional {
@@ -243,7 +244,7 @@ impl Producers {
                     Ok(())
                 }),
                 Pace::Rate(all) => Box::new(move || {
-                    // Handles take turns instead of all sending at the same moment.
+                    // Stagger the handles, so that they do not all send at once.
                     send_at_rate(&sender, all / count as f64, index as f64 / all);
                     Ok(())
                 }),
@@ -258,12 +259,12 @@ impl Producers {
         }
     }
 
-    /// True when everything that was sent is answered or given up.
+    /// Returns whether every message has been acknowledged or has failed.
     pub fn finished(&self) -> bool {
         self.threads.iter().all(JoinHandle::is_finished)
     }
 
-    /// Waits for the threads; the first error of a transaction, if there was one.
+    /// Joins the threads, and returns the first transaction error, if any.
     pub fn join(&mut self) -> Result<()> {
         let mut first = Ok(());
         for thread in self.threads.drain(..) {
@@ -275,7 +276,7 @@ impl Producers {
         first
     }
 
-    /// How long transactions took, from their beginning to the answer to their commit.
+    /// Returns the transaction latencies, from begin to the commit response.
     pub fn transactions(&self) -> Result<crate::histogram::Latencies> {
         let mut all = crate::histogram::Latencies::new()?;
         let mut of_handles =
@@ -284,7 +285,7 @@ impl Producers {
         Ok(all)
     }
 
-    /// How late the senders were although the queue took messages.
+    /// Returns how late the senders were although the queue had room.
     pub fn lag(&self) -> Result<crate::histogram::Latencies> {
         let mut all = crate::histogram::Latencies::new()?;
         for producer in &self.handles {
@@ -294,7 +295,7 @@ impl Producers {
     }
 }
 
-/// When waiting for answers ends, on the run's clock.
+/// Returns the deadline for outstanding responses, on the run's clock.
 pub(crate) fn give_up_at(window: &Window) -> u64 {
     let drain = if interrupt::requested() { DRAIN_INTERRUPTED } else { DRAIN };
     window.end().saturating_add(nanos(drain))
@@ -342,10 +343,10 @@ fn send_to_queue(producer: &BaseProducer<Handle>) {
 fn send_at_rate(producer: &BaseProducer<Handle>, per_second: f64, offset: f64) {
     let handle = producer.context();
     let window = &handle.window;
-    // Not from when this thread came to run: what is due is due.
+    // The schedule starts when the window opens, not when this thread first runs.
     let begin = window.opened();
     let due_at = |n: u64| begin + ((offset + n as f64 / per_second) * 1e9) as u64;
-    // Late because the queue was full is the broker's doing; late otherwise is ours.
+    // A delay caused by a full queue is attributed to the broker, and any other delay to this tool.
     let mut held_up = false;
     let mut n = 0u64;
     loop {
@@ -383,7 +384,7 @@ fn send_at_rate(producer: &BaseProducer<Handle>, per_second: f64, offset: f64) {
     }
 }
 
-/// Counts what was due and never sent.
+/// Counts the messages that were due but never sent.
 fn give_up(handle: &Handle, first: u64, due_at: &dyn Fn(u64) -> u64) {
     let window = &handle.window;
     let (mut all, mut measured) = (0, 0);

@@ -1,11 +1,11 @@
-//! What a terminal shows while a run goes on; silence when the output goes elsewhere.
+//! Progress display, shown only on a terminal.
 
-use crate::tally::Gathered;
+use crate::tally::CollectedSamples;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-/// A bar of `length` steps on standard error, hidden unless that is a terminal.
+/// Returns a bar of `length` steps on standard error, hidden unless that is a terminal.
 pub fn bar(length: u64, template: &str) -> ProgressBar {
     let target = if std::io::stderr().is_terminal() {
         ProgressDrawTarget::stderr()
@@ -27,7 +27,7 @@ pub struct Live {
 }
 
 impl Live {
-    /// For a load that lasts so long.
+    /// Creates the display for a load of the given length.
     pub fn new(title: &str, length: Duration) -> Self {
         let bar = bar(length.as_secs(), "{prefix} {wide_bar} {pos}/{len} s  {msg}");
         bar.set_prefix(title.to_owned());
@@ -35,7 +35,7 @@ impl Live {
     }
 
     /// Shows the last second of every stream.
-    pub fn show(&mut self, streams: &[Gathered], warming_up: bool) {
+    pub fn show(&mut self, streams: &[CollectedSamples], warming_up: bool) {
         let last = || streams.iter().filter_map(|stream| stream.series.last());
         self.failed += last().map(|second| second.failed).sum::<u64>();
         let rates: Vec<String> = last().map(|second| second.messages.to_string()).collect();

@@ -1,4 +1,4 @@
-//! `quota`: limits what a client id may produce, so that a load can show what that is worth to others.
+//! `quota`: sets a client id's produce quota, so that a load can measure the benefit to other clients.
 
 use crate::security::SecurityArgs;
 use crate::server;
@@ -11,15 +11,15 @@ use chronik_client::protocol::messages::alter_client_quotas::{
 use chronik_client::{Client, Options, To};
 use clap::Args;
 
-/// What `quota` takes.
+/// Arguments of `quota`.
 #[derive(Args)]
 #[command(after_help = "Example:\n  \
     chronik-bench quota greedy 10MiB\n  \
     chronik-bench produce --queue -X client.id=greedy")]
 pub struct QuotaArgs {
-    /// The client id that it is for.
+    /// The client id to limit.
     client_id: String,
-    /// Bytes a second that it may produce; without, it has no quota any more.
+    /// The quota in bytes per second. If omitted, the quota is removed.
     producer_byte_rate: Option<Bytes>,
     /// Broker addresses, HOST:PORT[,…].
     #[arg(long, visible_alias = "bootstrap", default_value = "localhost:9092", value_name = "ADDRESSES", value_parser = servers)]
@@ -48,7 +48,7 @@ pub fn run(args: &QuotaArgs) -> Result<bool> {
         runtime.block_on(async { Client::connect(options).await?.send(To::Controller, &request).await })?;
     if let Some(refused) = response.entries.iter().find(|entry| entry.error_code != 0) {
         let why = refused.error_message.as_deref().unwrap_or("no reason given");
-        bail!("the quota of client id {} is refused (error {}): {why}", args.client_id, refused.error_code);
+        bail!("the quota of client id {} was rejected (error {}): {why}", args.client_id, refused.error_code);
     }
     Ok(true)
 }

@@ -1,16 +1,15 @@
-//! Numbers for payloads, keys and sizes: fast, and the same for the same seed. Nothing secret comes from
-//! here.
+//! A fast, deterministic random number generator for payloads, keys and sizes. Not for cryptographic use.
 
-/// SplitMix64: every seed is a good one, so a message's number can be its seed.
+/// SplitMix64. Every seed is good, so a message number can serve as the seed.
 pub struct Random(u64);
 
 impl Random {
-    /// The sequence of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Sixty-four random bits.
+    /// Returns 64 random bits.
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut bits = self.0;
@@ -19,13 +18,13 @@ impl Random {
         bits ^ (bits >> 31)
     }
 
-    /// A number below `bound`; 0 when the bound is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        // The high half of the product: even enough, without a division.
+        // The high half of the product is uniform enough, and needs no division.
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number from 0 to below 1.
+    /// Returns a number in `[0, 1)`.
     pub fn unit(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }

@@ -1,9 +1,9 @@
-//! Groups of consumers: they read, check what they read, and measure how old it is.
+//! Consumer groups that verify the messages they read and measure their latency.
 
-use crate::ledger::{Acknowledged, Seen};
+use crate::ledger::{Acknowledged, ReceivedMessages};
 use crate::message::Stamp;
-use crate::tally::{Answer, Board};
-use crate::topic::{Topic, patiently};
+use crate::tally::{Completion, LoadCounters};
+use crate::topic::{Topic, with_retries};
 use crate::transactions::Commits;
 use crate::window::Window;
 use anyhow::{Context, Result, anyhow, bail};
@@ -19,48 +19,48 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(50);
-/// Longest wait until all members have their partitions.
+/// The timeout for all members to receive their assignment.
 const JOIN: Duration = Duration::from_secs(60);
 
-/// Who reads what.
+/// The configuration of a consumer group.
 #[derive(Clone)]
 pub struct ReadSpec {
     /// Members of the group.
     pub members: usize,
-    /// False when each member is given its partitions without a group.
+    /// False if partitions are assigned manually, without a group.
     pub group: bool,
-    /// True when reading begins at the end.
+    /// Whether to start at the end of the log.
     pub tail: bool,
     /// librdkafka's settings.
     pub config: ClientConfig,
-    /// The run whose messages are expected; its messages count by when they were due, others by when they
-    /// came.
+    /// The id of the expected run. Its messages are attributed by their scheduled time, and others by their
+    /// arrival.
     pub run: u64,
-    /// True when what is read was written before: there is no latency then, and everything counts.
+    /// Whether the messages were written earlier. If so, all of them count and latency is not measured.
     pub old: bool,
-    /// In transactions: latency counts from the answer to the commit.
+    /// For transactions: the commit times, at which latency starts.
     pub commits: Option<Arc<Commits>>,
 }
 
-/// What the members share.
+/// State shared by the members.
 struct Shared {
     window: Arc<Window>,
-    board: Arc<Board>,
+    board: Arc<LoadCounters>,
     run: u64,
     old: bool,
     commits: Option<Arc<Commits>>,
     stop: AtomicBool,
-    /// Messages of this run (of any, when old ones are read).
+    /// The number of messages received from this run, or from any run when reading old messages.
     received: AtomicU64,
-    /// When something was received last, on the run's clock.
+    /// The time of the last message, on the run's clock.
     last_ns: AtomicU64,
     errors: Mutex<Vec<String>>,
     topic: String,
 }
 
-/// A group that reads.
+/// A running consumer group.
 pub struct Group {
-    /// Its name, if the broker knows it.
+    /// The group id, unless partitions are assigned manually.
     name: Option<String>,
     shared: Arc<Shared>,
     members: Vec<JoinHandle<Member>>,
@@ -68,38 +68,38 @@ pub struct Group {
     partitions: usize,
     /// True if reading began at offset 0 everywhere.
     from_zero: bool,
-    /// When the members asked for messages.
-    asked_ns: u64,
+    /// When the members started fetching.
+    started_ns: u64,
 }
 
 struct Member {
-    seen: Seen,
+    seen: ReceivedMessages,
     first_ns: Option<u64>,
 }
 
-/// What a group saw.
-pub struct GroupSeen {
-    /// All its members' books.
-    pub seen: Seen,
-    /// From asking to the first message, in milliseconds: of the member that waited longest.
+/// The messages and errors that a group received.
+pub struct GroupResult {
+    /// The messages of all members.
+    pub seen: ReceivedMessages,
+    /// The time to the first message for the slowest member, in milliseconds.
     pub first_message_ms: Option<f64>,
     /// True if reading began at offset 0 everywhere.
     pub from_zero: bool,
-    /// What librdkafka reported besides messages, once each.
+    /// The distinct errors that librdkafka reported.
     pub errors: Vec<String>,
 }
 
-/// Follows the partitions that a group gives to one member.
-struct Follow {
+/// Tracks the number of partitions assigned to a member.
+struct AssignmentTracker {
     assigned: Arc<AtomicUsize>,
 }
 
-impl ClientContext for Follow {
+impl ClientContext for AssignmentTracker {
     fn error(&self, _error: KafkaError, _reason: &str) {}
     fn log(&self, _level: RDKafkaLogLevel, _facility: &str, _message: &str) {}
 }
 
-impl ConsumerContext for Follow {
+impl ConsumerContext for AssignmentTracker {
     fn post_rebalance(&self, _consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
             Rebalance::Assign(list) => self.assigned.store(list.count(), Ordering::Release),
@@ -110,8 +110,7 @@ impl ConsumerContext for Follow {
 }
 
 impl Group {
-    /// Starts the members. With `tail`, nothing that is written after `wait_until_ready` has returned is
-    /// missed.
+    /// Starts the members. With `tail`, every message written after `wait_until_ready` returns is received.
     pub fn start(spec: &ReadSpec, topic: &Topic, name: &str, window: &Arc<Window>) -> Result<Self> {
         let mut starts = TopicPartitionList::new();
         let mut from_zero = true;
@@ -126,7 +125,7 @@ impl Group {
         config.set("enable.partition.eof", "false").set("auto.offset.reset", "earliest");
         let shared = Arc::new(Shared {
             window: window.clone(),
-            board: Arc::new(Board::new(spec.members, false)?),
+            board: Arc::new(LoadCounters::new(spec.members, false)?),
             run: spec.run,
             old: spec.old,
             commits: spec.commits.clone(),
@@ -139,20 +138,20 @@ impl Group {
         let assigned: Vec<Arc<AtomicUsize>> = (0..spec.members).map(|_| Arc::default()).collect();
         let mut consumers = Vec::new();
         for assigned in &assigned {
-            let context = Follow { assigned: assigned.clone() };
-            let consumer: BaseConsumer<Follow> =
-                config.create_with_context(context).context("making a consumer")?;
+            let context = AssignmentTracker { assigned: assigned.clone() };
+            let consumer: BaseConsumer<AssignmentTracker> =
+                config.create_with_context(context).context("creating a consumer")?;
             consumers.push(consumer);
         }
         if spec.group {
-            // A committed offset is where a group begins, without a race between joining and asking for the
+            // Committing the start offsets avoids a race between joining the group and looking up the log
             // end.
             if let Some(consumer) = consumers.first() {
-                patiently(|| consumer.commit(&starts, CommitMode::Sync))
-                    .context("placing the group at its start")?;
+                with_retries(|| consumer.commit(&starts, CommitMode::Sync))
+                    .context("committing the group's start offsets")?;
             }
         }
-        let asked_ns = window.now();
+        let started_ns = window.now();
         let mut members = Vec::new();
         for (index, consumer) in consumers.into_iter().enumerate() {
             if spec.group {
@@ -178,7 +177,7 @@ impl Group {
             assigned,
             partitions: topic.partitions as usize,
             from_zero,
-            asked_ns,
+            started_ns,
         })
     }
 
@@ -202,26 +201,26 @@ impl Group {
         }
     }
 
-    /// What it counts.
-    pub fn board(&self) -> Arc<Board> {
+    /// Returns the group's counters.
+    pub fn board(&self) -> Arc<LoadCounters> {
         self.shared.board.clone()
     }
 
-    /// Messages received that were expected.
+    /// Returns the number of expected messages received.
     pub fn received(&self) -> u64 {
         self.shared.received.load(Ordering::Relaxed)
     }
 
-    /// How long nothing has come.
+    /// Returns the time since the last message.
     pub fn quiet_for(&self) -> Duration {
         let last = self.shared.last_ns.load(Ordering::Relaxed);
         Duration::from_nanos(self.shared.window.now().saturating_sub(last))
     }
 
-    /// Ends reading, and takes the group off the broker: nothing more is counted when this returns.
-    pub fn finish(&mut self, topic: &Topic) -> Result<GroupSeen> {
+    /// Stops the members and deletes the group. Nothing is counted after this returns.
+    pub fn finish(&mut self, topic: &Topic) -> Result<GroupResult> {
         self.shared.stop.store(true, Ordering::Release);
-        let mut seen = Seen::default();
+        let mut seen = ReceivedMessages::default();
         let mut slowest = None;
         for member in self.members.drain(..) {
             let member =
@@ -233,9 +232,9 @@ impl Group {
             topic.forget_group(name);
         }
         let errors = std::mem::take(&mut *self.shared.errors.lock().unwrap_or_else(PoisonError::into_inner));
-        Ok(GroupSeen {
+        Ok(GroupResult {
             seen,
-            first_message_ms: slowest.map(|first| first.saturating_sub(self.asked_ns) as f64 / 1e6),
+            first_message_ms: slowest.map(|first| first.saturating_sub(self.started_ns) as f64 / 1e6),
             from_zero: self.from_zero,
             errors,
         })
@@ -248,8 +247,8 @@ impl Drop for Group {
     }
 }
 
-impl GroupSeen {
-    /// What its checks found; where it is known what was acknowledged, that says what is lost.
+impl GroupResult {
+    /// Returns the integrity counts. If `acknowledged` is given, it determines which messages are lost.
     pub fn integrity(&self, run: u64, acknowledged: Option<&Acknowledged>) -> crate::result::Integrity {
         let mut found = self.seen.integrity(self.from_zero);
         if let Some(acknowledged) = acknowledged {
@@ -260,17 +259,17 @@ impl GroupSeen {
 }
 
 impl Shared {
-    /// What a message's latency counts from.
+    /// Returns the time at which a message's latency starts.
     fn began(&self, stamp: &Stamp, now_ns: u64) -> u64 {
         let due_ns = self.window.in_run(stamp.due_ns);
         match &self.commits {
-            Some(commits) => commits.answered(stamp.producer, due_ns).unwrap_or(now_ns),
+            Some(commits) => commits.committed_at(stamp.producer, due_ns).unwrap_or(now_ns),
             None => due_ns,
         }
     }
 
-    fn read(&self, consumer: &BaseConsumer<Follow>, index: usize) -> Member {
-        let mut member = Member { seen: Seen::default(), first_ns: None };
+    fn read(&self, consumer: &BaseConsumer<AssignmentTracker>, index: usize) -> Member {
+        let mut member = Member { seen: ReceivedMessages::default(), first_ns: None };
         while !self.stop.load(Ordering::Acquire) {
             match consumer.poll(POLL) {
                 None => {}
@@ -281,7 +280,7 @@ impl Shared {
                     let value = message.payload().unwrap_or_default();
                     let checked = member.seen.check(value, message.partition(), message.offset());
                     let own = checked.is_some_and(|(stamp, _)| stamp.run == self.run);
-                    // One that comes twice must not stand for another that is missing.
+                    // A duplicate must not hide a missing message.
                     if self.old || own && checked.is_some_and(|(_, new)| new) {
                         self.received.fetch_add(1, Ordering::Relaxed);
                     }
@@ -292,12 +291,12 @@ impl Shared {
                     let counts = self.window.counts(if own { begun_ns } else { now_ns });
                     let bytes = value.len() + message.key_len();
                     let measured = self.old || counts;
-                    self.board.tally(index).answered(&Answer { begun_ns, now_ns, bytes, measured });
+                    self.board.tally(index).record(&Completion { begun_ns, now_ns, bytes, measured });
                 }
                 Some(Err(error)) if is_passing(&error) => {}
                 Some(Err(error)) => {
                     if error.rdkafka_error_code() == Some(RDKafkaErrorCode::BadMessage) {
-                        // librdkafka could not make sense of a batch, or its CRC is wrong (check.crcs).
+                        // librdkafka could not parse a batch, or its CRC is wrong (check.crcs).
                         member.seen.corrupt(-1, -1);
                     }
                     let reason = format!("reading {}: {error}", self.topic);
@@ -312,7 +311,7 @@ impl Shared {
     }
 }
 
-/// Connections come and go; what it means for the messages shows in their counts.
+/// Returns whether a connection error is transient. Any effect on messages shows in their counts.
 fn is_passing(error: &KafkaError) -> bool {
     use RDKafkaErrorCode as Code;
     matches!(

@@ -2,7 +2,7 @@
 
 use crate::print;
 use crate::report_page_data::{LAYOUT, Layout, Results};
-use crate::report_page_text::{Block, MEANING, blocks};
+use crate::report_page_text::{Block, DURABILITY, blocks};
 use crate::units::read_text;
 use anyhow::{Context, Result};
 use chronik_charts::{Page, Part};
@@ -90,7 +90,7 @@ fn text(title: &str, blocks: &[Block], charts: &str) -> String {
             Block::Picture { name, title, .. } => write!(out, "\n![{title}]({charts}{name})\n"),
             Block::Table { columns, rows } => {
                 let is_text =
-                    |index: usize| index < 2 || columns.get(index).is_some_and(|name| name == MEANING);
+                    |index: usize| index < 2 || columns.get(index).is_some_and(|name| name == DURABILITY);
                 let rule: Vec<&str> =
                     (0..columns.len()).map(|index| if is_text(index) { "---" } else { "---:" }).collect();
                 let _ = write!(out, "\n| {} |\n|{}|\n", columns.join(" | "), rule.join("|"));
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_refers_to_charts_from_where_it_lies() {
+    fn chart_links_are_relative_to_the_report() {
         assert_eq!(prefix(Path::new("docs"), Path::new("docs")), "");
         assert_eq!(prefix(Path::new("docs"), Path::new("docs/charts")), "charts/");
     }

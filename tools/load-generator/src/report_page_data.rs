@@ -42,7 +42,7 @@ pub enum Entry {
 /// All result files of a directory, by row and side.
 #[derive(Debug, Default)]
 pub struct Results {
-    by_place: BTreeMap<(String, String), Vec<Entry>>,
+    by_row_and_side: BTreeMap<(String, String), Vec<Entry>>,
 }
 
 /// The structure of a report.
@@ -150,7 +150,7 @@ impl Results {
             let text = read_text(&path).with_context(|| format!("reading {}", path.display()))?;
             let entry = parse(&text).with_context(|| format!("{} is not a result file", path.display()))?;
             if let Some(entry) = entry {
-                results.by_place.entry(place(stem)).or_default().push(entry);
+                results.by_row_and_side.entry(place(stem)).or_default().push(entry);
             }
         }
         Ok(results)
@@ -158,7 +158,7 @@ impl Results {
 
     /// Returns the files of a row and side.
     pub fn entries(&self, row: &str, side: &str) -> &[Entry] {
-        self.by_place.get(&(row.to_owned(), side.to_owned())).map(Vec::as_slice).unwrap_or_default()
+        self.by_row_and_side.get(&(row.to_owned(), side.to_owned())).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns the chronik-bench runs of a row and side.
@@ -191,7 +191,7 @@ impl Results {
 
     /// Returns all runs, sorted by name.
     pub fn all_runs(&self) -> impl Iterator<Item = (&str, &str, &RunResult)> {
-        self.by_place.iter().flat_map(|((row, side), entries)| {
+        self.by_row_and_side.iter().flat_map(|((row, side), entries)| {
             entries.iter().filter_map(move |entry| match entry {
                 Entry::Run(run) => Some((row.as_str(), side.as_str(), &**run)),
                 Entry::Measure(_) => None,
@@ -203,7 +203,7 @@ impl Results {
     pub fn layout(&self) -> Layout {
         let mut sides: Vec<Side> = Vec::new();
         let mut sections: BTreeMap<String, Vec<Row>> = BTreeMap::new();
-        for ((row, side), entries) in &self.by_place {
+        for ((row, side), entries) in &self.by_row_and_side {
             let Some(Entry::Run(run)) = entries.first() else { continue };
             if !sides.iter().any(|known| known.name == *side) {
                 sides.push(Side { name: side.clone(), title: side.clone(), equals: None });

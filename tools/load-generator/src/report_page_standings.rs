@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn throughput_at_a_rate_that_was_asked_for_is_nobodys_merit() {
+    fn throughput_at_a_fixed_rate_is_not_compared() {
         let paced = |rate| {
             let mut made = run(rate, 5.0);
             made.streams[0].target_rate = Some(200.0);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_side_that_promises_the_same_is_compared_apart() {
+    fn a_side_with_equal_durability_is_compared_separately() {
         let mut layout = layout();
         let equal = Side { name: "os".to_owned(), title: "OS".to_owned(), equals: Some("kafka".to_owned()) };
         layout.sides.push(equal);

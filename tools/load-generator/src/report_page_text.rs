@@ -40,10 +40,10 @@ pub enum Block {
 const NOT_MEASURED: &str = "not measured";
 const NOTHING: &str = "–";
 /// The title of the only text column after the row and side.
-pub const MEANING: &str = "durability";
+pub const DURABILITY: &str = "durability";
 const COLUMNS: [&str; 11] = [
     "workload", "server", "msg/s", "MB/s", "total", "failed", "p50 ms", "p99 ms", "p99.9 ms", "max ms",
-    MEANING,
+    DURABILITY,
 ];
 
 /// Returns all blocks of the report.
@@ -385,7 +385,7 @@ pub mod tests {
     use crate::report_page_data::Measure;
     use crate::result::{Latency, SCHEMA};
 
-    /// A run of that rate and 99th percentile.
+    /// Returns a run with the given rate and p99.
     pub fn run(rate: f64, p99: f64) -> RunResult {
         RunResult {
             schema: SCHEMA.to_owned(),
@@ -402,7 +402,7 @@ pub mod tests {
         }
     }
 
-    /// One row on two sides.
+    /// Returns a layout with one row on two sides.
     pub fn layout() -> Layout {
         let side = |name: &str| Side { name: name.to_owned(), title: name.to_uppercase(), equals: None };
         let sides = ["chronik", "kafka"];
@@ -423,7 +423,7 @@ pub mod tests {
         }
     }
 
-    /// What a folder with these files holds.
+    /// Loads the results of a directory with these files.
     pub fn results(name: &str, files: &[(&str, String)]) -> Results {
         let dir = std::env::temp_dir().join(format!("chronik-bench-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
@@ -444,7 +444,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_says_so_and_has_no_figure() {
+    fn missing_results_are_shown_as_not_measured() {
         let results = results("unmeasured", &[]);
         assert_eq!(
             rows(&blocks(&layout(), &results)),

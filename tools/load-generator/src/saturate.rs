@@ -1,33 +1,33 @@
-//! `saturate`: latency over load. The rate rises until p99 passes the limit; the knee is then looked for
-//! between the last rate that kept it and the first that did not.
+//! `saturate`: measures latency over load. The rate rises until p99 exceeds the limit. The search then
+//! narrows down the knee between the last rate within the limit and the first above it.
 
 use crate::args::SaturateArgs;
 use crate::interrupt;
 use crate::ledger::Acknowledged;
 use crate::producers::Pace;
 use crate::result::{Saturation, SaturationStep, Stream};
-use crate::scenario::{self, Found};
+use crate::scenario::{self, ScenarioResult};
 use crate::session::{self, Session};
 use anyhow::{Result, bail};
 
-/// A rate counts as reached if so much of it was acknowledged in the measured time.
+/// A rate counts as reached if this share of it was acknowledged in the measured time.
 const REACHED: f64 = 0.98;
 
-/// The next rate to try, from what was found so far.
+/// Chooses the next rate from the results so far.
 ///
-/// Latency need not rise with the load: a broker that sends and flushes more at once under a higher load can
-/// be quicker there, and a machine can stumble at any rate. So a rate counts as too much only if a second try
-/// was, too, and the rise ends only when two rates in a row were.
+/// Latency does not always rise with load: a broker that batches more under load can be faster there, and a
+/// machine can stall at any rate. A rate therefore fails only if a second attempt also fails, and the ramp
+/// ends only after two consecutive rates have failed.
 struct Search {
     lowest: f64,
     highest: f64,
     factor: f64,
     refine: u32,
-    /// The highest rate that kept the limit.
+    /// The highest rate within the limit.
     good: Option<f64>,
-    /// Those above it that did not.
+    /// The higher rates that failed.
     bad: Vec<f64>,
-    /// It did not keep the limit, and gets its second try.
+    /// A rate that failed once and is retried next.
     again: Option<f64>,
 }
 
@@ -53,7 +53,7 @@ impl Search {
         if self.bad.len() < 2 && last < self.highest {
             return Some((last * self.factor).min(self.highest));
         }
-        // Even the first rate is too much: down, to have a point of the curve.
+        // Even the first rate failed. Go lower, to get at least one point of the curve.
         let bad = self.bad.iter().copied().reduce(f64::min)?;
         self.refine = self.refine.checked_sub(1)?;
         Some((self.good.unwrap_or(0.0) + bad) / 2.0)
@@ -72,12 +72,12 @@ impl Search {
     }
 }
 
-/// Runs the steps; false when something was lost, corrupt or failed.
+/// Runs the steps. Returns false if a message was lost, corrupt or failed.
 pub fn run(args: &SaturateArgs) -> Result<bool> {
     session::check(&args.content, &args.sending, &[args.acks], Some(args.start_rate), args.verify)?;
     session::check_duration(args.duration.0)?;
     if !(args.factor > 1.0 && args.factor <= 100.0) {
-        bail!("--factor {}: a number above 1 (up to 100) is wanted", args.factor);
+        bail!("--factor {}: must be above 1 and at most 100", args.factor);
     }
     if args.highest_rate < args.start_rate {
         bail!("--highest-rate {} is below --start-rate {}", args.highest_rate, args.start_rate);
@@ -87,8 +87,8 @@ pub fn run(args: &SaturateArgs) -> Result<bool> {
     let limit_ms = args.p99_limit.0.as_secs_f64() * 1000.0;
     let mut saturation = Saturation { p99_limit_ms: limit_ms, ..Saturation::default() };
     let mut search = Search::new(args);
-    let mut best: Option<(f64, Found)> = None;
-    let mut last = Found::default();
+    let mut best: Option<(f64, ScenarioResult)> = None;
+    let mut last = ScenarioResult::default();
     let mut acknowledged = Acknowledged::default();
     let (mut first_producer, mut interrupted) = (0, false);
     let mut failures = Vec::new();
@@ -96,7 +96,7 @@ pub fn run(args: &SaturateArgs) -> Result<bool> {
         let pace = Pace::Rate(rate);
         let load =
             session.load(&args.content, &args.sending, args.acks, pace, first_producer, args.verify)?;
-        // Each step has producers of its own, so that what it left unanswered burdens no other.
+        // Each step has its own producers, so that its backlog does not affect the next.
         first_producer += args.sending.clients;
         let mut scenario = session.scenario(&format!("{rate:.0}/s"), args.warmup.0, args.duration.0);
         scenario.loads.push(("produce".to_owned(), args.acks, load));
@@ -106,14 +106,13 @@ pub fn run(args: &SaturateArgs) -> Result<bool> {
         if found.interrupted {
             break;
         }
-        let Some(stream) = found.streams.first() else { bail!("a step found nothing") };
+        let Some(stream) = found.streams.first() else { bail!("a step produced no result") };
         let step = step(rate, stream, limit_ms, found.server_cpu_us_per_message);
         let within = step.within;
         crate::print::step(&step);
         search.found(rate, within);
         saturation.steps.push(step);
-        // Beyond saturation messages time out; that says where the knee is, and is no fault. Below, it is
-        // one.
+        // Timeouts are expected beyond saturation. Below it, they are failures.
         failures.extend(if within { std::mem::take(&mut found.failures) } else { Vec::new() });
         if within && best.as_ref().is_none_or(|(before, _)| rate > *before) {
             best = Some((rate, found));
@@ -124,17 +123,17 @@ pub fn run(args: &SaturateArgs) -> Result<bool> {
     saturation.knee_messages_per_second = best.as_ref().map(|(rate, _)| *rate);
     let mut found = match best {
         Some((_, found)) => found,
-        None => Found { streams: Vec::new(), ..last },
+        None => ScenarioResult { streams: Vec::new(), ..last },
     };
     if saturation.knee_messages_per_second.is_none() {
         found.warnings.push(format!(
-            "no rate kept p99 within {}; the lowest that was tried is {:.0} messages a second",
+            "no rate kept p99 within {}; the lowest rate tried was {:.0} msg/s",
             args.p99_limit,
             saturation.steps.iter().map(|step| step.target_rate).fold(f64::MAX, f64::min)
         ));
     } else if search.bad.is_empty() && !interrupted {
         found.warnings.push(format!(
-            "every rate up to {:.0} kept the limit: this is where the tool stopped (--highest-rate), not the knee",
+            "every rate up to {:.0} stayed within the limit: this is --highest-rate, not the knee",
             args.highest_rate
         ));
     }
@@ -167,7 +166,7 @@ fn step(rate: f64, stream: &Stream, limit_ms: f64, cpu: Option<f64>) -> Saturati
 mod tests {
     use super::*;
 
-    /// The knee that is found where everything up to `limit` is fine, and how many rates were tried.
+    /// Returns the knee and the number of attempts, for a broker that sustains every rate up to `limit`.
     fn find(limit: f64, refine: u32) -> (Option<f64>, usize) {
         find_where(refine, |rate| rate <= limit)
     }
@@ -223,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_within_only_if_rate_latency_and_answers_are_right() {
+    fn a_step_passes_only_at_rate_within_the_limit_and_without_failures() {
         let good = Stream {
             messages_per_second: 995.0,
             latency: Some(crate::result::Latency { count: 10, p99_ms: 9.0, ..Default::default() }),

@@ -1,5 +1,4 @@
-//! Runs loads and groups of consumers together for a warm-up and a measurement, and says what each of them
-//! found.
+//! Runs producers and consumer groups together through warm-up and measurement, and collects their results.
 
 use crate::args::Acks;
 use crate::histogram::Latencies;
@@ -12,7 +11,7 @@ use crate::producers::{Load, Pace, Producers};
 use crate::progress::Live;
 use crate::readers::{Group, ReadSpec};
 use crate::result::{MetricsDelta, ProcessUse, ProcessorTime, Stream, Transactions};
-use crate::tally::{Board, Gathered, second_of};
+use crate::tally::{CollectedSamples, LoadCounters, second_of};
 use crate::topic::Topic;
 use crate::window::Window;
 use crate::{interrupt, verdict};
@@ -20,59 +19,58 @@ use anyhow::{Result, bail};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// How often a run looks what has come.
+/// The polling interval of a run.
 pub const TICK: Duration = Duration::from_millis(50);
-/// After the last acknowledgement, what consumers still miss is waited for until nothing has come for so
-/// long.
+/// After the last acknowledgement, stop waiting for missing messages once none has arrived for this long.
 const RECEIVE: Duration = Duration::from_secs(10);
 const RECEIVE_INTERRUPTED: Duration = Duration::from_secs(2);
 
-/// What runs at once.
+/// Loads that run concurrently.
 pub struct Scenario {
-    /// Producers, each with its name and what an answer means to it.
+    /// The producer loads, each with its name and `acks` setting.
     pub loads: Vec<(String, Acks, Load)>,
-    /// Groups of consumers that read from the tail, each with its name.
+    /// The consumer groups that read the tail, each with its name.
     pub groups: Vec<(String, ReadSpec)>,
-    /// Load before the measurement.
+    /// The warm-up time.
     pub warmup: Duration,
-    /// Length of the measurement.
+    /// The duration of the measurement.
     pub duration: Duration,
-    /// The number of the run.
+    /// The run id.
     pub run: u64,
     /// Processes to watch.
     pub server_pids: Vec<u32>,
     /// Metrics to read.
     pub server_metrics: Vec<String>,
-    /// True if the histogram of each second is to be kept.
+    /// Whether to keep a histogram for each second.
     pub intervals: bool,
-    /// What the live display says in front.
+    /// The prefix of the live display.
     pub title: String,
 }
 
-/// What was found.
+/// The measurements of a scenario.
 #[derive(Default)]
-pub struct Found {
+pub struct ScenarioResult {
     /// Each load and group.
     pub streams: Vec<Stream>,
-    /// What became of the machine's processor time.
+    /// The machine's CPU usage.
     pub processor_time: Option<ProcessorTime>,
-    /// What this tool used.
+    /// This tool's resource usage.
     pub client: ProcessUse,
-    /// What the servers used.
+    /// The servers' resource usage.
     pub servers: Vec<ProcessUse>,
-    /// What their metrics said.
+    /// The change in the servers' metrics.
     pub metrics: Vec<MetricsDelta>,
-    /// CPU time of the servers for each message, in microseconds.
+    /// Server CPU time per message, in microseconds.
     pub server_cpu_us_per_message: Option<f64>,
-    /// Name and version of the server, if its metrics tell.
+    /// The server's name and version, if its metrics include them.
     pub software: Option<String>,
-    /// What a reader must know.
+    /// Caveats about the figures.
     pub warnings: Vec<String>,
-    /// What was lost, corrupt or failed.
+    /// Descriptions of lost, corrupt and failed messages.
     pub failures: Vec<String>,
-    /// True if Ctrl-C ended it.
+    /// Whether Ctrl-C ended the run.
     pub interrupted: bool,
-    /// What was acknowledged in the whole run.
+    /// The messages acknowledged in the whole run.
     pub acknowledged: Acknowledged,
     /// The histograms of each second.
     pub intervals: Vec<Intervals>,
@@ -80,16 +78,16 @@ pub struct Found {
     pub measured_from: Option<SystemTime>,
 }
 
-/// What is watched from the start of the measurement to the last answer.
-pub struct Watched {
+/// Resource monitors that run from the start of the measurement to the last response.
+pub struct Monitors {
     own: Watch,
     servers: Watch,
     metrics: Vec<Reading>,
     processor: ProcessorWatch,
 }
 
-impl Watched {
-    /// Watches this process, server processes of this machine, and pages of metrics.
+impl Monitors {
+    /// Starts monitoring this process, local server processes and metrics endpoints.
     pub fn start(server_pids: &[u32], server_metrics: &[String]) -> Result<Self> {
         Ok(Self {
             metrics: server_metrics.iter().map(|url| Reading::take(url)).collect::<Result<_>>()?,
@@ -99,13 +97,12 @@ impl Watched {
         })
     }
 
-    /// A server that is gone by now (killed on purpose, perhaps) is a warning; the figures of the load are
-    /// there all the same.
-    pub fn finish(&self, found: &mut Found) {
+    /// Collects the usage. A server that has exited, perhaps on purpose, causes only a warning.
+    pub fn finish(&self, found: &mut ScenarioResult) {
         for used in self.servers.finish() {
             match used {
                 Ok(used) => found.servers.push(used),
-                Err(error) => found.warnings.push(format!("a server can't be watched any more: {error:#}")),
+                Err(error) => found.warnings.push(format!("cannot monitor a server any more: {error:#}")),
             }
         }
         found.client = self.own.finish().into_iter().flatten().next().unwrap_or_default();
@@ -122,8 +119,8 @@ impl Watched {
     }
 }
 
-/// Runs it. Errors are of what kept it from running; what went wrong with messages is in what it returns.
-pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
+/// Runs the scenario. An error means that it could not run; message failures are part of the result.
+pub fn run(scenario: &Scenario, topic: &Topic) -> Result<ScenarioResult> {
     let window = Arc::new(Window::new());
     let mut groups = scenario
         .groups
@@ -138,20 +135,21 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
     let boards = scenario
         .loads
         .iter()
-        .map(|(_, _, load)| Ok(Arc::new(Board::new(load.handles, load.keeps_books)?)))
+        .map(|(_, _, load)| Ok(Arc::new(LoadCounters::new(load.handles, load.tracks_acks)?)))
         .collect::<Result<Vec<_>>>()?;
     let mut producers = Vec::new();
     for ((_, _, load), board) in scenario.loads.iter().zip(&boards) {
         producers.push(Producers::new(load, &window, board)?);
     }
-    let all_boards: Vec<Arc<Board>> = boards.iter().cloned().chain(groups.iter().map(Group::board)).collect();
+    let all_boards: Vec<Arc<LoadCounters>> =
+        boards.iter().cloned().chain(groups.iter().map(Group::board)).collect();
     let mut gathered =
-        all_boards.iter().map(|_| Gathered::new(scenario.intervals)).collect::<Result<Vec<_>>>()?;
+        all_boards.iter().map(|_| CollectedSamples::new(scenario.intervals)).collect::<Result<Vec<_>>>()?;
 
-    let mut found = Found::default();
+    let mut found = ScenarioResult::default();
     let mut live = Live::new(&scenario.title, scenario.warmup + scenario.duration);
-    // Servers are watched from before the load on, so that a wrong process id ends the run at its beginning.
-    let mut watched = Watched::start(&scenario.server_pids, &scenario.server_metrics)?;
+    // Start monitoring before the load, so that a wrong process id fails the run immediately.
+    let mut watched = Monitors::start(&scenario.server_pids, &scenario.server_metrics)?;
     window.open(scenario.warmup, scenario.duration);
     found.measured_from = Some(SystemTime::now() + scenario.warmup);
     for (producers, (_, _, load)) in producers.iter_mut().zip(&scenario.loads) {
@@ -159,7 +157,7 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
     }
     let mut second = second_of(&window, window.now());
     let mut measuring = false;
-    let mut gather_until = |now: u64, gathered: &mut Vec<Gathered>| -> Result<()> {
+    let mut gather_until = |now: u64, gathered: &mut Vec<CollectedSamples>| -> Result<()> {
         if second_of(&window, now) > second {
             for (gathered, board) in gathered.iter_mut().zip(&all_boards) {
                 gathered.gather(board, second)?;
@@ -178,7 +176,7 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
         }
         if now >= window.start() && !measuring {
             measuring = true;
-            watched = Watched::start(&scenario.server_pids, &scenario.server_metrics)?;
+            watched = Monitors::start(&scenario.server_pids, &scenario.server_metrics)?;
         }
         gather_until(now, &mut gathered)?;
         if now >= window.end() && producers.iter().all(Producers::finished) {
@@ -195,8 +193,8 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
         found.acknowledged.merge(&board.acknowledged());
     }
     let expected = found.acknowledged.len();
-    let patience = if found.interrupted { RECEIVE_INTERRUPTED } else { RECEIVE };
-    let missing = |group: &Group| group.received() < expected && group.quiet_for() < patience;
+    let timeout = if found.interrupted { RECEIVE_INTERRUPTED } else { RECEIVE };
+    let missing = |group: &Group| group.received() < expected && group.quiet_for() < timeout;
     while groups.iter().any(missing) {
         std::thread::sleep(TICK.min(until_next_second(&window)));
         gather_until(window.now(), &mut gathered)?;
@@ -226,14 +224,14 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
         stream.kind = if scenario.loads.is_empty() { "consume" } else { "e2e" }.to_owned();
         stream.loop_kind = "read".to_owned();
         stream.latency_from = match spec.commits {
-            Some(_) => "the answer to the commit; 0 for what was received before",
+            Some(_) => "the commit response; 0 for what was received before",
             None => "intended send time",
         }
         .to_owned();
         let books = (!scenario.loads.is_empty()).then_some(&found.acknowledged);
         let integrity = seen.integrity(spec.run, books);
         if scenario.loads.is_empty() && integrity.foreign > 0 {
-            // Messages without a stamp do not say when they were sent.
+            // Messages without a stamp have no send time.
             stream.latency = None;
             stream.latency_from = "none".to_owned();
         }
@@ -249,9 +247,9 @@ pub fn run(scenario: &Scenario, topic: &Topic) -> Result<Found> {
     Ok(found)
 }
 
-impl Found {
-    /// Adds a load and what was gathered of it.
-    pub fn keep(&mut self, stream: Stream, gathered: Gathered) {
+impl ScenarioResult {
+    /// Adds a stream and its collected samples.
+    pub fn keep(&mut self, stream: Stream, gathered: CollectedSamples) {
         if let Some(seconds) = gathered.intervals {
             self.intervals.push(Intervals { stream: stream.name.clone(), seconds });
         }
@@ -259,17 +257,18 @@ impl Found {
     }
 }
 
-/// How long the second lasts that it is now.
+/// Returns the time left in the current second.
 pub fn until_next_second(window: &Window) -> Duration {
     let into = (window.now() as i64).saturating_sub(window.start() as i64).rem_euclid(1_000_000_000);
     Duration::from_nanos(1_000_000_000 - into.unsigned_abs())
 }
 
-/// What every stream has; `between_messages` counts the time from the first message to the last.
+/// Builds the fields common to all streams. With `between_messages`, time runs from the first message to the
+/// last.
 pub fn counted(
-    board: &Board,
+    board: &LoadCounters,
     window: &Window,
-    gathered: &Gathered,
+    gathered: &CollectedSamples,
     between_messages: bool,
 ) -> Result<Stream> {
     let (counts, whole_run) = board.counts();
@@ -300,9 +299,9 @@ fn produced(
     name: &str,
     acks: Acks,
     load: &Load,
-    board: &Board,
+    board: &LoadCounters,
     window: &Window,
-    gathered: &Gathered,
+    gathered: &CollectedSamples,
     lag: &Latencies,
 ) -> Result<Stream> {
     let (loop_kind, latency_from) = match load.pace {

@@ -1,4 +1,4 @@
-//! How the tool signs in and encrypts: the flags that `chronik` has, too, in the words of librdkafka.
+//! Authentication and TLS options: the flags of `chronik`, translated to librdkafka properties.
 
 use crate::args::Target;
 use anyhow::{Context, Result, bail};
@@ -6,33 +6,33 @@ use chronik_client::{ClientTls, Identity, Mechanism, SecurityFlags, SecuritySett
 use clap::Args;
 use serde::Serialize;
 
-/// How TLS comes into a build of this tool.
+/// The command that builds this tool with TLS.
 const BUILD: &str = "cargo build --release --package chronik-bench --features tls";
 
-/// How to sign in, and whether to encrypt.
+/// Authentication and TLS options.
 #[derive(Args, Serialize, Clone, Debug, Default)]
 #[serde(rename_all = "kebab-case")]
 pub struct SecurityArgs {
-    /// Signs in and uses TLS as in this file of client properties, the one that Kafka's tools take.
+    /// Reads authentication and TLS settings from a client properties file, as Kafka's tools do.
     #[arg(long, value_name = "FILE", env = "CHRONIK_COMMAND_CONFIG")]
     #[serde(skip_serializing_if = "Option::is_none")]
     command_config: Option<String>,
-    /// Signs in as this user (SCRAM-SHA-512).
+    /// Authenticates as this user (SCRAM-SHA-512).
     #[arg(long, value_name = "NAME", requires = "user_password_file")]
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
-    /// The file with the user's password, in its first line.
+    /// File whose first line is the user's password.
     #[arg(long, value_name = "FILE", requires = "user")]
     #[serde(skip_serializing_if = "Option::is_none")]
     user_password_file: Option<String>,
-    /// Uses TLS, and trusts the nodes that this certificate vouches for.
+    /// Enables TLS and trusts this CA certificate. Loads require a build with `--features tls`.
     #[arg(long, value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     ca: Option<String>,
 }
 
 impl SecurityArgs {
-    /// What they say. Files of certificates are not read yet.
+    /// Returns the settings, without reading the certificate files.
     pub fn settings(&self) -> Result<SecuritySettings> {
         let flags = SecurityFlags {
             command_config: self.command_config.as_deref(),
@@ -43,7 +43,7 @@ impl SecurityArgs {
         Ok(flags.settings()?)
     }
 
-    /// The same for another run of this tool.
+    /// Returns the flags to pass these options to a child process.
     pub fn as_flags(&self) -> Vec<&str> {
         let flags = [
             ("--command-config", &self.command_config),
@@ -56,9 +56,9 @@ impl SecurityArgs {
     }
 }
 
-/// What a load through librdkafka is to use. Refused where this build of it can't.
+/// Returns the settings for a librdkafka load. Fails if this build does not support them.
 pub fn for_librdkafka(target: &Target) -> Result<SecuritySettings> {
-    // Any setting can be given by its name, these as well.
+    // Security settings can also be given with `-X`.
     let is_by_name = target.settings.iter().any(|(name, _)| name == "security.protocol");
     let settings = match is_by_name {
         true => SecuritySettings::from_pairs(target.settings.iter().cloned()).context("-X")?,
@@ -73,14 +73,15 @@ pub fn for_librdkafka(target: &Target) -> Result<SecuritySettings> {
             _ => return Ok(settings),
         };
         bail!(
-            "{wanted} needs OpenSSL for librdkafka, and this chronik-bench is built without: {BUILD}. \
-             Only `chronik-bench connect` does without it"
+            "{wanted} requires OpenSSL for librdkafka, and this chronik-bench was built without it. \
+             Install the OpenSSL headers (libssl-dev) and run: {BUILD}. `chronik-bench connect` works \
+             without it"
         );
     }
     Ok(settings)
 }
 
-/// The same as librdkafka's settings.
+/// Translates the settings to librdkafka properties.
 pub fn translate(settings: &SecuritySettings) -> Result<Vec<(&'static str, String)>> {
     let protocol = match (&settings.tls, &settings.login) {
         (None, None) => return Ok(Vec::new()),
@@ -111,11 +112,11 @@ fn translate_tls(tls: &ClientTls, all: &mut Vec<(&'static str, String)>) -> Resu
     }
     if let Some(trust) = &tls.trust {
         let shown = &trust.source;
-        match Form::of(shown)? {
-            Form::Pem => all.push(pem(shown, "ssl.ca.location", "ssl.ca.pem")),
-            Form::Pkcs12 | Form::Other => bail!(
-                "librdkafka takes trusted certificates as PEM only, and {shown} is none. Convert it, and name the new \
-                 file: keytool -list -rfc -keystore {shown} > ca.pem"
+        match CertificateFormat::of(shown)? {
+            CertificateFormat::Pem => all.push(pem(shown, "ssl.ca.location", "ssl.ca.pem")),
+            CertificateFormat::Pkcs12 | CertificateFormat::Other => bail!(
+                "librdkafka accepts trusted certificates only as PEM, and {shown} is not PEM. Convert it \
+                 and use the new file: keytool -list -rfc -keystore {shown} > ca.pem"
             ),
         }
     }
@@ -126,26 +127,27 @@ fn translate_tls(tls: &ClientTls, all: &mut Vec<(&'static str, String)>) -> Resu
 fn translate_identity(identity: &Identity, all: &mut Vec<(&'static str, String)>) -> Result<()> {
     let shown = &identity.certificate;
     let password = identity.key_password.as_ref().or(identity.store_password.as_ref());
-    match Form::of(shown)? {
-        Form::Pem => {
+    match CertificateFormat::of(shown)? {
+        CertificateFormat::Pem => {
             let key = identity.key.as_ref().unwrap_or(shown);
             all.push(pem(shown, "ssl.certificate.location", "ssl.certificate.pem"));
             all.push(pem(key, "ssl.key.location", "ssl.key.pem"));
             all.extend(password.map(|password| ("ssl.key.password", password.expose().to_owned())));
         }
-        Form::Pkcs12 => {
+        CertificateFormat::Pkcs12 => {
             all.push(("ssl.keystore.location", shown.to_string()));
             all.extend(password.map(|password| ("ssl.keystore.password", password.expose().to_owned())));
         }
-        Form::Other => bail!(
-            "librdkafka takes a certificate with its key as PEM or PKCS#12, and {shown} is neither. Convert it, and name \
-             the new file: keytool -importkeystore -srckeystore {shown} -destkeystore client.p12 -deststoretype PKCS12"
+        CertificateFormat::Other => bail!(
+            "librdkafka accepts a client certificate only as PEM or PKCS#12, and {shown} is neither. \
+             Convert it and use the new file: keytool -importkeystore -srckeystore {shown} -destkeystore \
+             client.p12 -deststoretype PKCS12"
         ),
     }
     Ok(())
 }
 
-/// PEM as a setting: `location` names a file, and `text` has it all.
+/// Returns the property for a PEM source: `location` for a file, `text` for inline content.
 fn pem(source: &Source, location: &'static str, text: &'static str) -> (&'static str, String) {
     match source {
         Source::File(path) => (location, path.display().to_string()),
@@ -153,20 +155,20 @@ fn pem(source: &Source, location: &'static str, text: &'static str) -> (&'static
     }
 }
 
-/// What a file of certificates is, by its content.
-enum Form {
+/// The format of a certificate file, detected from its content.
+enum CertificateFormat {
     Pem,
     Pkcs12,
     Other,
 }
 
-impl Form {
+impl CertificateFormat {
     fn of(source: &Source) -> Result<Self> {
         const BEGIN: &[u8] = b"-----BEGIN ";
         let Source::File(path) = source else { return Ok(Self::Pem) };
         let bytes = std::fs::read(path).with_context(|| format!("reading {}", path.display()))?;
         Ok(match bytes.as_slice() {
-            // A sequence that begins with the number 3, its version.
+            // A DER sequence that starts with the version number 3.
             [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => Self::Pkcs12,
             bytes if bytes.windows(BEGIN.len()).any(|window| window == BEGIN) => Self::Pem,
             _ => Self::Other,
@@ -174,7 +176,7 @@ impl Form {
     }
 }
 
-/// True for settings whose values are nobody's business.
+/// Returns whether a setting's value must be redacted.
 pub fn is_secret(name: &str) -> bool {
     ["password", "passphrase", "secret", ".pem", "jaas", "oauthbearer.config"]
         .iter()
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_properties_are_said_in_the_words_of_librdkafka() {
+    fn kafka_properties_are_translated_for_librdkafka() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, content: &[u8]| {
             let path = folder.path().join(name);

@@ -1,7 +1,7 @@
-//! What the broker says of itself before the load begins: is it there, what does it serve.
+//! Probes the broker before the load: whether it is reachable, and which APIs it supports.
 //!
-//! librdkafka keeps the broker's answer to ApiVersions to itself, and tries for ever where it is refused. So
-//! this asks over a connection of its own, on which a refusal shows at once and with its reason.
+//! librdkafka does not expose the ApiVersions response, and retries forever when it is rejected. The probe
+//! uses its own connection, so that a failure is reported immediately and with its reason.
 
 use crate::result::Server;
 use anyhow::{Context, Result, bail};
@@ -15,22 +15,23 @@ pub const DESCRIBE_CONFIGS: i16 = 32;
 /// Keys of the APIs that transactions need: InitProducerId, AddPartitionsToTxn, EndTxn.
 const TRANSACTIONS: [i16; 3] = [22, 24, 26];
 
-/// Refuses a load that needs what the broker does not serve.
+/// Rejects a load that needs an API that the broker does not support.
 pub fn require(server: &Server, reads: bool, transactions: bool) -> Result<()> {
     let served = |key: &i16| server.api_versions.contains_key(key);
     if reads && !served(&FETCH) {
-        bail!("the broker does not serve Fetch, so nothing can be read back (--verify) or consumed");
+        bail!("the broker does not support Fetch, so nothing can be read back (--verify) or consumed");
     }
     if transactions && !TRANSACTIONS.iter().all(served) {
         bail!(
-            "--transactional: the broker does not serve transactions (InitProducerId, AddPartitionsToTxn and EndTxn)"
+            "--transactional: the broker does not support transactions (InitProducerId, \
+             AddPartitionsToTxn and EndTxn)"
         );
     }
     Ok(())
 }
 
-/// Asks the first of the addresses that answers; the error says why each of them did not.
-pub fn ask(bootstrap: &str, security: &Security) -> Result<Server> {
+/// Probes the first address that responds. The error lists the failure of each address.
+pub fn probe(bootstrap: &str, security: &Security) -> Result<Server> {
     let addresses = chronik_base::parse_servers(bootstrap).context("--bootstrap-server")?;
     let options = options(security);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -53,14 +54,14 @@ pub fn ask(bootstrap: &str, security: &Security) -> Result<Server> {
             Err(error) => reasons.push(format!("{address}: {error}")),
         }
     }
-    bail!("no Kafka broker answers ({}); --bootstrap-server says where to look", reasons.join("; "))
+    bail!("cannot reach a Kafka broker ({}); check --bootstrap-server", reasons.join("; "))
 }
 
-/// For connections that are not librdkafka's.
+/// Returns the options for connections that do not use librdkafka.
 pub fn options(security: &Security) -> Options {
     Options {
         client_id: "chronik-bench".to_owned(),
-        // The first TLS handshake of a JVM on a busy machine takes longer than the 5 s that are usual.
+        // The first TLS handshake of a JVM on a busy machine can take longer than the default 5 s.
         connect_timeout: Duration::from_secs(15),
         security: security.clone(),
         ..Options::default()
@@ -84,12 +85,12 @@ mod tests {
     }
 
     #[test]
-    fn a_port_where_nobody_listens_is_named() {
+    fn a_closed_port_is_named_in_the_error() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let error = format!("{:#}", ask(&free.to_string(), &Security::default()).unwrap_err());
+        let error = format!("{:#}", probe(&free.to_string(), &Security::default()).unwrap_err());
         assert!(error.contains(&free.to_string()) && error.contains("refused"), "{error}");
         for wrong in ["", " , "] {
-            assert!(ask(wrong, &Security::default()).is_err(), "{wrong}");
+            assert!(probe(wrong, &Security::default()).is_err(), "{wrong}");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! What every command does around its load: asks the broker, makes the topic, reads back, removes the topic,
-//! tells.
+//! The steps around every load: probe the broker, create the topic, read it back, delete it, and report.
 
 use crate::args::{Acks, Content, Output, Sending, Target};
 use crate::hlog;
@@ -7,7 +6,7 @@ use crate::maker;
 use crate::message::{Keys, Payloads, STAMP_LEN, SizeSpec, Sizes};
 use crate::producers::{Load, Pace};
 use crate::result::{RunResult, SCHEMA, Server, Tool};
-use crate::scenario::{Found, Scenario};
+use crate::scenario::{Scenario, ScenarioResult};
 use crate::topic::{self, Topic};
 use crate::{interrupt, machine, print, security, server, verdict, verify};
 use anyhow::{Context, Result, bail};
@@ -18,14 +17,14 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Bytes that a batch with one message needs besides its value, at most.
+/// The maximum overhead of a batch with one message.
 const BATCH_OVERHEAD: usize = 100;
 
-/// One run, from before its load to its result.
+/// One run, from setup to result.
 pub struct Session {
     /// The topic.
     pub topic: Topic,
-    /// A number that no other run has.
+    /// A unique id for this run.
     pub run: u64,
     /// The broker.
     pub server: Server,
@@ -38,7 +37,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Looks at the broker and the machine and makes the topic.
+    /// Probes the broker and the machine, and creates the topic.
     pub fn begin(
         command: &str,
         settings: &impl Serialize,
@@ -49,7 +48,7 @@ impl Session {
         interrupt::listen();
         let client = topic::client_config(target)?;
         let security = security::for_librdkafka(target)?;
-        let mut server = server::ask(&target.bootstrap_server, &security.load()?)?;
+        let mut server = server::probe(&target.bootstrap_server, &security.load()?)?;
         let result = opened(command, settings, output, warmup)?;
         let topic = Topic::prepare(target)?;
         server.brokers = topic.brokers()?;
@@ -75,18 +74,18 @@ impl Session {
         })
     }
 
-    /// Refuses what the broker can't do, before any load: reading, transactions, messages that are too large.
+    /// Fails early if the broker does not support the load: fetching, transactions, or the message size.
     pub fn require(&self, reads: bool, transactions: bool, content: &Content) -> Result<()> {
         server::require(&self.server, reads, transactions)?;
         if self.server.api_versions.contains_key(&server::DESCRIBE_CONFIGS)
             && let Some(limit) = self.topic.largest_batch()
         {
             let largest = self.payloads(content)?.largest(content.message_size.bounds().1);
-            // What compresses may fit all the same; the broker says.
+            // A compressed message may still fit, so leave the decision to the broker.
             let compresses = content.compression != crate::args::Compression::None;
             if largest + BATCH_OVERHEAD > limit && !compresses {
                 bail!(
-                    "messages of {largest} bytes do not fit: the topic takes batches of {limit} bytes \
+                    "messages of {largest} bytes exceed the topic's batch limit of {limit} bytes \
                      (--message-size; --topic-config max.message.bytes=…)"
                 );
             }
@@ -98,7 +97,7 @@ impl Session {
         Payloads::new(&content.payload)
     }
 
-    /// A load on the topic; `checked` when its messages are to be known again.
+    /// Configures a load on the topic. Set `checked` if its messages will be verified.
     pub fn load(
         &self,
         content: &Content,
@@ -115,7 +114,7 @@ impl Session {
         };
         if checked && smallest < STAMP_LEN {
             bail!(
-                "--message-size {}: a message that is to be checked needs at least {STAMP_LEN} bytes for its stamp",
+                "--message-size {}: verification needs at least {STAMP_LEN} bytes for the message's stamp",
                 content.message_size
             );
         }
@@ -134,8 +133,7 @@ impl Session {
         if sending.idempotent {
             config.set("enable.idempotence", "true");
         }
-        // The queue must hold what waits for answers; its limit in bytes must not be what stops a large
-        // message.
+        // The queue must hold all messages in flight, and its byte limit must not block large messages.
         let waiting = match pace {
             Pace::Closed(concurrency) => concurrency,
             _ => 1,
@@ -161,23 +159,22 @@ impl Session {
             first_producer,
             config,
             content,
-            keeps_books: checked,
+            tracks_acks: checked,
             commits: None,
         })
     }
 
-    /// librdkafka's settings for consumers.
+    /// Returns librdkafka's settings for consumers.
     pub fn reader_config(&self) -> ClientConfig {
         let mut config = self.client.clone();
         config.set("fetch.wait.max.ms", "100");
-        // Its default of a second is a pause of the client's, whenever the broker was faster than the
-        // consumer.
+        // The default pauses the client for a second whenever the broker is faster than the consumer.
         config.set("fetch.queue.backoff.ms", "10");
         topic::apply_settings(&mut config, &self.target);
         config
     }
 
-    /// A scenario with nothing in it yet.
+    /// Returns an empty scenario.
     pub fn scenario(&self, title: &str, warmup: Duration, duration: Duration) -> Scenario {
         Scenario {
             loads: Vec::new(),
@@ -192,13 +189,13 @@ impl Session {
         }
     }
 
-    /// The result so far, for what only one command has.
+    /// Returns the result so far, for command-specific fields.
     pub fn result(&mut self) -> &mut RunResult {
         &mut self.result
     }
 
-    /// Reads back if it is asked for, removes the topic, writes and prints the result. True if all is well.
-    pub fn finish(mut self, found: Found, verify: bool, strict: bool) -> Result<bool> {
+    /// Verifies the topic if requested, deletes it, and outputs the result. Returns true if nothing failed.
+    pub fn finish(mut self, found: ScenarioResult, verify: bool, strict: bool) -> Result<bool> {
         let reading = self.reader_config();
         if let Some(path) = &self.output.hlog {
             hlog::write(path, found.measured_from.unwrap_or(UNIX_EPOCH), &found.intervals)?;
@@ -208,10 +205,10 @@ impl Session {
         result.failures.extend(found.failures);
         result.interrupted = found.interrupted || interrupt::requested();
         if result.interrupted {
-            result.warnings.push("stopped early (Ctrl-C): the figures are those up to then".to_owned());
+            result.warnings.push("interrupted (Ctrl-C): the figures are partial".to_owned());
         }
         if verify && result.interrupted {
-            result.warnings.push("nothing was read back (--verify), because the run was stopped".to_owned());
+            result.warnings.push("--verify was skipped because the run was interrupted".to_owned());
         } else if verify {
             match verify::read_back(&reading, &self.topic, &self.starts, self.run, &found.acknowledged) {
                 Ok(verified) => {
@@ -228,7 +225,7 @@ impl Session {
             }
         }
         result.warnings.extend(verdict::near_ceiling(&found.streams, self.output.generator_ceiling));
-        // Passes and groups may all have found the same.
+        // Several passes or groups may report the same warning.
         let mut said = BTreeSet::new();
         result.warnings.retain(|warning| said.insert(warning.clone()));
         result.streams = found.streams;
@@ -246,7 +243,7 @@ impl Session {
     }
 }
 
-/// A result with what is known before the load begins.
+/// Returns a result with the fields that are known before the load starts.
 pub fn opened(
     command: &str,
     settings: &impl Serialize,
@@ -264,7 +261,7 @@ pub fn opened(
     let build = if cfg!(debug_assertions) { "debug" } else { "release" };
     if cfg!(debug_assertions) {
         warnings
-            .push("this is a debug build of the tool: it says whether things work, not how fast".to_owned());
+            .push("this is a debug build of chronik-bench: its figures are not representative".to_owned());
     }
     Ok(RunResult {
         schema: SCHEMA.to_owned(),
@@ -285,7 +282,7 @@ pub fn opened(
     })
 }
 
-/// Writes and prints a result. True if all is well.
+/// Writes and prints a result. Returns true if nothing failed.
 pub fn deliver(result: &RunResult, output: &Output) -> Result<bool> {
     if let Some(path) = &output.output {
         write(path, result)?;
@@ -299,9 +296,9 @@ pub fn deliver(result: &RunResult, output: &Output) -> Result<bool> {
 }
 
 fn settings_map(settings: &impl Serialize) -> Result<BTreeMap<String, serde_json::Value>> {
-    match serde_json::to_value(settings).context("noting the settings")? {
+    match serde_json::to_value(settings).context("serializing the settings")? {
         serde_json::Value::Object(map) => Ok(map.into_iter().collect()),
-        _ => bail!("the settings are no object"),
+        _ => bail!("the settings are not a JSON object"),
     }
 }
 
@@ -310,7 +307,7 @@ fn write(path: &Path, result: &RunResult) -> Result<()> {
     std::fs::write(path, text + "\n").with_context(|| format!("writing {} (--output)", path.display()))
 }
 
-/// Refuses what can't be, before the broker is asked.
+/// Validates the options before connecting to the broker.
 pub fn check(
     content: &Content,
     sending: &Sending,
@@ -319,11 +316,11 @@ pub fn check(
     checked: bool,
 ) -> Result<()> {
     if let Some(rate) = rate.filter(|rate| !(rate.is_finite() && *rate > 0.0 && *rate <= 1e8)) {
-        bail!("--rate {rate}: a number of messages a second above 0 (up to 100 million) is wanted");
+        bail!("--rate {rate}: must be above 0 and at most 100 million messages per second");
     }
     if checked && acks.contains(&Acks::None) {
         bail!(
-            "acks=0 promises nothing, so there is nothing to check (--verify, consumers): use --acks 1 or all"
+            "acks=0 guarantees nothing, so there is nothing to check (--verify, consumers): use --acks 1 or all"
         );
     }
     if sending.idempotent && acks.iter().any(|acks| *acks != Acks::All) {
@@ -343,15 +340,15 @@ pub fn check(
         && matches!(content.payload, crate::message::PayloadSpec::File(_))
         && content.message_size != SizeSpec::Fixed(crate::units::Bytes(256))
     {
-        bail!("--message-size does not go with --payload file:…: each line is as long as it is");
+        bail!("--message-size cannot be used with --payload file:…: the lines determine the size");
     }
     Ok(())
 }
 
-/// The measurement must last.
+/// Rejects a duration of zero.
 pub fn check_duration(duration: Duration) -> Result<()> {
     if duration.is_zero() {
-        bail!("--duration 0s: the measurement must last");
+        bail!("--duration 0s: must be greater than zero");
     }
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! `chronik-bench suite`: many runs against one broker, one after the other, each by this program in a
-//! process of its own.
+//! `chronik-bench suite`: runs a sequence of loads against one broker, each in a child process.
 
 use crate::print;
 use crate::run_queue::{LoadOutcome, LoadProcess, RunQueue};
@@ -11,19 +10,19 @@ use clap::Args;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What `suite` takes.
+/// Arguments of `suite`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     chronik-bench suite --list\n  \
     chronik-bench suite smoke --bootstrap-server localhost:9092\n  \
     chronik-bench suite my.toml --results results/ --fresh\n\n\
-    A file has `common = [OPTION...]`, `rounds = 3` and for each run a `[[run]]` with `name`, `command` and `options = [...]`.\n\
-    What is in the results already is not run again; `chronik-bench report DIR` makes a report of it.")]
+    A file has `common = [OPTION...]`, `rounds = 3`, and a `[[run]]` with `name`, `command` and `options = [...]` for each run.\n\
+    Complete runs are not repeated. `chronik-bench report DIR` generates a report from the results.")]
 pub struct SuiteArgs {
-    /// A file (TOML), or the name of a suite that is built in.
+    /// A TOML file, or the name of a built-in suite.
     #[arg(value_name = "FILE", required_unless_present = "list")]
     suite: Option<String>,
-    /// Names the suites that are built in, or the runs of FILE, and ends.
+    /// Lists the built-in suites, or the runs of FILE, and exits.
     #[arg(long)]
     list: bool,
     /// Broker addresses, HOST:PORT[,…].
@@ -31,18 +30,19 @@ pub struct SuiteArgs {
     bootstrap_server: String,
     #[command(flatten)]
     security: SecurityArgs,
-    /// Folder that the result files go to.
+    /// Directory for the result files.
     #[arg(long, value_name = "DIR", default_value = "chronik-bench-results")]
     results: PathBuf,
-    /// Runs again what is in the results already.
+    /// Repeats runs that already have a result.
     #[arg(long)]
     fresh: bool,
 }
 
-/// Runs a suite. False where a run failed (exit code 1 of it: something was lost, corrupt, or not taken).
+/// Runs a suite. Returns false if a run lost, corrupted or failed to deliver messages (exit code 1).
 ///
 /// # Errors
-/// No suite of that name, or a run could not be made at all.
+///
+/// The suite does not exist, or a run could not run.
 pub fn run(args: &SuiteArgs) -> Result<bool> {
     let Some(given) = &args.suite else {
         for (name, _) in BUILT_IN {
@@ -58,8 +58,8 @@ pub fn run(args: &SuiteArgs) -> Result<bool> {
         }
         return Ok(true);
     }
-    std::fs::create_dir_all(&args.results).with_context(|| format!("making {}", args.results.display()))?;
-    let program = std::env::current_exe().context("finding this program")?;
+    std::fs::create_dir_all(&args.results).with_context(|| format!("creating {}", args.results.display()))?;
+    let program = std::env::current_exe().context("locating the chronik-bench executable")?;
     let (mut clean, mut not_run) = (true, Vec::new());
     let mut queue = RunQueue::new(turns.len(), |line| print::note(line));
     queue.rerun = args.fresh;

@@ -1,4 +1,4 @@
-//! The file of a suite: which runs there are, and which of them are done.
+//! Suite definitions: the file format and the built-in suites.
 
 use crate::run_queue::result_path;
 use crate::units::read_text;
@@ -9,22 +9,22 @@ use std::path::{Path, PathBuf};
 
 /// Commands that a suite may run.
 const COMMANDS: &[&str] = &["produce", "consume", "e2e", "mixed", "saturate"];
-/// Commands that write, and so end by reading back what was acknowledged.
+/// Commands that produce, and are therefore run with `--verify`.
 const WRITE: &[&str] = &["produce", "e2e", "mixed"];
-/// What the suite itself says.
+/// Options that the suite sets itself.
 const OWN: &[&str] = &["--bootstrap-server", "--output", "--label", "--json"];
 
 /// A suite.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Suite {
-    /// What it is for.
+    /// A one-line description.
     #[serde(default)]
     pub title: String,
-    /// Options of every run, before its own.
+    /// Options for every run, placed before the run's own.
     #[serde(default)]
     pub common: Vec<String>,
-    /// How often each run is made.
+    /// The number of times each run is repeated.
     #[serde(default = "three")]
     pub rounds: u32,
     /// The runs.
@@ -36,7 +36,7 @@ pub struct Suite {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Run {
-    /// Its name, which its files carry: letters, digits, `-`, `_`, `=`.
+    /// The name, used in file names: letters, digits, `-`, `_` and `=`.
     pub name: String,
     /// `produce`, `consume`, `e2e`, `mixed` or `saturate`.
     pub command: String,
@@ -47,14 +47,14 @@ pub struct Run {
 
 /// One run in one round.
 #[derive(Debug, PartialEq)]
-pub struct Turn {
+pub struct ScheduledRun {
     /// The run's name.
     pub name: String,
-    /// From 1.
+    /// The round, starting at 1.
     pub round: u32,
-    /// What to call this program with.
+    /// The arguments for chronik-bench, without `--output`.
     pub arguments: Vec<String>,
-    /// Where the result goes.
+    /// The result file.
     pub output: PathBuf,
 }
 
@@ -63,28 +63,27 @@ const fn three() -> u32 {
 }
 
 impl Suite {
-    /// Reads a suite, or takes one that is built in by its name.
+    /// Loads a suite from a file, or a built-in suite by name.
     ///
     /// # Errors
-    /// There is no such file, or it is no suite; the message says where.
+    ///
+    /// The file does not exist or is invalid.
     pub fn load(given: &str) -> Result<Self> {
         let text = match BUILT_IN.iter().find(|(name, _)| *name == given) {
             Some((_, text)) => (*text).to_owned(),
             None => read_text(Path::new(given)).with_context(|| match Path::new(given).exists() {
-                true => format!("{given} can't be read"),
-                false => format!(
-                    "no suite is called {given:?}, and there is no such file; --list names the suites that are built in"
-                ),
+                true => format!("cannot read {given}"),
+                false => format!("{given:?} is neither a file nor a built-in suite; see --list"),
             })?,
         };
-        let suite: Self = toml::from_str(&text).with_context(|| format!("{given} is no suite"))?;
-        suite.check().with_context(|| format!("{given} is no suite"))?;
+        let suite: Self = toml::from_str(&text).with_context(|| format!("{given} is not a valid suite"))?;
+        suite.check().with_context(|| format!("{given} is not a valid suite"))?;
         Ok(suite)
     }
 
     fn check(&self) -> Result<()> {
         ensure!(self.rounds >= 1, "rounds = 0: at least one round is needed");
-        ensure!(!self.runs.is_empty(), "it has no [[run]]");
+        ensure!(!self.runs.is_empty(), "the suite has no [[run]]");
         let mut names = BTreeSet::new();
         for run in &self.runs {
             let name = &run.name;
@@ -95,7 +94,7 @@ impl Suite {
             );
             ensure!(names.insert(name), "two runs are called {name}");
             if !COMMANDS.contains(&run.command.as_str()) {
-                bail!("run {name}: command {:?} is none of {}", run.command, COMMANDS.join(", "));
+                bail!("run {name}: command {:?} is not one of {}", run.command, COMMANDS.join(", "));
             }
             for option in self.common.iter().chain(&run.options) {
                 let option = option.split('=').next().unwrap_or(option);
@@ -105,8 +104,8 @@ impl Suite {
         Ok(())
     }
 
-    /// All runs of all rounds, round after round, so that what changes on the machine hits all runs alike.
-    pub fn turns(&self, bootstrap: &str, folder: &Path) -> Vec<Turn> {
+    /// Returns all runs, round by round, so that changes on the machine affect all runs alike.
+    pub fn turns(&self, bootstrap: &str, folder: &Path) -> Vec<ScheduledRun> {
         let mut turns = Vec::new();
         for round in 1..=self.rounds {
             for run in &self.runs {
@@ -119,19 +118,19 @@ impl Suite {
                     arguments.push("--verify".to_owned());
                 }
                 arguments.extend(["--label".to_owned(), run.name.clone()]);
-                turns.push(Turn { name: run.name.clone(), round, arguments, output });
+                turns.push(ScheduledRun { name: run.name.clone(), round, arguments, output });
             }
         }
         turns
     }
 }
 
-/// Suites that need no file.
+/// The built-in suites.
 pub const BUILT_IN: &[(&str, &str)] = &[
     (
         "smoke",
         r#"
-title = "Does it work? A few seconds of each kind of load"
+title = "Smoke test: a few seconds of each kind of load"
 common = ["--duration", "2s", "--warmup", "500ms"]
 rounds = 1
 run = [
@@ -192,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_that_makes_no_sense_says_why() {
+    fn an_invalid_suite_is_rejected_with_a_reason() {
         let check = |text: &str| match toml::from_str::<Suite>(text) {
             Ok(suite) => suite.check().unwrap_err().to_string(),
             Err(error) => error.to_string(),

@@ -1,4 +1,4 @@
-//! What a load counts while it runs, and how it is gathered second by second.
+//! The counters of a running load, and their collection once per second.
 
 use crate::histogram::Latencies;
 use crate::ledger::{Acknowledged, Lane};
@@ -8,12 +8,12 @@ use anyhow::Result;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks shared by the handles of a load; more would only cost memory.
+/// The number of locks shared by the handles of a load. More would only cost memory.
 const SHARDS: usize = 16;
 
-/// Counts of some of a load's handles.
+/// One shard of a load's counters.
 pub struct Tally {
-    /// Latencies since the last gathering, of the measurement and of everything else.
+    /// Latencies since the last collection, inside and outside the measurement.
     measured: Latencies,
     other: Latencies,
     second: Second,
@@ -23,7 +23,7 @@ pub struct Tally {
     bytes: u64,
     /// When the last measured message was acknowledged, on the run's clock.
     last_ns: u64,
-    /// When the first message of all was received; of consumers.
+    /// For consumers: when the first message was received.
     first_ns: Option<u64>,
     errors: BTreeMap<String, u64>,
     acknowledged: Option<Acknowledged>,
@@ -31,19 +31,19 @@ pub struct Tally {
 
 /// One message that was acknowledged or received.
 #[derive(Clone, Copy)]
-pub struct Answer {
+pub struct Completion {
     /// When its operation began, on the run's clock.
     pub begun_ns: u64,
-    /// When the answer came.
+    /// When the acknowledgement or message arrived.
     pub now_ns: u64,
     /// Bytes of key and value.
     pub bytes: usize,
-    /// True if it belongs to the measurement.
+    /// Whether the message belongs to the measurement.
     pub measured: bool,
 }
 
 impl Tally {
-    fn new(keeps_books: bool) -> Result<Self> {
+    fn new(tracks_acks: bool) -> Result<Self> {
         Ok(Self {
             measured: Latencies::new()?,
             other: Latencies::new()?,
@@ -54,30 +54,30 @@ impl Tally {
             last_ns: 0,
             first_ns: None,
             errors: BTreeMap::new(),
-            acknowledged: keeps_books.then(Acknowledged::default),
+            acknowledged: tracks_acks.then(Acknowledged::default),
         })
     }
 
-    /// Counts a message; every one gives exactly one sample.
-    pub fn answered(&mut self, answer: &Answer) {
+    /// Counts a message, as exactly one sample.
+    pub fn record(&mut self, completion: &Completion) {
         self.second.messages += 1;
-        self.second.bytes += answer.bytes as u64;
+        self.second.bytes += completion.bytes as u64;
         self.whole_run.sent += 1;
         self.whole_run.acknowledged += 1;
-        self.first_ns.get_or_insert(answer.now_ns);
-        let latency = answer.now_ns.saturating_sub(answer.begun_ns);
-        if answer.measured {
+        self.first_ns.get_or_insert(completion.now_ns);
+        let latency = completion.now_ns.saturating_sub(completion.begun_ns);
+        if completion.measured {
             self.counts.sent += 1;
             self.counts.acknowledged += 1;
-            self.bytes += answer.bytes as u64;
-            self.last_ns = self.last_ns.max(answer.now_ns);
+            self.bytes += completion.bytes as u64;
+            self.last_ns = self.last_ns.max(completion.now_ns);
             self.measured.record(latency);
         } else {
             self.other.record(latency);
         }
     }
 
-    /// Notes which message it was, where books are kept.
+    /// Records the identity of an acknowledged message, if tracking is enabled.
     pub fn book(&mut self, lane: Lane, sequence: u64) {
         if let Some(books) = &mut self.acknowledged {
             books.insert(lane, sequence);
@@ -103,22 +103,23 @@ impl Tally {
     }
 }
 
-/// All counts of one load.
-pub struct Board {
+/// All counters of one load.
+pub struct LoadCounters {
     shards: Vec<Mutex<Tally>>,
 }
 
-impl Board {
-    /// A board for so many handles; `keeps_books` when it is to be known which messages were acknowledged.
-    pub fn new(handles: usize, keeps_books: bool) -> Result<Self> {
-        let shards = (0..handles.clamp(1, SHARDS)).map(|_| Ok(Mutex::new(Tally::new(keeps_books)?)));
+impl LoadCounters {
+    /// Creates the counters for `handles` handles. Set `tracks_acks` to track which messages were
+    /// acknowledged.
+    pub fn new(handles: usize, tracks_acks: bool) -> Result<Self> {
+        let shards = (0..handles.clamp(1, SHARDS)).map(|_| Ok(Mutex::new(Tally::new(tracks_acks)?)));
         Ok(Self { shards: shards.collect::<Result<_>>()? })
     }
 
-    /// The counts that a handle uses.
+    /// Returns the shard that a handle uses.
     pub fn tally(&self, handle: usize) -> MutexGuard<'_, Tally> {
-        // There is at least one shard; the index is always within.
-        #[allow(clippy::indexing_slicing, reason = "the modulus keeps it within")]
+        // There is at least one shard, so the index is in range.
+        #[allow(clippy::indexing_slicing, reason = "the modulus keeps the index in range")]
         let shard = &self.shards[handle % self.shards.len()];
         shard.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -127,7 +128,7 @@ impl Board {
         self.shards.iter().map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Counts of the measurement and of the whole run.
+    /// Returns the counts of the measurement and of the whole run.
     pub fn counts(&self) -> (Counts, Counts) {
         self.all().fold((Counts::default(), Counts::default()), |(counts, whole), tally| {
             (add(counts, tally.counts), add(whole, tally.whole_run))
@@ -139,13 +140,13 @@ impl Board {
         self.all().map(|tally| tally.bytes).sum()
     }
 
-    /// When the first message of all and the last measured one came.
+    /// Returns the times of the first message and of the last measured one.
     pub fn first_and_last(&self) -> (Option<u64>, u64) {
         let last = self.all().map(|tally| tally.last_ns).max().unwrap_or(0);
         (self.all().filter_map(|tally| tally.first_ns).min(), last)
     }
 
-    /// Failures by reason.
+    /// Returns the failures by reason.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         let mut errors = BTreeMap::new();
         for tally in self.all() {
@@ -156,7 +157,7 @@ impl Board {
         errors
     }
 
-    /// The books of the load.
+    /// Returns the acknowledged messages.
     pub fn acknowledged(&self) -> Acknowledged {
         let mut all = Acknowledged::default();
         for tally in self.all() {
@@ -177,24 +178,24 @@ fn add(one: Counts, two: Counts) -> Counts {
     }
 }
 
-/// Gathers a board second by second.
-pub struct Gathered {
+/// The samples collected from a load's counters, second by second.
+pub struct CollectedSamples {
     /// All measured latencies.
     pub measured: Latencies,
     /// One entry for each second so far.
     pub series: Vec<Second>,
-    /// The measured latencies of each second, for an interval log, with the second that they belong to.
+    /// The measured latencies of each second, for an interval log.
     pub intervals: Option<Vec<(i64, Latencies)>>,
 }
 
-impl Gathered {
-    /// Nothing yet; `intervals` when the histogram of each second is to be kept.
+impl CollectedSamples {
+    /// Creates an empty collection. Set `intervals` to keep a histogram for each second.
     pub fn new(intervals: bool) -> Result<Self> {
         Ok(Self { measured: Latencies::new()?, series: Vec::new(), intervals: intervals.then(Vec::new) })
     }
 
-    /// Takes what came since the last call; `second` counts from the start of the measurement.
-    pub fn gather(&mut self, board: &Board, second: i64) -> Result<()> {
+    /// Collects the samples since the last call. `second` counts from the start of the measurement.
+    pub fn gather(&mut self, board: &LoadCounters, second: i64) -> Result<()> {
         let (mut interval, mut both) = (Latencies::new()?, Latencies::new()?);
         let mut sum = Second { second, ..Second::default() };
         for mut tally in board.all() {
@@ -213,7 +214,7 @@ impl Gathered {
         sum.p99_ms = both.quantile_ms(0.99);
         sum.max_ms = both.max_ms();
         match self.series.last_mut() {
-            // The rest of a second that was gathered already: a drain that ends within it.
+            // The drain ended within a second that was already collected, so add to it.
             Some(last) if last.second == second => {
                 last.messages += sum.messages;
                 last.bytes += sum.bytes;
@@ -232,7 +233,7 @@ impl Gathered {
     }
 }
 
-/// The second that a moment belongs to, from the start of the measurement.
+/// Returns the second that contains `now_ns`, counted from the start of the measurement.
 pub fn second_of(window: &Window, now_ns: u64) -> i64 {
     (now_ns as i64).saturating_sub(window.start() as i64).div_euclid(1_000_000_000)
 }
@@ -243,12 +244,12 @@ mod tests {
 
     #[test]
     fn every_measured_message_is_one_sample_and_the_warm_up_none() {
-        let board = Board::new(40, true).unwrap();
-        let mut gathered = Gathered::new(true).unwrap();
+        let board = LoadCounters::new(40, true).unwrap();
+        let mut gathered = CollectedSamples::new(true).unwrap();
         for n in 0..1000u64 {
-            let answer = Answer { begun_ns: 0, now_ns: n * 1_000_000, bytes: 10, measured: n >= 300 };
+            let completion = Completion { begun_ns: 0, now_ns: n * 1_000_000, bytes: 10, measured: n >= 300 };
             let mut tally = board.tally(n as usize);
-            tally.answered(&answer);
+            tally.record(&completion);
             tally.book((0, 0), n);
             drop(tally);
             if n % 100 == 99 {
@@ -266,8 +267,8 @@ mod tests {
 
     #[test]
     fn what_was_sent_is_what_was_acknowledged_or_failed() {
-        let board = Board::new(1, false).unwrap();
-        board.tally(0).answered(&Answer { begun_ns: 0, now_ns: 1, bytes: 1, measured: true });
+        let board = LoadCounters::new(1, false).unwrap();
+        board.tally(0).record(&Completion { begun_ns: 0, now_ns: 1, bytes: 1, measured: true });
         board.tally(0).failed("timed out".to_owned(), true);
         board.tally(0).failed("timed out".to_owned(), false);
         board.tally(0).unsent(5, 3);

@@ -1,4 +1,4 @@
-//! `e2e` and `mixed`: producers and groups of consumers at once.
+//! `e2e` and `mixed`: producers and consumer groups at the same time.
 
 use crate::args::{Acks, E2eArgs, MixedArgs, Readers};
 use crate::producers::Pace;
@@ -9,7 +9,7 @@ use crate::transactions::Commits;
 use anyhow::{Result, bail};
 use std::sync::Arc;
 
-/// Measures from when a message should have been sent to its receipt.
+/// Measures latency from the scheduled send time to receipt.
 pub fn e2e(args: &E2eArgs) -> Result<bool> {
     let timing = &args.timing;
     session::check(&args.content, &args.sending, &[args.acks], Some(args.rate), true)?;
@@ -51,7 +51,7 @@ pub fn read_along(
     }
 }
 
-/// Runs shares of acknowledgements and consumers at once.
+/// Runs producers with several `acks` values and consumers at the same time.
 pub fn mixed(args: &MixedArgs) -> Result<bool> {
     let timing = &args.timing;
     let acks: Vec<Acks> = args.shares.iter().map(|share| share.acks).collect();
@@ -64,7 +64,7 @@ pub fn mixed(args: &MixedArgs) -> Result<bool> {
         .enumerate()
         .any(|(at, share)| acks.iter().take(at).any(|earlier| *earlier == share.acks))
     {
-        bail!("--share: each kind of acknowledgement can stand once");
+        bail!("--share: each acks value may appear only once");
     }
     let parts: u64 = args.shares.iter().map(|share| u64::from(share.part)).sum();
     let session = Session::begin("mixed", args, &args.target, &args.output, timing.warmup.0)?;

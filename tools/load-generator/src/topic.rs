@@ -1,7 +1,6 @@
-//! The topic of a run: made for it and removed after it, or one that exists and is left as it is.
+//! The topic of a run: either created and deleted by the run, or an existing one that is kept.
 //!
-//! The tool never writes into or removes a topic that it did not create, unless `--use-existing` allows the
-//! writing.
+//! The tool never deletes a topic that it did not create, and writes to one only with `--use-existing`.
 
 use crate::args::Target;
 use crate::{interrupt, print, security};
@@ -16,14 +15,14 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaErrorCode;
 use std::time::{Duration, Instant};
 
-/// Longest wait for an answer to an administrative request.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout of an admin request.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(10);
-/// How many partitions are asked for in one request. Apache Kafka refuses a request that adds 10,000
+/// The maximum number of partitions per request. Apache Kafka rejects a request that adds 10,000
 /// (PolicyViolation).
 const PARTITIONS_AT_ONCE: i32 = 5_000;
 
-/// A context that says nothing: lost connections show in the results.
+/// A client context that logs nothing. Connection errors show up in the results.
 pub struct Silent;
 
 impl ClientContext for Silent {
@@ -33,7 +32,7 @@ impl ClientContext for Silent {
 
 type Admin = AdminClient<Silent>;
 
-/// The client settings that everything shares.
+/// Returns the settings shared by all clients.
 pub fn client_config(target: &Target) -> Result<ClientConfig> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &target.bootstrap_server);
@@ -46,7 +45,7 @@ pub fn client_config(target: &Target) -> Result<ClientConfig> {
     Ok(config)
 }
 
-/// Settings from the command line, applied last so that they win.
+/// Applies the `-X` settings. Call this last, so that they take precedence.
 pub fn apply_settings(config: &mut ClientConfig, target: &Target) {
     for (key, value) in &target.settings {
         config.set(key, value);
@@ -55,25 +54,25 @@ pub fn apply_settings(config: &mut ClientConfig, target: &Target) {
 
 fn admin(target: &Target) -> Result<Admin> {
     let mut config = client_config(target)?;
-    // librdkafka ignores what is for another kind of client.
+    // librdkafka ignores settings for other client types.
     apply_settings(&mut config, target);
-    config.create_with_context(Silent).context("making the admin client")
+    config.create_with_context(Silent).context("creating the admin client")
 }
 
-fn options(patience: Duration) -> AdminOptions {
-    AdminOptions::new().request_timeout(Some(patience)).operation_timeout(Some(patience))
+fn options(timeout: Duration) -> AdminOptions {
+    AdminOptions::new().request_timeout(Some(timeout)).operation_timeout(Some(timeout))
 }
 
 fn wait_for<T>(future: impl Future<Output = T>) -> Result<T> {
     Ok(tokio::runtime::Builder::new_current_thread().build()?.block_on(future))
 }
 
-/// The topic of a run. Dropping it removes it, if the run created it.
+/// The topic of a run. Dropping it deletes the topic, if the run created it.
 pub struct Topic {
     admin: Admin,
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
     /// True if this run created it.
     pub created: bool,
@@ -81,7 +80,7 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// Creates the topic, or finds it where `--use-existing` says that it is there.
+    /// Creates the topic, or looks it up with `--use-existing`.
     pub fn prepare(target: &Target) -> Result<Self> {
         let admin = admin(target)?;
         if target.use_existing {
@@ -89,7 +88,7 @@ impl Topic {
             let name = target.topic.clone();
             return Ok(Self { admin, name, partitions, created: false, removed: true });
         }
-        create(&admin, target, PATIENCE)?;
+        create(&admin, target, TIMEOUT)?;
         let topic = Self {
             admin,
             name: target.topic.clone(),
@@ -101,42 +100,42 @@ impl Topic {
         Ok(topic)
     }
 
-    /// The brokers of the cluster, HOST:PORT.
+    /// Returns the brokers of the cluster as HOST:PORT.
     pub fn brokers(&self) -> Result<Vec<String>> {
-        let metadata = self.admin.inner().fetch_metadata(Some(&self.name), PATIENCE)?;
+        let metadata = self.admin.inner().fetch_metadata(Some(&self.name), TIMEOUT)?;
         Ok(metadata.brokers().iter().map(|broker| format!("{}:{}", broker.host(), broker.port())).collect())
     }
 
-    /// The largest batch that the topic takes, if the broker tells.
+    /// Returns the topic's maximum batch size, if the broker reports it.
     pub fn largest_batch(&self) -> Option<usize> {
-        let asked = [ResourceSpecifier::Topic(&self.name)];
-        let answers = wait_for(self.admin.describe_configs(&asked, &options(PATIENCE))).ok()?.ok()?;
-        let config = answers.into_iter().next()?.ok()?;
+        let resources = [ResourceSpecifier::Topic(&self.name)];
+        let results = wait_for(self.admin.describe_configs(&resources, &options(TIMEOUT))).ok()?.ok()?;
+        let config = results.into_iter().next()?.ok()?;
         config.get("max.message.bytes")?.value.as_ref()?.parse().ok()
     }
 
-    /// First and next offset of a partition.
+    /// Returns the start and end offset of a partition.
     pub fn watermarks(&self, partition: i32) -> Result<(i64, i64)> {
-        patiently(|| self.admin.inner().fetch_watermarks(&self.name, partition, PATIENCE))
-            .with_context(|| format!("asking for the offsets of {}-{partition}", self.name))
+        with_retries(|| self.admin.inner().fetch_watermarks(&self.name, partition, TIMEOUT))
+            .with_context(|| format!("listing the offsets of {}-{partition}", self.name))
     }
 
-    /// Removes a group of this run. One that stays costs the broker little and expires with its offsets.
+    /// Deletes a group of this run. A group that remains costs little and expires with its offsets.
     pub fn forget_group(&self, name: &str) {
-        let _ = wait_for(self.admin.delete_groups(&[name], &options(PATIENCE)));
+        let _ = wait_for(self.admin.delete_groups(&[name], &options(TIMEOUT)));
     }
 
-    /// Removes the topic now, if the run created it and it is not to be kept.
+    /// Deletes the topic, if the run created it and `--keep-topic` is not set.
     pub fn remove(&mut self) -> Result<()> {
         if std::mem::replace(&mut self.removed, true) {
             return Ok(());
         }
-        let deleted = wait_for(self.admin.delete_topics(&[&self.name], &options(PATIENCE)))?;
-        let results = deleted.with_context(|| format!("removing topic {} of this run", self.name))?;
+        let deleted = wait_for(self.admin.delete_topics(&[&self.name], &options(TIMEOUT)))?;
+        let results = deleted.with_context(|| format!("deleting topic {} of this run", self.name))?;
         for result in results {
             match result {
                 Ok(_) | Err((_, RDKafkaErrorCode::UnknownTopicOrPartition)) => {}
-                Err((topic, code)) => bail!("removing topic {topic} of this run: {code}"),
+                Err((topic, code)) => bail!("deleting topic {topic} of this run: {code}"),
             }
         }
         Ok(())
@@ -151,46 +150,47 @@ impl Drop for Topic {
     }
 }
 
-/// The same target with a topic that stays at the end.
+/// Returns a copy of the target whose topic is kept after the run.
 pub fn to_keep(target: &Target) -> Target {
     Target { keep_topic: !target.use_existing, ..target.clone() }
 }
 
-/// The same at a cluster that is starting. librdkafka asks for the controller once and then waits for minutes
-/// where there is none yet, so this asks again until there are as many nodes as replicas, and gives up soon:
-/// the caller comes again with a new client.
+/// Ensures that the topic exists on a cluster that is starting.
+///
+/// librdkafka looks up the controller once, and waits for minutes if there is none yet. This function polls
+/// until there are as many nodes as replicas, and fails quickly so that the caller can retry with a new
+/// client.
 pub fn ensure_while_starting(target: &Target) -> Result<()> {
     const ATTEMPT: Duration = Duration::from_millis(500);
     let admin = admin(target)?;
     let metadata = admin.inner().fetch_metadata(None, ATTEMPT);
-    let metadata = metadata.with_context(|| format!("asking {} for metadata", target.bootstrap_server))?;
+    let metadata = metadata.with_context(|| format!("fetching metadata from {}", target.bootstrap_server))?;
     let nodes = metadata.brokers().len();
     if nodes < target.replication_factor as usize {
         let factor = target.replication_factor;
-        bail!("{nodes} nodes at {}, {factor} wanted (--replication-factor)", target.bootstrap_server);
+        bail!("{nodes} nodes at {}, but --replication-factor is {factor}", target.bootstrap_server);
     }
-    // A topic of an earlier attempt, or of whoever uses the tool to see a known topic come back, is fine
-    // here.
+    // The topic may exist from an earlier attempt, or because the user is timing its recovery.
     if !metadata.topics().iter().any(|topic| topic.name() == target.topic) {
         create(&admin, target, ATTEMPT)?;
     }
     wait_for_leaders(&admin, target)
 }
 
-fn create(admin: &Admin, target: &Target, patience: Duration) -> Result<()> {
+fn create(admin: &Admin, target: &Target, timeout: Duration) -> Result<()> {
     let replication = TopicReplication::Fixed(target.replication_factor);
     let mut made = target.partitions.min(PARTITIONS_AT_ONCE);
     let mut topic = NewTopic::new(&target.topic, made, replication);
     for (key, value) in &target.topic_config {
         topic = topic.set(key, value);
     }
-    let results = wait_for(admin.create_topics([&topic], &options(patience)))?
+    let results = wait_for(admin.create_topics([&topic], &options(timeout)))?
         .with_context(|| format!("creating topic {} at {}", target.topic, target.bootstrap_server))?;
     for result in results {
         match result {
             Ok(_) => {}
             Err((topic, RDKafkaErrorCode::TopicAlreadyExists)) => bail!(
-                "topic {topic} is there already, and this tool writes only into topics that it made: \
+                "topic {topic} already exists, and this tool writes only to topics that it created: \
                  choose another (--topic), or allow it (--use-existing)"
             ),
             Err((topic, code)) => {
@@ -200,22 +200,22 @@ fn create(admin: &Admin, target: &Target, patience: Duration) -> Result<()> {
     }
     while made < target.partitions {
         made = target.partitions.min(made.saturating_add(PARTITIONS_AT_ONCE));
-        widen(admin, target, made, patience)?;
+        widen(admin, target, made, timeout)?;
     }
     Ok(())
 }
 
-/// Gives the topic of this run as many partitions as `count`. One that can't have them is removed again.
-fn widen(admin: &Admin, target: &Target, count: i32, patience: Duration) -> Result<()> {
+/// Increases the partition count to `count`. Deletes the topic if that fails.
+fn widen(admin: &Admin, target: &Target, count: i32, timeout: Duration) -> Result<()> {
     let wanted = NewPartitions::new(&target.topic, count as usize);
-    let results = wait_for(admin.create_partitions([&wanted], &options(patience)))?;
+    let results = wait_for(admin.create_partitions([&wanted], &options(timeout)))?;
     let refused = match results {
         Ok(results) => results.into_iter().find_map(Result::err).map(|(_, code)| explain(target, code)),
         Err(error) => Some(error.to_string()),
     };
     let Some(refused) = refused else { return Ok(()) };
-    let _ = wait_for(admin.delete_topics(&[&target.topic], &options(patience)));
-    bail!("giving topic {} at {} {count} partitions: {refused}", target.topic, target.bootstrap_server)
+    let _ = wait_for(admin.delete_topics(&[&target.topic], &options(timeout)));
+    bail!("increasing topic {} at {} to {count} partitions: {refused}", target.topic, target.bootstrap_server)
 }
 
 fn explain(target: &Target, code: RDKafkaErrorCode) -> String {
@@ -231,32 +231,32 @@ fn explain(target: &Target, code: RDKafkaErrorCode) -> String {
     }
 }
 
-/// The partitions of a topic that must be there. All topics are asked for: brokers create one that is asked
-/// for alone.
+/// Returns the partition count of an existing topic. Lists all topics, because requesting one by name may
+/// create it.
 fn existing(admin: &Admin, target: &Target) -> Result<i32> {
     let metadata = admin
         .inner()
-        .fetch_metadata(None, PATIENCE)
-        .with_context(|| format!("asking {} for metadata", target.bootstrap_server))?;
+        .fetch_metadata(None, TIMEOUT)
+        .with_context(|| format!("fetching metadata from {}", target.bootstrap_server))?;
     match metadata.topics().iter().find(|topic| topic.name() == target.topic) {
         Some(topic) if !topic.partitions().is_empty() => {
             i32::try_from(topic.partitions().len()).context("counting partitions")
         }
         _ => bail!(
-            "there is no topic {} at {}; without --use-existing it is created",
+            "topic {} does not exist at {}; omit --use-existing to create it",
             target.topic,
             target.bootstrap_server
         ),
     }
 }
 
-/// Asks again while the answer is one for the moment: a node of a cluster may not know yet of a topic that
-/// another one created, of its leader, or of a group's coordinator.
-pub fn patiently<T>(mut ask: impl FnMut() -> KafkaResult<T>) -> KafkaResult<T> {
+/// Retries on transient errors. A node may not yet know a topic that another node created, its leader, or a
+/// group's coordinator.
+pub fn with_retries<T>(mut request: impl FnMut() -> KafkaResult<T>) -> KafkaResult<T> {
     let began = Instant::now();
     loop {
-        match ask() {
-            Err(error) if is_for_the_moment(&error) && began.elapsed() < PATIENCE => {
+        match request() {
+            Err(error) if is_for_the_moment(&error) && began.elapsed() < TIMEOUT => {
                 std::thread::sleep(AGAIN);
             }
             found => return found,
@@ -283,16 +283,16 @@ fn wait_for_leaders(admin: &Admin, target: &Target) -> Result<()> {
     loop {
         let metadata = admin
             .inner()
-            .fetch_metadata(Some(&target.topic), PATIENCE)
-            .with_context(|| format!("asking {} for metadata", target.bootstrap_server))?;
+            .fetch_metadata(Some(&target.topic), TIMEOUT)
+            .with_context(|| format!("fetching metadata from {}", target.bootstrap_server))?;
         let topic = metadata.topics().first();
         let led = topic.map_or(0, |t| t.partitions().iter().filter(|p| p.leader() >= 0).count());
         if led >= target.partitions as usize {
             return Ok(());
         }
-        if started.elapsed() > PATIENCE || interrupt::requested() {
+        if started.elapsed() > TIMEOUT || interrupt::requested() {
             bail!(
-                "topic {} has {led} partitions with a leader after {} s, {} wanted (--partitions)",
+                "topic {} has {led} partitions with a leader after {} s, expected {} (--partitions)",
                 target.topic,
                 started.elapsed().as_secs(),
                 target.partitions

@@ -1,5 +1,5 @@
-//! The transactional load: a message counts as acknowledged when its transaction is committed, and its
-//! latency lasts until then.
+//! The transactional load. A message counts as acknowledged when its transaction commits, and its latency
+//! lasts until then.
 
 use crate::histogram::Latencies;
 use crate::ledger::Lane;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::Thread;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const WAIT: Duration = Duration::from_millis(1);
 
 /// A message of a transaction that is not yet committed.
@@ -23,26 +23,25 @@ pub struct Delivered {
     pub begun_ns: u64,
     /// Bytes of key and value.
     pub bytes: usize,
-    /// Which message it is, where books are kept.
+    /// The message's identity, if acknowledgements are tracked.
     pub booked: Option<(Lane, u64)>,
 }
 
-/// When transactions were committed, for those who read them. Times are on the run's clock.
+/// The commit times of transactions, on the run's clock, for their consumers.
 #[derive(Default)]
 pub struct Commits(Mutex<BTreeMap<(u32, u64), u64>>);
 
 impl Commits {
-    /// When the producer learned that the transaction is committed which a message belongs to; `None` if it
-    /// has not yet.
-    pub fn answered(&self, producer: u32, due_ns: u64) -> Option<u64> {
+    /// Returns when the producer received the commit response for a message, or `None` if it has not yet.
+    pub fn committed_at(&self, producer: u32, due_ns: u64) -> Option<u64> {
         let commits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, &answered) = commits.range((producer, 0)..=(producer, due_ns)).next_back()?;
-        (answered >= due_ns).then_some(answered)
+        let (_, &record) = commits.range((producer, 0)..=(producer, due_ns)).next_back()?;
+        (record >= due_ns).then_some(record)
     }
 
-    fn add(&self, producer: u32, begun_ns: u64, answered_ns: u64) {
+    fn add(&self, producer: u32, begun_ns: u64, committed_ns: u64) {
         let mut commits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        commits.insert((producer, begun_ns), answered_ns);
+        commits.insert((producer, begun_ns), committed_ns);
     }
 }
 
@@ -50,40 +49,40 @@ impl Commits {
 pub struct Transactions {
     producer: u32,
     commits: Option<Arc<Commits>>,
-    /// What was delivered and waits for the commit.
+    /// Delivered messages that await the commit.
     uncommitted: Mutex<Vec<Delivered>>,
-    /// Messages without an answer.
-    unanswered: AtomicUsize,
-    /// Who waits for these answers.
+    /// The number of messages without a delivery report.
+    outstanding: AtomicUsize,
+    /// The thread that waits for those reports.
     sender: OnceLock<Thread>,
-    /// From the beginning of a transaction to the answer to its commit.
+    /// The time from the start of each transaction to its commit response.
     latencies: Mutex<Latencies>,
 }
 
 impl Transactions {
-    /// None yet.
+    /// Creates the state for a producer.
     pub fn new(producer: u32, commits: Option<Arc<Commits>>) -> Result<Self> {
         Ok(Self {
             producer,
             commits,
             uncommitted: Mutex::default(),
-            unanswered: AtomicUsize::new(0),
+            outstanding: AtomicUsize::new(0),
             sender: OnceLock::new(),
             latencies: Mutex::new(Latencies::new()?),
         })
     }
 
-    /// Notes the answer to a message; `None` if it failed.
-    pub fn answered(&self, delivered: Option<Delivered>) {
+    /// Records a delivery report; `None` means that the message failed.
+    pub fn record_delivery(&self, delivered: Option<Delivered>) {
         self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner).extend(delivered);
-        if self.unanswered.fetch_sub(1, Ordering::AcqRel) == 1
+        if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1
             && let Some(sender) = self.sender.get()
         {
             sender.unpark();
         }
     }
 
-    /// Adds how long the measured ones took.
+    /// Adds the latencies of the measured transactions to `all`.
     pub fn add_to(&self, all: &mut Latencies) -> Result<()> {
         all.merge(&self.latencies.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -99,16 +98,16 @@ impl Transactions {
     }
 }
 
-/// Gives the producer its id; an error when the broker refuses transactions.
+/// Obtains a producer id. Fails if the broker rejects transactions.
 pub fn prepare(producer: &BaseProducer<Handle>) -> Result<()> {
-    producer.init_transactions(PATIENCE).context("--transactional: the broker gives no producer id")
+    producer.init_transactions(TIMEOUT).context("--transactional: failed to obtain a producer id")
 }
 
-/// Commits one transaction after the other until the measurement ends.
+/// Commits consecutive transactions until the measurement ends.
 pub fn run(producer: &BaseProducer<Handle>, size: usize) -> Result<()> {
     let handle = producer.context();
     let window = &handle.window;
-    let transactions = handle.transactions.as_ref().context("a producer without transactions")?;
+    let transactions = handle.transactions.as_ref().context("the producer is not transactional")?;
     let _ = transactions.sender.set(std::thread::current());
     while window.now() < window.end() {
         let begun_ns = window.now();
@@ -116,15 +115,15 @@ pub fn run(producer: &BaseProducer<Handle>, size: usize) -> Result<()> {
         for _ in 0..size {
             send(producer, transactions);
         }
-        wait_for_answers(producer, transactions);
-        let committed = producer.commit_transaction(PATIENCE);
+        wait_for_deliveries(producer, transactions);
+        let committed = producer.commit_transaction(TIMEOUT);
         if committed.is_ok() {
             transactions.committed(begun_ns, window);
         }
         settle(handle, transactions, &committed);
         if let Err(error) = committed {
             producer
-                .abort_transaction(PATIENCE)
+                .abort_transaction(TIMEOUT)
                 .with_context(|| format!("aborting the transaction whose commit failed with \"{error}\""))?;
         }
     }
@@ -134,31 +133,32 @@ pub fn run(producer: &BaseProducer<Handle>, size: usize) -> Result<()> {
 fn send(producer: &BaseProducer<Handle>, transactions: &Transactions) {
     let handle = producer.context();
     let due = handle.window.now();
-    transactions.unanswered.fetch_add(1, Ordering::AcqRel);
+    transactions.outstanding.fetch_add(1, Ordering::AcqRel);
     while let Err(error) = handle.send(producer, due) {
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::QueueFull) {
             handle.failed(&error, due);
-            transactions.unanswered.fetch_sub(1, Ordering::AcqRel);
+            transactions.outstanding.fetch_sub(1, Ordering::AcqRel);
             break;
         }
         std::thread::sleep(WAIT);
     }
 }
 
-/// The client library's own wait, in the commit, notices the last answer up to 100 ms late.
-fn wait_for_answers(producer: &BaseProducer<Handle>, transactions: &Transactions) {
+/// Waits for all delivery reports. librdkafka's own wait in the commit notices the last one up to 100 ms
+/// late.
+fn wait_for_deliveries(producer: &BaseProducer<Handle>, transactions: &Transactions) {
     let window = &producer.context().window;
     while producer.in_flight_count() > 0 && window.now() < give_up_at(window) {
-        if transactions.unanswered.load(Ordering::Acquire) > 0 {
+        if transactions.outstanding.load(Ordering::Acquire) > 0 {
             std::thread::park_timeout(WAIT);
         } else {
-            // The library is about to forget what it has just reported.
+            // librdkafka is about to release the messages that it has just reported.
             std::thread::yield_now();
         }
     }
 }
 
-/// Counts the messages of a transaction as its commit ended.
+/// Counts the messages of a transaction according to the outcome of its commit.
 fn settle(handle: &Handle, transactions: &Transactions, committed: &Result<(), KafkaError>) {
     let delivered =
         std::mem::take(&mut *transactions.uncommitted.lock().unwrap_or_else(PoisonError::into_inner));
@@ -181,12 +181,12 @@ mod tests {
         commits.add(1, 10, 20);
         commits.add(1, 30, 40);
         commits.add(2, 12, 50);
-        for (producer, due, answered) in
+        for (producer, due, record) in
             [(1, 10, Some(20)), (1, 19, Some(20)), (1, 35, Some(40)), (1, 9, None), (1, 41, None)]
         {
-            assert_eq!(commits.answered(producer, due), answered, "{producer} at {due}");
+            assert_eq!(commits.committed_at(producer, due), record, "{producer} at {due}");
         }
-        assert_eq!(commits.answered(2, 30), Some(50));
-        assert_eq!(commits.answered(3, 30), None);
+        assert_eq!(commits.committed_at(2, 30), Some(50));
+        assert_eq!(commits.committed_at(3, 30), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Durations and sizes as people write them.
+//! Parsers for human-readable durations, sizes and counts.
 
 use chronik_base::{text, units};
 use serde::{Serialize, Serializer};
@@ -15,7 +15,7 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // Longer runs than a week would overflow what the tool counts in.
+        // Runs longer than a week would overflow the tool's counters.
         match units::duration(text) {
             Some(span) if span <= Duration::from_secs(7 * 86_400) => Ok(Span(span)),
             Some(_) => Err(format!("\"{text}\" is longer than a week")),
@@ -73,32 +73,32 @@ impl Serialize for Bytes {
     }
 }
 
-/// A number of messages: `1000`, `10k`, `1M`.
+/// Parses a message count: `1000`, `10k`, `1M`.
 pub fn count(text: &str) -> Result<u64, String> {
     let count = units::count(text).filter(|count| *count > 0);
-    count.ok_or_else(|| format!("\"{text}\" is not a whole number above 0, such as 5000, 10k or 1M"))
+    count.ok_or_else(|| format!("\"{text}\" is not a positive integer, such as 5000, 10k or 1M"))
 }
 
-/// Messages a second: `1000`, `0.5`, `10k`, `1e6`.
+/// Parses a rate in messages per second: `1000`, `0.5`, `10k`, `1e6`.
 pub fn rate(text: &str) -> Result<f64, String> {
     let number = text.parse().ok().or_else(|| units::count(text).map(|count| count as f64));
-    // What is too fast is told later, by the option's name.
+    // The upper bound is checked later, where the error can name the option.
     number
         .filter(|rate: &f64| *rate > 0.0)
-        .ok_or_else(|| format!("\"{text}\" is not a number of messages a second, such as 500, 10k or 1M"))
+        .ok_or_else(|| format!("\"{text}\" is not a rate in messages per second, such as 500, 10k or 1M"))
 }
 
-/// Addresses of brokers, completed as librdkafka takes them.
+/// Parses broker addresses and normalizes them for librdkafka.
 pub fn servers(text: &str) -> Result<String, String> {
     chronik_base::parse_servers(text).map(|servers| servers.join(",")).map_err(|error| error.to_string())
 }
 
-/// A file of text, whichever program saved it.
+/// Reads a text file, regardless of which program saved it.
 pub fn read_text(path: &Path) -> io::Result<String> {
     text::text(std::fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// `KEY=VALUE`.
+/// Parses `KEY=VALUE`.
 pub fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),

@@ -1,21 +1,20 @@
-//! What the figures of a run mean: failures, which make the exit code 1, and warnings, which a reader must
-//! know.
+//! Interprets the figures of a run: failures, which set exit code 1, and warnings about their reliability.
 
 use crate::result::{Integrity, MetricsDelta, ProcessUse, Stream, Verification};
-use crate::scenario::Found;
+use crate::scenario::ScenarioResult;
 
-/// A thread of the client that is busier than this could hardly have done more.
+/// A client thread above this utilization is a bottleneck.
 const BUSY_THREAD: f64 = 0.9;
-/// A machine that idles less than this has nothing left.
+/// A machine below this idle share is saturated.
 const IDLE: f64 = 0.05;
-/// A virtual machine that loses more than this to its host has stood still for milliseconds at a time.
+/// Above this share of CPU steal, a virtual machine pauses for milliseconds at a time.
 const STOLEN: f64 = 0.005;
-/// A sender that is behind its schedule by more at the 99th percentile does not keep the rate.
+/// A sender whose p99 delay exceeds this does not sustain the rate.
 const LAG_MS: f64 = 5.0;
-/// From this part of its own ceiling on, the generator may be what is measured.
+/// Above this share of its own ceiling, the generator may be the bottleneck.
 const NEAR_CEILING: f64 = 0.8;
 
-/// Messages that the servers' CPU time is divided by: those of the producers, else those that were read.
+/// Returns the message count for per-message CPU time: those produced, or else those consumed.
 pub fn messages(streams: &[Stream]) -> u64 {
     let of =
         |kind: &str| streams.iter().filter(|stream| stream.kind == kind).map(|stream| stream.messages).sum();
@@ -25,7 +24,7 @@ pub fn messages(streams: &[Stream]) -> u64 {
     }
 }
 
-/// CPU time of all servers for each message, in microseconds.
+/// Returns the CPU time of all servers per message, in microseconds.
 pub fn cpu_per_message(servers: &[ProcessUse], metrics: &[MetricsDelta], messages: u64) -> Option<f64> {
     let seconds: f64 = if servers.is_empty() {
         let known: Vec<f64> = metrics.iter().filter_map(|delta| delta.cpu_seconds).collect();
@@ -36,7 +35,7 @@ pub fn cpu_per_message(servers: &[ProcessUse], metrics: &[MetricsDelta], message
     (messages > 0).then(|| seconds * 1e6 / messages as f64)
 }
 
-/// Failures of what a group received.
+/// Returns the failures among the messages that a group received.
 pub fn of_integrity(name: &str, found: &Integrity) -> Vec<String> {
     [(found.lost, "lost"), (found.corrupt, "corrupt")]
         .into_iter()
@@ -45,12 +44,12 @@ pub fn of_integrity(name: &str, found: &Integrity) -> Vec<String> {
         .collect()
 }
 
-/// Failures of what was read back.
+/// Returns the failures among the messages that were read back.
 pub fn of_verification(found: &Verification) -> Vec<String> {
     let mut failures = Vec::new();
     if found.lost > 0 {
         failures.push(format!(
-            "{} of {} acknowledged messages can't be read back whole",
+            "{} of {} acknowledged messages cannot be read back intact",
             found.lost, found.acknowledged
         ));
     }
@@ -60,8 +59,8 @@ pub fn of_verification(found: &Verification) -> Vec<String> {
     failures
 }
 
-/// Failed and unsent messages of the loads.
-pub fn judge_loads(found: &mut Found) {
+/// Reports the failed and unsent messages of the loads.
+pub fn judge_loads(found: &mut ScenarioResult) {
     for stream in found.streams.iter().filter(|stream| stream.kind == "produce") {
         if stream.whole_run.failed > 0 {
             let reasons: Vec<String> = stream
@@ -81,7 +80,7 @@ pub fn judge_loads(found: &mut Found) {
         }
         if stream.counts.unsent > 0 {
             found.warnings.push(format!(
-                "{}: {} due and never sent, because the queue stayed full: the broker does not take {:.0} messages a second",
+                "{}: {} due but never sent, because the queue stayed full: the broker cannot sustain {:.0} msg/s",
                 stream.name,
                 were(stream.counts.unsent),
                 stream.target_rate.unwrap_or_default()
@@ -89,15 +88,15 @@ pub fn judge_loads(found: &mut Found) {
         }
         if stream.acks == "0" {
             found.warnings.push(format!(
-                "{}: acks=0 asks for no answer; \"acknowledged\" means handed to the socket, and so do latencies",
+                "{}: with acks=0 the broker does not respond; counts and latencies end at the write to the socket",
                 stream.name
             ));
         }
     }
 }
 
-/// Was the client the bottleneck?
-pub fn judge_client(found: &mut Found, measured: bool) {
+/// Warns if the client or the machine was the bottleneck.
+pub fn judge_client(found: &mut ScenarioResult, measured: bool) {
     if !measured {
         found.warnings.push("the run ended in its warm-up: nothing was measured".to_owned());
         return;
@@ -135,7 +134,7 @@ pub fn judge_client(found: &mut Found, measured: bool) {
     }
 }
 
-/// A warning when the result is near what the tool itself can do.
+/// Returns a warning if the result is close to the tool's own ceiling.
 pub fn near_ceiling(streams: &[Stream], ceiling: Option<f64>) -> Option<String> {
     let rate: f64 = streams
         .iter()
@@ -155,7 +154,7 @@ fn hint(reason: &str) -> &'static str {
     } else if reason.contains("NotEnoughReplicas") {
         " (fewer replicas in sync than the topic's min.insync.replicas)"
     } else if reason.contains("MessageTimedOut") {
-        " (the broker did not answer in time)"
+        " (the broker did not respond in time)"
     } else {
         ""
     }
@@ -175,8 +174,8 @@ mod tests {
     use crate::result::ProcessorTime;
 
     #[test]
-    fn a_busy_client_a_machine_that_is_full_or_held_up_and_a_late_sender_are_named() {
-        let mut found = Found::default();
+    fn client_saturation_cpu_steal_and_sender_lag_cause_warnings() {
+        let mut found = ScenarioResult::default();
         found.client.busiest_thread = Some(0.97);
         found.streams.push(Stream {
             name: "x".to_owned(),
@@ -190,14 +189,14 @@ mod tests {
         assert!(all.contains("CPU STEAL") && all.contains("2.0 %"), "{all}");
         assert!(all.contains("THE CLIENT WAS THE BOTTLENECK") && all.contains("7.0 ms late"), "{all}");
         let time = ProcessorTime { idle_share: 0.0, nice_share: 0.5, stolen_share: 0.001 };
-        let mut idle = Found { processor_time: Some(time), ..Found::default() };
+        let mut idle = ScenarioResult { processor_time: Some(time), ..ScenarioResult::default() };
         judge_client(&mut idle, true);
         assert!(idle.warnings.is_empty());
     }
 
     #[test]
     fn what_failed_is_named_with_its_reason() {
-        let mut found = Found::default();
+        let mut found = ScenarioResult::default();
         let mut stream =
             Stream { name: "produce".to_owned(), kind: "produce".to_owned(), ..Stream::default() };
         stream.whole_run.failed = 2;

@@ -1,6 +1,6 @@
-//! Reading back what was acknowledged, at the end of a run.
+//! Reads back the acknowledged messages at the end of a run.
 
-use crate::ledger::{Acknowledged, Seen};
+use crate::ledger::{Acknowledged, ReceivedMessages};
 use crate::result::Verification;
 use crate::topic::{Silent, Topic};
 use crate::{interrupt, progress};
@@ -14,15 +14,15 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
-/// After the last message, what is still missing is waited for this long: a high watermark may be behind.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for missing messages after the last one, because a high watermark may lag.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ConsumerContext for Silent {}
 
-/// Where each partition was before the run.
+/// The end offset of each partition before the run.
 pub type Starts = Vec<i64>;
 
-/// Notes where each partition ends.
+/// Returns the current end offset of each partition.
 pub fn starts(topic: &Topic) -> Result<Starts> {
     if topic.created {
         return Ok(vec![0; topic.partitions as usize]);
@@ -30,7 +30,7 @@ pub fn starts(topic: &Topic) -> Result<Starts> {
     (0..topic.partitions).map(|partition| Ok(topic.watermarks(partition)?.1)).collect()
 }
 
-/// Reads the topic from where it was before the run to its end, and compares.
+/// Reads the topic from `starts` to its end, and compares it with the acknowledged messages.
 pub fn read_back(
     config: &ClientConfig,
     topic: &Topic,
@@ -42,7 +42,7 @@ pub fn read_back(
     config.set("group.id", "chronik-bench-verify").set("enable.auto.commit", "false");
     config.set("enable.partition.eof", "true").set("auto.offset.reset", "earliest").set("check.crcs", "true");
     let consumer: BaseConsumer<Silent> =
-        config.create_with_context(Silent).context("making the consumer that reads back")?;
+        config.create_with_context(Silent).context("creating the verification consumer")?;
     let mut assignment = TopicPartitionList::new();
     for (partition, start) in (0..).zip(starts) {
         assignment.add_partition_offset(&topic.name, partition, Offset::Offset(*start))?;
@@ -54,7 +54,7 @@ pub fn read_back(
     let started = Instant::now();
     let mut last = started;
     let mut ended = BTreeSet::new();
-    let mut seen = Seen::default();
+    let mut seen = ReceivedMessages::default();
     let mut errors = BTreeSet::new();
     let mut read = 0u64;
     while !interrupt::requested() {
@@ -65,7 +65,7 @@ pub fn read_back(
                 if read.is_multiple_of(1024) {
                     bar.set_position(read);
                 }
-                // Once every end was reached, what others still write prolongs nothing.
+                // Once every partition's end was reached, writes by other producers do not extend the wait.
                 if ended.len() < starts.len() {
                     last = Instant::now();
                 }
@@ -83,7 +83,7 @@ pub fn read_back(
         }
         let all_ended = ended.len() == starts.len();
         let complete = all_ended && seen.missing(run, acknowledged) == 0;
-        if complete || last.elapsed() > PATIENCE {
+        if complete || last.elapsed() > TIMEOUT {
             break;
         }
     }

@@ -1,7 +1,7 @@
-//! The time of a run: warm-up, measurement, drain.
+//! The phases of a run: warm-up, measurement and drain.
 //!
-//! An operation belongs to the measurement if it began in it; when it was answered does not matter. In open
-//! loops it begins when it is due, whether it could be sent then or not.
+//! An operation is measured if it starts during the measurement, regardless of when it completes. In an open
+//! loop it starts at its scheduled time, even if it could not be sent then.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -16,7 +16,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// A clock that starts now; the measurement is not yet set.
+    /// Creates a clock that starts now, without a measurement interval.
     pub fn new() -> Self {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
@@ -28,7 +28,7 @@ impl Window {
         }
     }
 
-    /// The warm-up begins now.
+    /// Starts the warm-up.
     pub fn open(&self, warmup: Duration, duration: Duration) {
         let opened = self.now();
         let start = opened + nanos(warmup);
@@ -37,48 +37,48 @@ impl Window {
         self.end.store(start + nanos(duration), Ordering::Release);
     }
 
-    /// Ends the measurement now, if it would go on.
+    /// Ends the measurement now, unless it has already ended.
     pub fn cut(&self) {
         self.end.fetch_min(self.now(), Ordering::AcqRel);
     }
 
-    /// Nanoseconds since the run began.
+    /// Returns the nanoseconds since the run began.
     pub fn now(&self) -> u64 {
         nanos(self.epoch.elapsed())
     }
 
-    /// When the warm-up began: the first message of an open loop is due then.
+    /// Returns the start of the warm-up, when the first message of an open loop is due.
     pub fn opened(&self) -> u64 {
         self.opened.load(Ordering::Acquire)
     }
 
-    /// When the measurement begins.
+    /// Returns the start of the measurement.
     pub fn start(&self) -> u64 {
         self.start.load(Ordering::Acquire)
     }
 
-    /// When the measurement ends: nothing begins at or after it.
+    /// Returns the end of the measurement. No operation starts at or after it.
     pub fn end(&self) -> u64 {
         self.end.load(Ordering::Acquire)
     }
 
-    /// True if what began at this time is measured.
+    /// Returns whether an operation that started at `begun` is measured.
     pub fn counts(&self, begun: u64) -> bool {
         begun >= self.start() && begun < self.end()
     }
 
-    /// The same moment in nanoseconds since 1970. The two clocks do not drift apart during a run.
+    /// Converts a time to nanoseconds since the Unix epoch. The two clocks do not drift apart during a run.
     pub fn since_1970(&self, ns: u64) -> u64 {
         self.epoch_since_1970_ns.saturating_add(ns)
     }
 
-    /// A moment in nanoseconds since 1970 on this run's clock; 0 for what was before the run.
+    /// Converts nanoseconds since the Unix epoch to the run's clock. Times before the run become 0.
     pub fn in_run(&self, since_1970_ns: u64) -> u64 {
         since_1970_ns.saturating_sub(self.epoch_since_1970_ns)
     }
 }
 
-/// Nanoseconds; more than five centuries count as the most there can be.
+/// Converts a duration to nanoseconds, saturating after five centuries.
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

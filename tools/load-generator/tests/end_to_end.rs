@@ -1,4 +1,4 @@
-//! The tool against a real broker: what a stall looks like, what counts, what is found, what is left alone.
+//! Tests against a real broker: stalls, counting, verification, and the safety of existing topics.
 
 #![allow(clippy::unwrap_used, reason = "that is how these tests fail")]
 
@@ -25,14 +25,13 @@ fn stream<'a>(result: &'a Value, name: &str) -> &'a Value {
         .unwrap_or_else(|| panic!("no stream {name} in {result}"))
 }
 
-/// Every sample is counted, none dropped: the histogram holds as many as were acknowledged.
-fn assert_every_answer_is_a_sample(stream: &Value) {
+/// Asserts that the histogram has exactly one sample per acknowledged message.
+fn assert_one_sample_per_message(stream: &Value) {
     assert_eq!(stream["latency"]["count"], stream["counts"]["acknowledged"], "{stream}");
     assert_eq!(stream["messages"], stream["counts"]["acknowledged"], "{stream}");
 }
 
-/// A broker that is stopped for a second shows as about that second; the same second in the warm-up does not
-/// show at all.
+/// A one-second broker pause shows as about one second of latency, unless it falls into the warm-up.
 #[test]
 fn a_stopped_broker_shows_in_the_open_loop() {
     let broker = Broker::start();
@@ -59,18 +58,18 @@ fn a_stopped_broker_shows_in_the_open_loop() {
     let (code, result) = json(run);
     assert_eq!(code, 0, "{result}");
     let stream = stream(&result, "produce");
-    assert_every_answer_is_a_sample(stream);
-    // 500 a second for 6 s, whatever happened: what is due is due. One more or less by how the clock falls.
+    assert_one_sample_per_message(stream);
+    // 500 per second for 6 s, regardless of stalls, plus or minus one for clock alignment.
     let messages = stream["messages"].as_u64().unwrap();
     assert!((2_999..=3_001).contains(&messages), "{messages} messages");
     let value = |name: &str| Duration::from_secs_f64(stream["latency"][name].as_f64().unwrap() / 1000.0);
     for quantile in ["p999_ms", "max_ms"] {
         let found = value(quantile);
         assert!(found >= second.mul_f64(0.9), "{quantile} {found:?} for a stall of {second:?}");
-        // What came on top is the time to work off what had waited, on a machine that may be busy.
+        // The margin covers draining the backlog on a busy machine.
         assert!(found < second + Duration::from_secs(2), "{quantile} {found:?} for a stall of {second:?}");
     }
-    // A sixth of the messages were due while nothing was answered, so the median knows nothing of it.
+    // Only a sixth of the messages were due during the stall, so the median is unaffected.
     assert!(value("p50_ms") < second / 2, "median {:?}", value("p50_ms"));
     // The warm-up is in the series, and its stall with it, but not in the counts.
     let series = stream["series"].as_array().unwrap();
@@ -92,7 +91,7 @@ fn the_warm_up_does_not_count() {
     let (code, result) = json(run);
     assert_eq!(code, 0, "{result}");
     let stream = stream(&result, "produce");
-    assert_every_answer_is_a_sample(stream);
+    assert_one_sample_per_message(stream);
     let messages = stream["messages"].as_u64().unwrap();
     assert!((499..=501).contains(&messages), "{messages} messages");
     let longest = stream["latency"]["max_ms"].as_f64().unwrap();
@@ -101,7 +100,7 @@ fn the_warm_up_does_not_count() {
 
 /// Closed loop, queue and consumers count alike, and each is verified.
 #[test]
-fn every_load_counts_every_answer_once() {
+fn every_load_counts_every_message_once() {
     let broker = Broker::start();
     let short = ["--warmup", "500ms", "--duration", "1s", "--verify"];
     let loads: [&[&str]; 4] = [
@@ -135,7 +134,7 @@ fn every_load_counts_every_answer_once() {
         let (code, result) = json(broker.bench(&[load, &short].concat()));
         assert_eq!(code, 0, "{load:?}: {result}");
         for stream in result["streams"].as_array().unwrap() {
-            assert_every_answer_is_a_sample(stream);
+            assert_one_sample_per_message(stream);
             assert!(stream["messages"].as_u64().unwrap() > 0, "{load:?}: {result}");
         }
         let verified = &result["verification"];
@@ -150,13 +149,13 @@ fn every_load_counts_every_answer_once() {
     let sent: u64 =
         ["acks=1", "acks=all"].iter().map(|name| stream(&result, name)["messages"].as_u64().unwrap()).sum();
     for group in ["consume-1", "consume-2"] {
-        assert_every_answer_is_a_sample(stream(&result, group));
+        assert_one_sample_per_message(stream(&result, group));
         assert_eq!(stream(&result, group)["messages"].as_u64(), Some(sent), "{group}");
         assert!(latency(&result, group)["p50_ms"].as_f64().unwrap() > 0.0);
     }
 }
 
-/// What is acknowledged and then gone is found, and the exit code says so.
+/// The loss of an acknowledged record is detected and sets the exit code.
 #[test]
 fn a_lost_record_is_found() {
     let broker = Broker::start();
@@ -182,14 +181,14 @@ fn a_lost_record_is_found() {
     let verified = &result["verification"];
     assert_eq!(verified["passed"], false);
     assert_eq!(verified["lost"].as_u64(), Some(removed), "{verified}");
-    assert!(result["failures"][0].as_str().unwrap().contains("can't be read back"), "{result}");
+    assert!(result["failures"][0].as_str().unwrap().contains("cannot be read back"), "{result}");
     assert!(verified["examples"][0].as_str().unwrap().contains("is lost"), "{verified}");
     assert_eq!(broker.topics(), Vec::<String>::new(), "the topic is removed all the same");
 }
 
-/// Records that are corrupt, left out, doubled or somebody else's are told apart.
+/// Corrupt, missing, duplicated and foreign records are distinguished.
 #[test]
-fn consumers_find_what_is_wrong_with_what_they_read() {
+fn consumers_detect_damaged_records() {
     let broker = Broker::start();
     broker.create("damaged", 1);
     let mut values = Vec::new();
@@ -204,7 +203,7 @@ fn consumers_find_what_is_wrong_with_what_they_read() {
         }
         values.push(value);
     }
-    values.push(b"from somebody else".to_vec());
+    values.push(b"from another producer".to_vec());
     broker.produce("damaged", &values);
     let messages = values.len().to_string();
     let args = ["consume", "--topic", "damaged", "--use-existing", "--messages", &messages];
@@ -224,7 +223,7 @@ fn consumers_find_what_is_wrong_with_what_they_read() {
     assert_eq!(broker.topics(), ["damaged"], "a topic that was there stays");
 }
 
-/// A topic of others is neither written nor removed; one that is lent is written and stays.
+/// An existing topic is written to only with `--use-existing`, and is never deleted.
 #[test]
 fn topics_of_others_are_left_alone() {
     let broker = Broker::start();
@@ -233,7 +232,7 @@ fn topics_of_others_are_left_alone() {
     let load = ["produce", "--topic", "theirs", "--warmup", "0s", "--duration", "200ms", "--rate", "100"];
     let (code, said) = broker.bench(&load).finish();
     assert_eq!(code, 2, "{said}");
-    assert!(said.contains("theirs is there already") && said.contains("--use-existing"), "{said}");
+    assert!(said.contains("theirs already exists") && said.contains("--use-existing"), "{said}");
     assert_eq!(broker.end_offset("theirs"), 1);
 
     let lent = [&load[..], &["--use-existing", "--verify"]].concat();
@@ -243,7 +242,7 @@ fn topics_of_others_are_left_alone() {
     assert_eq!(broker.topics(), ["theirs"]);
 }
 
-/// Each transaction is one sample, and consumers get what is committed right after its commit.
+/// Each transaction is one sample, and consumers receive its messages right after the commit.
 #[test]
 fn transactions_are_counted_and_what_is_committed_arrives() {
     let broker = Broker::start();
@@ -253,10 +252,10 @@ fn transactions_are_counted_and_what_is_committed_arrives() {
         let (code, result) = json(broker.bench(&[&[command], &short[..], &each[..]].concat()));
         assert_eq!(code, 0, "{command}: {result}");
         let produced = stream(&result, "produce");
-        assert_every_answer_is_a_sample(produced);
+        assert_one_sample_per_message(produced);
         let transactions = &produced["transactions"];
         let count = transactions["latency"]["count"].as_u64().unwrap();
-        // Each client's first one may have begun before the measurement, and its last one may go on after it.
+        // Each client's first transaction may start before the measurement, and its last may end after it.
         let messages = produced["messages"].as_u64().unwrap();
         assert!(count > 0 && messages.abs_diff(count * 10) <= 20, "{command}: {result}");
         if command == "e2e" {
@@ -271,7 +270,7 @@ fn transactions_are_counted_and_what_is_committed_arrives() {
     assert_eq!((code, stream(&result, "consume")["messages"].as_u64()), (0, Some(1000)), "{result}");
 }
 
-/// Ctrl-C: what there is is printed, and the topic is removed.
+/// After Ctrl-C, the partial result is printed and the topic is deleted.
 #[test]
 fn an_interrupted_run_prints_what_it_has_and_removes_its_topic() {
     let broker = Broker::start();
@@ -283,25 +282,25 @@ fn an_interrupted_run_prints_what_it_has_and_removes_its_topic() {
     assert!(started.elapsed() < Duration::from_secs(60), "{:?}", started.elapsed());
     assert_eq!((code, &result["interrupted"]), (0, &Value::Bool(true)), "{result}");
     assert!(stream(&result, "produce")["messages"].as_u64().unwrap() >= 100, "{result}");
-    assert_every_answer_is_a_sample(stream(&result, "produce"));
+    assert_one_sample_per_message(stream(&result, "produce"));
     assert_eq!(broker.topics(), Vec::<String>::new());
 }
 
-/// What can't be is refused with exit code 2, a sentence that says why, and nothing on standard output.
+/// Invalid use exits with code 2, an explanation, and no result on standard output.
 #[test]
-fn bad_use_is_refused_with_its_reason() {
+fn invalid_use_is_rejected_with_a_reason() {
     let broker = Broker::start();
     for (args, reason) in [
-        (&["produce", "--topic", "absent", "--use-existing"][..], "there is no topic absent"),
+        (&["produce", "--topic", "absent", "--use-existing"][..], "topic absent does not exist"),
         (&["produce", "--message-size", "20", "--verify"], "at least 36 bytes"),
         (&["produce", "--message-size", "2MiB"], "max.message.bytes"),
-        (&["produce", "--acks", "0", "--verify"], "acks=0 promises nothing"),
+        (&["produce", "--acks", "0", "--verify"], "acks=0 guarantees nothing"),
         (&["produce", "--idempotent"], "--acks all"),
         (&["produce", "--transactional"], "--acks all"),
         (&["produce", "--rate", "5", "--queue"], "cannot be used with"),
         (&["produce", "--rate", "-1"], "invalid value '-1' for '--rate <RATE>'"),
         (&["produce", "--topic", "a b"], "not of ' '"),
-        (&["produce", "--duration", "0s"], "must last"),
+        (&["produce", "--duration", "0s"], "greater than zero"),
         (&["produce", "--duration", "soon"], "30s, 500ms"),
         (&["produce", "--clients", "200"], "--concurrency 128 is less than --clients 200"),
         (&["produce", "--replication-factor", "3"], "--replication-factor"),
@@ -320,16 +319,16 @@ fn bad_use_is_refused_with_its_reason() {
         assert!(said.contains(reason), "{args:?}: \"{reason}\" is missing in: {said}");
         assert!(said.lines().all(|line| !line.starts_with('{')), "{args:?} printed a result: {said}");
     }
-    let nobody = chronik_node_launcher::free_address().unwrap();
-    let (code, said) = bench(&["produce", "--bootstrap-server", &nobody, "--no-disk-probe"]).finish();
+    let unused = chronik_node_launcher::free_address().unwrap();
+    let (code, said) = bench(&["produce", "--bootstrap-server", &unused, "--no-disk-probe"]).finish();
     assert_eq!(code, 2, "{said}");
-    assert!(said.contains(&nobody) && said.contains("refused"), "{said}");
-    assert_eq!(broker.topics(), Vec::<String>::new(), "a refused run leaves no topic");
+    assert!(said.contains(&unused) && said.contains("refused"), "{said}");
+    assert_eq!(broker.topics(), Vec::<String>::new(), "a rejected run leaves no topic");
 }
 
-/// Connections are counted with TLS and a user. Loads through librdkafka need a build with TLS, and say so.
+/// `connect` works with TLS and authentication. librdkafka loads need the `tls` feature, and report that.
 #[test]
-fn a_secured_broker_is_measured_by_who_may() {
+fn a_secured_broker_is_measured_with_credentials() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::secured(folder.path());
     let file = |name: &str| folder.path().join(name).display().to_string();
@@ -340,11 +339,11 @@ fn a_secured_broker_is_measured_by_who_may() {
     let (code, result) =
         json(broker.bench(&[&["connect", "--concurrency", "2"], &short[..], &user].concat()));
     assert_eq!(code, 0, "{result}");
-    assert_every_answer_is_a_sample(stream(&result, "connect"));
+    assert_one_sample_per_message(stream(&result, "connect"));
     assert!(stream(&result, "connect")["messages"].as_u64().unwrap() > 0, "{result}");
 
     let (code, said) = broker.bench(&[&["connect"], &short[..], &user[..2]].concat()).finish();
-    assert_eq!(code, 0, "ApiVersions is answered before somebody signs in: {said}");
+    assert_eq!(code, 0, "ApiVersions is served before authentication: {said}");
     let (code, said) = broker.bench(&[&["connect"], &short[..]].concat()).finish();
     assert!(code == 2 && said.contains("does it want TLS"), "{said}");
 
@@ -358,7 +357,7 @@ fn a_secured_broker_is_measured_by_who_may() {
     }
 }
 
-/// The knee of a broker that is throttled by nothing is found, and its steps make a curve.
+/// The search tries rates up to the limit and records each step.
 #[test]
 fn saturation_tries_rates_until_the_limit() {
     let broker = Broker::start();
@@ -381,7 +380,7 @@ fn saturation_tries_rates_until_the_limit() {
     let steps = result["saturation"]["steps"].as_array().unwrap();
     assert_eq!(steps[0]["target_rate"], 200.0);
     assert_eq!(result["verification"]["passed"], true);
-    // With a limit of a microsecond nothing is within.
+    // No rate meets a limit of one microsecond.
     let args = [
         "saturate",
         "--start-rate",

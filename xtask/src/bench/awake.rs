@@ -14,23 +14,23 @@ pub fn keep_awake() -> Result<()> {
     let status = std::fs::read_to_string("/proc/self/status").context("--keep-awake needs Linux")?;
     let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
     for core in list.and_then(cores).context("/proc/self/status has no valid Cpus_allowed_list")? {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
-            let lowered = give_way(core);
+            let lowered = pin_at_idle_priority(core);
             let spins = lowered.is_ok();
-            if tell.send(lowered).is_ok() && spins {
+            if sender.send(lowered).is_ok() && spins {
                 loop {
                     std::hint::spin_loop();
                 }
             }
         });
-        told.recv()?.context("--keep-awake needs taskset, renice and chrt (util-linux)")?;
+        receiver.recv()?.context("--keep-awake needs taskset, renice and chrt (util-linux)")?;
     }
     Ok(())
 }
 
 /// Pins this thread to a CPU, at the lowest priority.
-fn give_way(core: u32) -> Result<()> {
+fn pin_at_idle_priority(core: u32) -> Result<()> {
     let path = std::fs::read_link("/proc/thread-self")?;
     let thread = path.file_name().context("/proc/thread-self has no thread id")?;
     shell::output(Command::new("taskset").args(["--cpu-list", "--pid", &core.to_string()]).arg(thread))?;

@@ -18,13 +18,13 @@ pub struct Certificates {
 
 impl Certificates {
     /// Generates new certificates in `directory` with `chronik tls dev`.
-    pub fn make(chronik: &Path, folder: &Path) -> Result<Self> {
+    pub fn make(chronik: &Path, directory: &Path) -> Result<Self> {
         // `tls dev` does not overwrite the files of an earlier run.
-        if folder.exists() {
-            fs::remove_dir_all(folder).with_context(|| format!("removing {}", folder.display()))?;
+        if directory.exists() {
+            fs::remove_dir_all(directory).with_context(|| format!("removing {}", directory.display()))?;
         }
-        shell::output(chronik_node_launcher::chronik(chronik).args(["tls", "dev", "--out"]).arg(folder))?;
-        let file = |name: &str| folder.join(name);
+        shell::output(chronik_node_launcher::chronik(chronik).args(["tls", "dev", "--out"]).arg(directory))?;
+        let file = |name: &str| directory.join(name);
         let made = Self {
             authority: file("ca.pem"),
             node: file("node.pem"),

@@ -1,6 +1,6 @@
 //! Rows that measure the cost of large partition counts.
 
-use super::matrix::{Kind, Row, Section, Setup, row};
+use super::matrix::{Row, RowKind, Section, Setup, row};
 
 /// Partitions per topic: the most that one request may create.
 pub const PARTITIONS_OF_TOPIC: u32 = 10_000;
@@ -17,11 +17,11 @@ pub fn growth() -> Section {
              row repeats the failover test on a cluster with such a topic."],
         x_title: None,
         rows: vec![
-            ours(one, Kind::Growth { topics: 10 }, "growth-standalone", "100,000 on one node"),
-            ours(three, Kind::Growth { topics: 1 }, "growth-three", "10,000 with three replicas"),
+            ours(one, RowKind::Growth { topics: 10 }, "growth-standalone", "100,000 on one node"),
+            ours(three, RowKind::Growth { topics: 1 }, "growth-three", "10,000 with three replicas"),
             ours(
                 three,
-                Kind::Failover { beside: 1 },
+                RowKind::Failover { beside: 1 },
                 "growth-failover",
                 "10,000 with three replicas, leader killed",
             ),

@@ -31,7 +31,7 @@ impl Setup {
 
 /// The order of execution, as pairs of setup and whether the rows are sweeps. The main comparisons come
 /// first, so that an interrupted benchmark has them.
-pub const TURNS: [(Setup, bool); 6] = [
+pub const RUN_ORDER: [(Setup, bool); 6] = [
     (Setup::Standalone, false),
     (Setup::ThreeNodes, false),
     (Setup::Secured, false),
@@ -42,7 +42,7 @@ pub const TURNS: [(Setup, bool); 6] = [
 
 /// How a row is measured.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Kind {
+pub enum RowKind {
     /// One run of chronik-bench.
     Load,
     /// A load during which a node is killed with `kill -9`. Leaders are spread over all nodes.
@@ -81,7 +81,7 @@ pub struct Row {
     pub name: String,
     pub title: String,
     pub setup: Setup,
-    pub kind: Kind,
+    pub kind: RowKind,
     /// Command and options of chronik-bench.
     pub arguments: Vec<String>,
     /// The servers that the row runs on, named as in result files.
@@ -111,11 +111,11 @@ pub struct Section {
 
 const BOTH: &[&str] = &["chronik", "kafka"];
 const OURS: &[&str] = &["chronik"];
-const WITH_FLOOR: &[&str] = &["chronik", "kafka", "floor"];
+const WITH_BASELINE: &[&str] = &["chronik", "kafka", "floor"];
 /// Includes Chronik with the same durability as Kafka.
 const WITH_EQUAL: &[&str] = &["chronik", "kafka", "chronik-os"];
-const WITH_FLUSHED_FLOOR: &[&str] = &["chronik", "kafka", "floor-flush"];
-const WITH_EQUAL_AND_FLUSHED_FLOOR: &[&str] = &["chronik", "kafka", "chronik-os", "floor-flush"];
+const WITH_FSYNC_BASELINE: &[&str] = &["chronik", "kafka", "floor-flush"];
+const WITH_EQUAL_AND_FSYNC_BASELINE: &[&str] = &["chronik", "kafka", "chronik-os", "floor-flush"];
 
 /// Returns all sections in report order.
 pub fn sections() -> Vec<Section> {
@@ -129,7 +129,7 @@ pub fn sections() -> Vec<Section> {
         consumers_cluster(),
         saturation(),
     ]);
-    sections.extend([transactions::transactions(), security::tls(), security::neighbours()]);
+    sections.extend([transactions::transactions(), security::tls(), security::interference()]);
     sections.extend([end_to_end(), steady(), sizes(), compressions(), partitions(), connections()]);
     sections.extend([beside_partitions(), beside_connections(), faults(), growth::growth()]);
     sections.extend([starts(), restart()]);
@@ -142,7 +142,7 @@ pub fn row(setup: Setup, name: impl Display, title: impl Display, arguments: &st
         name: name.to_string(),
         title: title.to_string(),
         setup,
-        kind: Kind::Load,
+        kind: RowKind::Load,
         arguments: arguments.split_ascii_whitespace().map(str::to_owned).collect(),
         sides: if matches!(setup, Setup::TwoNodes | Setup::Followers) { OURS } else { BOTH },
         quick: true,
@@ -171,7 +171,7 @@ fn closed_standalone() -> Section {
     let acks = ["1", "all"];
     let mut rows = closed(Setup::Standalone, "standalone", &acks);
     for row in &mut rows {
-        row.sides = with_floor(if row.name.contains("acks-all") { "all" } else { "1" });
+        row.sides = with_baseline(if row.name.contains("acks-all") { "all" } else { "1" });
     }
     Section {
         title: "Standalone, closed loop",
@@ -196,7 +196,7 @@ fn closed_two() -> Section {
 fn closed_three() -> Section {
     let mut rows = closed(Setup::ThreeNodes, "three", &["1", "all"]);
     for row in rows.iter_mut().filter(|row| row.name.contains("acks-all")) {
-        row.sides = WITH_FLUSHED_FLOOR;
+        row.sides = WITH_FSYNC_BASELINE;
     }
     Section {
         title: "Three nodes, closed loop",
@@ -234,8 +234,8 @@ fn mixed() -> Section {
 }
 
 /// Returns the sides of a row, including the baseline server with the same durability as Chronik.
-fn with_floor(acks: &str) -> &'static [&'static str] {
-    if acks == "all" { WITH_EQUAL_AND_FLUSHED_FLOOR } else { WITH_FLOOR }
+fn with_baseline(acks: &str) -> &'static [&'static str] {
+    if acks == "all" { WITH_EQUAL_AND_FSYNC_BASELINE } else { WITH_BASELINE }
 }
 
 fn single() -> Section {
@@ -258,7 +258,7 @@ fn clients() -> Section {
         let arguments = format!("produce --acks {acks} --clients 16 --verify");
         let made =
             row(Setup::Standalone, format!("clients-16-acks-{acks}"), format!("acks={acks}"), &arguments);
-        Row { sides: with_floor(acks), ..made }
+        Row { sides: with_baseline(acks), ..made }
     });
     Section {
         title: "16 clients, closed loop",
@@ -286,8 +286,8 @@ fn bulk() -> Section {
              queue."],
         x_title: None,
         rows: vec![
-            bulk(one, "bulk-acks-1", "standalone, acks=1", "1", with_floor("1")),
-            bulk(one, "bulk-acks-all", "standalone, acks=all", "all", with_floor("all")),
+            bulk(one, "bulk-acks-1", "standalone, acks=1", "1", with_baseline("1")),
+            bulk(one, "bulk-acks-all", "standalone, acks=all", "all", with_baseline("all")),
             bulk(three, "bulk-three-acks-all", "three nodes, acks=all", "all", WITH_EQUAL),
         ],
     }
@@ -300,7 +300,7 @@ fn thousand() -> Section {
             "produce --acks all --partitions 1000 --clients 200 --concurrency 1000 --warmup {warmup} --verify"
         );
         let made = row(Setup::Standalone, format!("thousand-{name}"), title, &arguments);
-        Row { quick, sides: WITH_EQUAL_AND_FLUSHED_FLOOR, ..made }
+        Row { quick, sides: WITH_EQUAL_AND_FSYNC_BASELINE, ..made }
     });
     Section {
         title: "1,000 partitions, 200 clients",
@@ -352,7 +352,7 @@ fn consumers_cluster() -> Section {
         rows: vec![
             row(Setup::ThreeNodes, "consume-three", "3 consumers, from the start", reading),
             Row {
-                kind: Kind::Killed,
+                kind: RowKind::Killed,
                 over_time: true,
                 ..row(Setup::ThreeNodes, "consume-leader-killed", "leader killed", killed)
             },
@@ -390,7 +390,7 @@ fn end_to_end() -> Section {
             let title = if name == "three" { "three nodes" } else { name };
             let arguments = "e2e --acks all --linger 1ms --clients 2 --verify";
             let made = row(setup, format!("e2e-{name}-{percent}"), format!("{title}, {percent}%"), arguments);
-            rows.push(Row { kind: Kind::PartOf { saturation, percent }, quick: percent == 50, ..made });
+            rows.push(Row { kind: RowKind::PartOf { saturation, percent }, quick: percent == 50, ..made });
         }
     }
     Section {
@@ -508,7 +508,7 @@ fn connections() -> Section {
 }
 
 fn beside(name: &str, size: u32, partitions: u32, connections: u32) -> Row {
-    let kind = Kind::Beside { partitions, connections };
+    let kind = RowKind::Beside { partitions, connections };
     let made = row(Setup::Standalone, format!("beside-{name}-{size}"), size, "produce --acks all");
     Row { kind, quick: size == 100, sides: OURS, sweep: true, x: Some(f64::from(size)), ..made }
 }
@@ -549,8 +549,8 @@ fn faults() -> Section {
         ],
         x_title: None,
         rows: vec![
-            fault(Kind::Failover { beside: 0 }, "failover", "leader killed"),
-            fault(Kind::CatchUp, "catch-up", "empty follower catches up"),
+            fault(RowKind::Failover { beside: 0 }, "failover", "leader killed"),
+            fault(RowKind::CatchUp, "catch-up", "empty follower catches up"),
         ],
     }
 }
@@ -565,10 +565,10 @@ fn starts() -> Section {
              are ready, before any load."],
         x_title: None,
         rows: vec![
-            of(Setup::Standalone, Kind::Start, "start-standalone", "standalone"),
-            of(Setup::ThreeNodes, Kind::Start, "start-three", "three nodes"),
-            of(Setup::Standalone, Kind::Idle, "idle-standalone", "standalone"),
-            of(Setup::ThreeNodes, Kind::Idle, "idle-three", "three nodes"),
+            of(Setup::Standalone, RowKind::Start, "start-standalone", "standalone"),
+            of(Setup::ThreeNodes, RowKind::Start, "start-three", "three nodes"),
+            of(Setup::Standalone, RowKind::Idle, "idle-standalone", "standalone"),
+            of(Setup::ThreeNodes, RowKind::Idle, "idle-three", "three nodes"),
         ],
     }
 }
@@ -581,7 +581,7 @@ fn restart() -> Section {
             "Time to the first acknowledged write after `kill -9`, on a node with 1,000 partitions that hold 5 GB.",
         ],
         x_title: None,
-        rows: vec![Row { kind: Kind::Restart, ..made }],
+        rows: vec![Row { kind: RowKind::Restart, ..made }],
     }
 }
 
@@ -593,10 +593,10 @@ impl Row {
         let partitions = self.arguments.iter().skip_while(|argument| *argument != "--partitions").nth(1);
         let partitions = partitions.and_then(|count| count.parse::<u32>().ok()).unwrap_or_default();
         // A cold JVM is what these rows measure.
-        let measures_startup = matches!(self.kind, Kind::Start | Kind::Restart | Kind::Idle);
+        let measures_startup = matches!(self.kind, RowKind::Start | RowKind::Restart | RowKind::Idle);
         if measures_startup || !self.sides.contains(&"kafka") {
             None
-        } else if matches!(self.kind, Kind::Failover { .. } | Kind::CatchUp) {
+        } else if matches!(self.kind, RowKind::Failover { .. } | RowKind::CatchUp) {
             Some("each round starts a new cluster and skips the warm-up")
         } else if self.setup == Setup::ThreeNodes {
             Some("three JVMs that share the CPUs need a longer warm-up than the runner provides")
@@ -612,19 +612,19 @@ impl Row {
     /// Returns the keys and column titles of the row's figures; empty for plain chronik-bench loads.
     pub fn figures(&self) -> &'static [(&'static str, &'static str)] {
         match self.kind {
-            Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => &[],
-            Kind::Start | Kind::Restart => &[("start_ms", "time to first write, ms")],
-            Kind::Idle => &[("resident_mib", "resident memory, MiB")],
-            Kind::Growth { .. } => {
+            RowKind::Load | RowKind::Killed | RowKind::Beside { .. } | RowKind::PartOf { .. } => &[],
+            RowKind::Start | RowKind::Restart => &[("start_ms", "time to first write, ms")],
+            RowKind::Idle => &[("resident_mib", "resident memory, MiB")],
+            RowKind::Growth { .. } => {
                 &[("made_ms", "creation time, ms"), ("resident_mib", "resident memory, MiB")]
             }
-            Kind::Failover { .. } => &[("gap_ms", "gap, ms"), ("failed", "failed messages")],
-            Kind::CatchUp => &[
+            RowKind::Failover { .. } => &[("gap_ms", "gap, ms"), ("failed", "failed messages")],
+            RowKind::CatchUp => &[
                 ("megabytes_per_second", "MB/s"),
                 ("lag_seconds", "s from first byte"),
                 ("seconds_from_start", "s from process start"),
             ],
-            Kind::Handshakes => &[
+            RowKind::Handshakes => &[
                 ("most_per_second", "max handshakes/s"),
                 ("alone_ms", "p99 alone, ms"),
                 ("beside_ms", "p99 during handshakes, ms"),
@@ -632,7 +632,7 @@ impl Row {
                 ("handshakes_per_second", "handshakes/s achieved"),
                 ("handshake_ms", "handshake p99, ms"),
             ],
-            Kind::Greedy => &[
+            RowKind::Greedy => &[
                 ("alone_ms", "p99 alone, ms"),
                 ("held_ms", "p99 with quota, ms"),
                 ("held_times", "slowdown with quota"),
@@ -651,7 +651,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_row_has_a_name_of_its_own_that_files_can_carry() {
+    fn row_names_are_unique_and_valid_file_names() {
         let mut names = BTreeSet::new();
         for row in sections().into_iter().flat_map(|section| section.rows) {
             assert!(row.name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'), "{}", row.name);
@@ -664,7 +664,7 @@ mod tests {
     fn parts_of_saturation_name_rows_that_search_for_it() {
         let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
         for row in &rows {
-            if let Kind::PartOf { saturation, .. } = row.kind {
+            if let RowKind::PartOf { saturation, .. } = row.kind {
                 let found = rows.iter().find(|known| known.name == saturation).unwrap();
                 assert_eq!((found.setup, found.arguments[0].as_str()), (row.setup, "saturate"));
             }
@@ -672,10 +672,10 @@ mod tests {
     }
 
     #[test]
-    fn every_row_has_its_turn() {
+    fn every_row_is_in_the_run_order() {
         for row in sections().into_iter().flat_map(|section| section.rows) {
             assert_eq!(
-                TURNS.iter().filter(|turn| **turn == (row.setup, row.sweep)).count(),
+                RUN_ORDER.iter().filter(|turn| **turn == (row.setup, row.sweep)).count(),
                 1,
                 "{}",
                 row.name

@@ -1,7 +1,7 @@
 //! Measurements that need more than a load: idle memory, startup, follower catch-up and failover.
 
 use super::growth::PARTITIONS_OF_TOPIC;
-use super::matrix::{Kind, Row};
+use super::matrix::{Row, RowKind};
 use super::servers::Server;
 use crate::shell;
 use anyhow::{Context, Result, bail, ensure};
@@ -62,19 +62,19 @@ impl Tools {
         round: u32,
     ) -> Result<Vec<(&'static str, f64)>> {
         match row.kind {
-            Kind::Idle => {
+            RowKind::Idle => {
                 server.start(false)?;
                 Ok(vec![("resident_mib", resident_at_rest(server)?)])
             }
-            Kind::Growth { topics } => {
+            RowKind::Growth { topics } => {
                 server.start(false)?;
                 let began = Instant::now();
                 self.make_large_topics(row, server, topics)?;
                 let made_ms = began.elapsed().as_secs_f64() * 1000.0;
                 Ok(vec![("made_ms", made_ms), ("resident_mib", resident_at_rest(server)?)])
             }
-            Kind::Start => self.first_write(row, server, 1, false),
-            Kind::Restart => {
+            RowKind::Start => self.first_write(row, server, 1, false),
+            RowKind::Restart => {
                 const PARTITIONS: u32 = 1000;
                 server.start(false)?;
                 self.fill(
@@ -86,16 +86,16 @@ impl Tools {
                 server.kill()?;
                 self.first_write(row, server, PARTITIONS, true)
             }
-            Kind::CatchUp => self.catch_up(row, server),
-            Kind::Failover { beside } => {
+            RowKind::CatchUp => self.catch_up(row, server),
+            RowKind::Failover { beside } => {
                 server.start(false)?;
                 self.make_large_topics(row, server, beside)?;
                 self.failover(row, server, round)
             }
-            Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => {
+            RowKind::Load | RowKind::Killed | RowKind::Beside { .. } | RowKind::PartOf { .. } => {
                 bail!("{} is a load", row.name)
             }
-            Kind::Handshakes | Kind::Greedy => bail!("{} requires a running server", row.name),
+            RowKind::Handshakes | RowKind::Greedy => bail!("{} requires a running server", row.name),
         }
     }
 
@@ -188,8 +188,8 @@ impl Tools {
         let stream = printed.pointer("/streams/0").context("chronik-bench produce printed no stream")?;
         let figure = |name: &str| stream.pointer(name).and_then(Value::as_f64).unwrap_or_default();
         // A message that was unacknowledged at the end has waited at least for the rest of the load.
-        let all_answered = figure("/messages_per_second") > 0.95 * f64::from(STEADY_RATE);
-        let at_least = if all_answered { 0.0 } else { visible.as_secs_f64() * 1000.0 };
+        let all_acknowledged = figure("/messages_per_second") > 0.95 * f64::from(STEADY_RATE);
+        let at_least = if all_acknowledged { 0.0 } else { visible.as_secs_f64() * 1000.0 };
         let errors = stream.get("errors").and_then(Value::as_object);
         let failed: u64 =
             errors.into_iter().flat_map(|errors| errors.values()).filter_map(Value::as_u64).sum();
@@ -264,8 +264,8 @@ fn collect_isrs(printed: &Value, found: &mut Vec<Vec<usize>>) {
 }
 
 /// Returns the size of the log segments under a directory, excluding internal topics.
-fn log_bytes(folder: &Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+fn log_bytes(directory: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
     let sizes = entries.flatten().map(|entry| {
         let name = entry.file_name();
         let name = name.to_string_lossy();
@@ -306,8 +306,8 @@ pub fn idle_connection(bootstrap: &str) -> Result<TcpStream> {
     stream.write_all(&REQUEST).context("sending ApiVersions on an idle connection")?;
     let mut length = [0u8; 4];
     stream.read_exact(&mut length).context("waiting for the response on an idle connection")?;
-    let mut answer = vec![0u8; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).context("reading the response on an idle connection")?;
+    let mut response = vec![0u8; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).context("reading the response on an idle connection")?;
     Ok(stream)
 }
 

@@ -1,6 +1,6 @@
 //! The results directory: reads and writes result files, and writes the layout of the report.
 
-use super::matrix::{Kind, Row, Section};
+use super::matrix::{Row, RowKind, Section};
 use super::run_queue::result_path;
 use crate::shell;
 use anyhow::{Context, Result, bail};
@@ -17,7 +17,7 @@ const LAYOUT: &str = "layout.json";
 
 /// All results of one benchmark.
 pub struct Results {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// Parameters shared by all results in a directory.
@@ -36,14 +36,14 @@ pub struct Plan {
 
 impl Results {
     /// Opens a directory. Fails if its results were measured with a different plan.
-    pub fn open(folder: &Path, plan: Option<Plan>, fresh: bool) -> Result<Self> {
-        std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
-        let results = Self { folder: folder.to_owned() };
+    pub fn open(directory: &Path, plan: Option<Plan>, fresh: bool) -> Result<Self> {
+        std::fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
+        let results = Self { directory: directory.to_owned() };
         if fresh {
             results.remove_all()?;
         }
         let Some(plan) = plan else { return Ok(results) };
-        let path = folder.join(PLAN);
+        let path = directory.join(PLAN);
         let mut wanted = serde_json::to_value(plan)?;
         if let Some(fields) = wanted.as_object_mut() {
             fields.insert("schema".to_owned(), PLAN_SCHEMA.into());
@@ -53,7 +53,7 @@ impl Results {
                 "the results in {} were measured with different options ({found}, now {wanted}): use the \
                  same --seconds, --warmup, --keep-awake and --quick, another --results directory, or \
                  --fresh to start over",
-                folder.display()
+                directory.display()
             ),
             Some(_) => {}
             None => write(&path, &wanted)?,
@@ -62,7 +62,7 @@ impl Results {
     }
 
     fn remove_all(&self) -> Result<()> {
-        for entry in std::fs::read_dir(&self.folder)? {
+        for entry in std::fs::read_dir(&self.directory)? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "json") {
                 std::fs::remove_file(&path).with_context(|| format!("removing {}", path.display()))?;
@@ -73,7 +73,7 @@ impl Results {
 
     /// Returns the path of the result for a row, side and round.
     pub fn path(&self, row: &str, side: &str, round: u32) -> PathBuf {
-        result_path(&self.folder, row, Some(side), round)
+        result_path(&self.directory, row, Some(side), round)
     }
 
     /// Writes figures that chronik-bench did not measure.
@@ -84,7 +84,7 @@ impl Results {
     }
 
     /// Records why a run has no figures.
-    pub fn could_not(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
+    pub fn record_error(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
         let measure = json!({"schema": MEASURE_SCHEMA, "started_at": now()?, "error": why});
         write(&self.path(&row.name, side, round), &measure)
     }
@@ -116,7 +116,7 @@ impl Results {
     }
 
     /// Describes how much of its plaintext rate a row retains with TLS.
-    fn left_by_tls(&self, row: &Row) -> Option<String> {
+    fn tls_summary(&self, row: &Row) -> Option<String> {
         let plain = row.without_tls.as_deref()?;
         let found = |side| {
             let rate = self.median_rate(&row.name, side)?;
@@ -133,7 +133,7 @@ impl Results {
     /// Writes the layout of the report. Rows without results are omitted.
     pub fn write_layout(&self, sections: &[Section], closing: &[&str], intro: &[&str]) -> Result<()> {
         let mut there = BTreeSet::new();
-        for entry in std::fs::read_dir(&self.folder)? {
+        for entry in std::fs::read_dir(&self.directory)? {
             there.extend(entry?.file_name().to_string_lossy().split_once('.').map(|(row, _)| row.to_owned()));
         }
         let mut sections = sections.to_vec();
@@ -155,12 +155,12 @@ impl Results {
             "sections": sections.iter().map(|known| self.section(known)).collect::<Vec<_>>(),
             "closing": closing,
         });
-        write(&self.folder.join(LAYOUT), &layout)
+        write(&self.directory.join(LAYOUT), &layout)
     }
 
     /// Describes how the results were measured.
     fn plan_in_words(&self) -> Option<String> {
-        let plan = read(&self.folder.join(PLAN))?;
+        let plan = read(&self.directory.join(PLAN))?;
         let (seconds, warmup) = (plan.get("seconds")?.as_f64()?, plan.get("warmup_seconds")?.as_f64()?);
         let awake = match plan.get("keep_awake") {
             Some(_) => " The CPUs were kept from idling for all servers (`--keep-awake`).",
@@ -170,7 +170,7 @@ impl Results {
     }
 
     fn section(&self, section: &Section) -> Value {
-        let found = section.rows.iter().filter_map(|row| self.left_by_tls(row));
+        let found = section.rows.iter().filter_map(|row| self.tls_summary(row));
         let text: Vec<String> = section.text.iter().map(|text| (*text).to_owned()).chain(found).collect();
         json!({
             "title": section.title,
@@ -238,7 +238,7 @@ fn now() -> Result<String> {
 }
 
 /// Returns the rows whose names start with one of `names`, or all rows if it is empty.
-pub fn wanted(sections: &[Section], names: &[String], quick: bool) -> Result<Vec<Row>> {
+pub fn select_rows(sections: &[Section], names: &[String], quick: bool) -> Result<Vec<Row>> {
     let mut rows: Vec<Row> = sections.iter().flat_map(|section| section.rows.iter().cloned()).collect();
     for name in names {
         if !rows.iter().any(|row| row.name.starts_with(name.as_str())) {
@@ -251,17 +251,17 @@ pub fn wanted(sections: &[Section], names: &[String], quick: bool) -> Result<Vec
     });
     // Rows that others derive their rates from run first, and rows that kill a node run last.
     rows.sort_by_key(|row| match row.kind {
-        Kind::Idle => 0,
-        Kind::Load => 1,
-        Kind::PartOf { .. } => 2,
-        Kind::Killed => 3,
-        Kind::Beside { .. }
-        | Kind::Start
-        | Kind::Restart
-        | Kind::Failover { .. }
-        | Kind::CatchUp
-        | Kind::Growth { .. } => 4,
-        Kind::Handshakes | Kind::Greedy => 5,
+        RowKind::Idle => 0,
+        RowKind::Load => 1,
+        RowKind::PartOf { .. } => 2,
+        RowKind::Killed => 3,
+        RowKind::Beside { .. }
+        | RowKind::Start
+        | RowKind::Restart
+        | RowKind::Failover { .. }
+        | RowKind::CatchUp
+        | RowKind::Growth { .. } => 4,
+        RowKind::Handshakes | RowKind::Greedy => 5,
     });
     Ok(rows)
 }
@@ -273,49 +273,49 @@ mod tests {
     use crate::bench::run_queue::is_complete;
 
     #[test]
-    fn results_of_another_plan_are_not_mixed_in_and_whole_ones_are_not_made_again() {
-        let folder = std::env::temp_dir().join(format!("xtask-bench-{}", std::process::id()));
+    fn other_plans_are_rejected_and_complete_results_are_kept() {
+        let directory = std::env::temp_dir().join(format!("xtask-bench-{}", std::process::id()));
         let plan = Plan { seconds: 10, warmup_seconds: 3.0, quick: false, keep_awake: false };
         let row = sections().remove(0).rows.remove(0);
-        let results = Results::open(&folder, Some(plan), true).unwrap();
+        let results = Results::open(&directory, Some(plan), true).unwrap();
         assert!(!is_complete(&results.path(&row.name, "chronik", 1)));
-        results.could_not(&row, "chronik", 1, "no").unwrap();
+        results.record_error(&row, "chronik", 1, "no").unwrap();
         assert!(!is_complete(&results.path(&row.name, "chronik", 1)));
         results.measured(&row, "chronik", 1, &[("start_ms", 1.0)]).unwrap();
         assert!(is_complete(&results.path(&row.name, "chronik", 1)));
-        let again = Results::open(&folder, Some(plan), false).unwrap();
+        let again = Results::open(&directory, Some(plan), false).unwrap();
         assert!(is_complete(&again.path(&row.name, "chronik", 1)));
-        assert!(Results::open(&folder, Some(Plan { seconds: 2, ..plan }), false).is_err());
-        let fresh = Results::open(&folder, Some(Plan { seconds: 2, ..plan }), true).unwrap();
+        assert!(Results::open(&directory, Some(Plan { seconds: 2, ..plan }), false).is_err());
+        let fresh = Results::open(&directory, Some(Plan { seconds: 2, ..plan }), true).unwrap();
         assert!(!is_complete(&fresh.path(&row.name, "chronik", 1)));
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
-    fn what_tls_leaves_is_said_of_medians() {
-        let folder = std::env::temp_dir().join(format!("xtask-bench-tls-{}", std::process::id()));
-        let results = Results::open(&folder, None, true).unwrap();
+    fn the_tls_summary_uses_medians() {
+        let directory = std::env::temp_dir().join(format!("xtask-bench-tls-{}", std::process::id()));
+        let results = Results::open(&directory, None, true).unwrap();
         let rates = [("plain.chronik", [100, 1, 900]), ("plain.kafka", [50; 3])];
         let with_tls = [("tls.chronik", [80, 2, 800]), ("tls.kafka", [20; 3])];
         for (name, rates) in rates.into_iter().chain(with_tls) {
             for (round, rate) in (1..).zip(rates) {
                 let run = json!({"streams": [{"messages_per_second": rate}]});
-                write(&folder.join(format!("secured-small-{name}.{round}.json")), &run).unwrap();
+                write(&directory.join(format!("secured-small-{name}.{round}.json")), &run).unwrap();
             }
         }
         let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
-        let said: Vec<String> = rows.iter().filter_map(|row| results.left_by_tls(row)).collect();
+        let said: Vec<String> = rows.iter().filter_map(|row| results.tls_summary(row)).collect();
         assert_eq!(
             said,
             [
                 "small requests, acks=all, TLS: Chronik reaches 80% of its plaintext rate, Apache Kafka 40%. Chronik is 4.00 times as fast."
             ]
         );
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
-    fn a_row_says_what_its_answers_mean() {
+    fn a_row_states_its_durability() {
         let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
         let of = |name: &str, side| meaning(rows.iter().find(|row| row.name == name).unwrap(), side);
         assert_eq!(of("standalone-acks-1-linger-0", "chronik"), "page cache of the leader");

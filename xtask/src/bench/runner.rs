@@ -1,9 +1,9 @@
 //! Runs the rows of one setup, alternating between the servers in each round.
 
 use super::certificates::Certificates;
-use super::matrix::{Kind, Row, Setup};
+use super::interference::Interference;
+use super::matrix::{Row, RowKind, Setup};
 use super::measures::{Tools, idle_connection};
-use super::neighbours::Neighbours;
 use super::results::{Plan, Results};
 use super::run_queue::{LoadOutcome, LoadProcess, RunQueue};
 use super::servers::{Nodes, QUOTA_WINDOWS, Server};
@@ -21,13 +21,13 @@ pub struct Side {
 }
 
 /// The servers that are available to measure.
-pub struct Contenders {
+pub struct AvailableServers {
     pub chronik: PathBuf,
     pub kafka: Option<KafkaDistribution>,
     pub baseline: Option<PathBuf>,
 }
 
-impl Contenders {
+impl AvailableServers {
     /// Configures the servers of a setup, with their data under `run`. Does not start them.
     pub fn sides(&self, setup: Setup, run: &Path) -> Result<Vec<Side>> {
         let chronik = &self.chronik;
@@ -116,14 +116,14 @@ impl Runner<'_> {
         let name = side.server.side();
         let label = format!("{:28} {name:12} round {round}", row.name);
         let outcome = queue.execute(&label, &self.results.path(&row.name, name, round), || match row.kind {
-            Kind::Handshakes | Kind::Greedy => self.neighbours(row, side, round),
+            RowKind::Handshakes | RowKind::Greedy => self.interference(row, side, round),
             _ if row.figures().is_empty() => self.load(row, side, round),
             _ => self.figures(row, side, round),
         });
         if let Err(error) = outcome {
             self.missed += usize::from(name.starts_with("chronik"));
             let reason = format!("{error:#}");
-            self.results.could_not(row, name, round, reason.lines().last().unwrap_or("unknown error"))?;
+            self.results.record_error(row, name, round, reason.lines().last().unwrap_or("unknown error"))?;
             // The server's state is unknown, so the next row starts a new one.
             side.stop()?;
         }
@@ -139,13 +139,13 @@ impl Runner<'_> {
     }
 
     /// Measures several concurrent loads on a warm server.
-    fn neighbours(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
+    fn interference(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         self.up(row, side)?;
-        let neighbours =
-            Neighbours { tools: &self.tools, row, server: &*side.server, plan: self.plan, round };
+        let interference =
+            Interference { tools: &self.tools, row, server: &*side.server, plan: self.plan, round };
         let values = match row.kind {
-            Kind::Greedy => neighbours.greedy()?,
-            _ => neighbours.handshakes()?,
+            RowKind::Greedy => interference.greedy()?,
+            _ => interference.handshakes()?,
         };
         side.server.discard_data()?;
         self.keep(row, side, round, &values)
@@ -190,7 +190,7 @@ impl Runner<'_> {
     /// Runs one chronik-bench load.
     fn load(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         let mut idle = Vec::new();
-        if let Kind::Beside { partitions, connections } = row.kind {
+        if let RowKind::Beside { partitions, connections } = row.kind {
             side.stop()?;
             self.up(row, side)?;
             if partitions > 0 {
@@ -200,7 +200,7 @@ impl Runner<'_> {
             idle = (0..connections).map(|_| idle_connection(&address)).collect::<Result<_>>()?;
         }
         self.up(row, side)?;
-        if row.kind == Kind::Killed {
+        if row.kind == RowKind::Killed {
             // Make the server create the state that its first consumer group needs.
             let mut command = self.tools.command("consume", row, &*side.server);
             command.args(["--messages", "1000", "--topic", "first-group"]);
@@ -210,7 +210,7 @@ impl Runner<'_> {
         let output = self.results.path(&row.name, name, round);
         let mut command = self.command(row, &*side.server, round)?;
         let load = LoadProcess::start(command.stderr(Stdio::piped()), &output)?;
-        if row.kind == Kind::Killed {
+        if row.kind == RowKind::Killed {
             // Kill during the measurement, allowing time to set up topics, groups and connections.
             std::thread::sleep(Duration::from_secs_f64(self.plan.warmup_seconds + 3.0));
             side.server.kill_node(2)?;
@@ -220,11 +220,11 @@ impl Runner<'_> {
         drop(idle);
         match row.kind {
             // Restart all nodes for the following rows.
-            Kind::Killed => {
+            RowKind::Killed => {
                 side.server.kill()?;
                 side.server.start(true)?;
             }
-            Kind::Beside { .. } => side.stop()?,
+            RowKind::Beside { .. } => side.stop()?,
             _ => side.server.discard_data()?,
         }
         // Write back this server's dirty pages before the next server runs.
@@ -251,7 +251,7 @@ impl Runner<'_> {
         if row.setup == Setup::ThreeNodes {
             command.args(["--topic-config", "min.insync.replicas=2"]);
         }
-        if let Kind::PartOf { saturation, percent } = row.kind {
+        if let RowKind::PartOf { saturation, percent } = row.kind {
             // A smoke test on a busy machine may find no knee, and must continue anyway.
             let knee = self.results.knee(saturation, side, self.rounds);
             let knee = knee.or(self.plan.quick.then_some(2000.0));
@@ -262,7 +262,7 @@ impl Runner<'_> {
         command.args(["--topic", &format!("{}-{side}-{round}", row.name)]);
         command.args(["--label", &format!("{}, {side}", row.title)]);
         // The resource usage of a killed process cannot be read.
-        let pids = if row.kind == Kind::Killed { Vec::new() } else { server.pids() };
+        let pids = if row.kind == RowKind::Killed { Vec::new() } else { server.pids() };
         for pid in pids {
             command.args(["--server-pids", &pid.to_string()]);
         }
@@ -281,7 +281,7 @@ impl Runner<'_> {
         }
         // Long enough for the slowest server to elect a new leader.
         let seconds =
-            if row.kind == Kind::Killed { seconds.max(if quick { 8 } else { 25 }) } else { seconds };
+            if row.kind == RowKind::Killed { seconds.max(if quick { 8 } else { 25 }) } else { seconds };
         if !row.arguments.iter().any(|argument| argument == "--warmup") {
             command.args(["--warmup", &format!("{:.0}ms", warmup_seconds * 1000.0)]);
         }

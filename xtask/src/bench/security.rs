@@ -1,6 +1,6 @@
 //! Rows that measure the cost of security features: TLS versus plaintext, and interference between clients.
 
-use super::matrix::{Kind, Row, Section, Setup, row};
+use super::matrix::{Row, RowKind, Section, Setup, row};
 
 /// Returns the loads with and without TLS.
 pub fn tls() -> Section {
@@ -28,7 +28,7 @@ pub fn tls() -> Section {
 }
 
 /// Returns the rows in which other clients interfere with one that sends small requests.
-pub fn neighbours() -> Section {
+pub fn interference() -> Section {
     let beside = |kind, name: &str, title| Row { kind, ..row(Setup::Secured, name, title, "") };
     Section {
         title: "Interference between clients",
@@ -43,8 +43,8 @@ pub fn neighbours() -> Section {
         ],
         x_title: None,
         rows: vec![
-            Row { tls: true, ..beside(Kind::Handshakes, "secured-handshakes", "TLS handshakes") },
-            beside(Kind::Greedy, "secured-greedy", "greedy client"),
+            Row { tls: true, ..beside(RowKind::Handshakes, "secured-handshakes", "TLS handshakes") },
+            beside(RowKind::Greedy, "secured-greedy", "greedy client"),
         ],
     }
 }

@@ -1,4 +1,4 @@
-//! Keys: none, or from a number of them, evenly or as a Zipf distribution has it.
+//! Key generation: no keys, or a uniform or Zipf distribution.
 
 use crate::random::Random;
 use serde::{Serialize, Serializer};
@@ -6,17 +6,17 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// More keys than this would take more memory for their distribution than a load generator should.
+/// The maximum number of keys, which bounds the memory of the distribution.
 const MOST_KEYS: u64 = 10_000_000;
 
-/// Which keys messages have, as the command line says it.
+/// The value of `--keys`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum KeySpec {
-    /// No key; messages go round the partitions.
+    /// No key; partitions are chosen round-robin.
     None,
-    /// So many keys, each as likely as the others.
+    /// This many equally likely keys.
     Uniform(u64),
-    /// So many keys; the k-th is chosen in proportion to k to the power of minus the exponent.
+    /// A key count and an exponent. The probability of the k-th key is proportional to k^-exponent.
     Zipf(u64, f64),
 }
 
@@ -33,10 +33,10 @@ impl FromStr for KeySpec {
             return Err(wrong());
         }
         if let Some(count) = count.filter(|count| *count == 0 || *count > MOST_KEYS) {
-            return Err(format!("{count} keys: between 1 and {MOST_KEYS} there can be"));
+            return Err(format!("invalid key count {count}: must be between 1 and {MOST_KEYS}"));
         }
         if let Some(exponent) = exponent.filter(|e| !(0.0..=10.0).contains(e)) {
-            return Err(format!("an exponent of {exponent}: between 0 and 10 it can be"));
+            return Err(format!("invalid exponent {exponent}: must be between 0 and 10"));
         }
         match (kind, count, exponent) {
             ("none", None, None) => Ok(KeySpec::None),
@@ -66,16 +66,16 @@ impl Serialize for KeySpec {
 /// Chooses keys.
 #[derive(Clone)]
 pub enum Keys {
-    /// None at all.
+    /// No keys.
     None,
-    /// Evenly from so many.
+    /// Uniform over this many keys.
     Uniform(u64),
-    /// By the summed shares of the keys, the last of which is 1.
+    /// The cumulative distribution, which ends at 1.
     Zipf(Arc<[f64]>),
 }
 
 impl Keys {
-    /// Prepares what the choice needs.
+    /// Precomputes the distribution.
     pub fn new(spec: KeySpec) -> Self {
         match spec {
             KeySpec::None => Keys::None,
@@ -93,7 +93,7 @@ impl Keys {
         }
     }
 
-    /// The number of the next message's key; none where messages have no keys.
+    /// Returns the number of the next key, or `None` if messages have no keys.
     pub fn choose(&self, random: &mut Random) -> Option<u64> {
         match self {
             Keys::None => None,
@@ -105,9 +105,9 @@ impl Keys {
         }
     }
 
-    /// The bytes of a key.
+    /// Encodes a key.
     pub fn bytes(number: u64) -> [u8; 8] {
-        // Decimal digits, which show in every tool that prints keys.
+        // Decimal digits are readable in any tool that prints keys.
         let mut key = *b"00000000";
         let mut rest = number;
         for digit in key.iter_mut().rev() {
@@ -117,7 +117,8 @@ impl Keys {
         key
     }
 
-    /// The partition of a key, as Java clients choose it: murmur2, without its sign, modulo the partitions.
+    /// Returns a key's partition as the Java client does: murmur2 without its sign bit, modulo the partition
+    /// count.
     pub fn partition(key: &[u8], partitions: u32) -> u32 {
         (murmur2(key) & 0x7fff_ffff) % partitions.max(1)
     }
@@ -177,7 +178,7 @@ mod tests {
 
     #[test]
     fn keys_go_to_the_partitions_that_java_clients_choose() {
-        // Values of Kafka's own test of its murmur2.
+        // Test vectors from Kafka's murmur2 test.
         assert_eq!(murmur2(b"21") as i32, -973_932_308);
         assert_eq!(murmur2(b"foobar") as i32, -790_332_482);
         assert_eq!(murmur2(b"a-little-bit-long-string") as i32, -985_981_536);

@@ -1,4 +1,4 @@
-//! Messages: what their keys and values are, and the stamp by which they are known again.
+//! Message generation: keys, values, and the stamp that identifies a message.
 
 mod keys;
 mod payload;

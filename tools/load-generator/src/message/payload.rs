@@ -1,8 +1,7 @@
-//! What values hold: bytes that nothing compresses, bytes that compress by a stated ratio, or lines of a
-//! file.
+//! Payload generation: incompressible bytes, bytes with a given compression ratio, or the lines of a file.
 //!
-//! Bytes are made for each message anew, from its number: a pool of values that comes round again would
-//! compress as soon as two of a kind meet in one batch.
+//! Each payload is generated from its message number. A recycled pool of values would compress as soon as a
+//! batch contained the same value twice.
 
 use crate::message::stamp::STAMP_LEN;
 use crate::random::Random;
@@ -14,17 +13,17 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Larger files are not read into memory for their lines.
+/// The maximum size of a payload file, which is read into memory.
 const LARGEST_FILE: u64 = 1 << 30;
 
-/// What values hold, as the command line says it.
+/// The value of `--payload`.
 #[derive(Clone, PartialEq, Debug)]
 pub enum PayloadSpec {
     /// Random bytes.
     Random,
-    /// Bytes that a good compression makes smaller by this factor.
+    /// Bytes that a good codec compresses by this factor.
     Ratio(f64),
-    /// One line of a file after the other, from the start again at its end.
+    /// The lines of a file, repeated when it ends.
     File(PathBuf),
 }
 
@@ -60,17 +59,17 @@ impl Serialize for PayloadSpec {
     }
 }
 
-/// Makes values.
+/// Generates values.
 #[derive(Clone)]
 pub enum Payloads {
-    /// One byte in so many is random.
+    /// One in every `ratio` bytes is random.
     Bytes {
         /// Original size divided by compressed size.
         ratio: f64,
     },
-    /// Lines, by where they end in the text.
+    /// The lines of a file.
     Lines {
-        /// The file.
+        /// The file's content.
         text: Arc<[u8]>,
         /// Start and end of each line that is not empty.
         lines: Arc<[(usize, usize)]>,
@@ -78,7 +77,7 @@ pub enum Payloads {
 }
 
 impl Payloads {
-    /// Reads the file, if it is one; an error when it cannot be read, is too large or has no lines.
+    /// Creates a generator. Fails if the payload file is unreadable, too large or has no lines.
     pub fn new(spec: &PayloadSpec) -> Result<Self> {
         let path = match spec {
             PayloadSpec::Random => return Ok(Payloads::Bytes { ratio: 1.0 }),
@@ -88,15 +87,15 @@ impl Payloads {
         let size =
             std::fs::metadata(path).with_context(|| format!("--payload file:{}", path.display()))?.len();
         if size > LARGEST_FILE {
-            bail!("--payload file:{}: {size} bytes; at most {LARGEST_FILE} are read", path.display());
+            bail!("--payload file:{}: {size} bytes exceeds the limit of {LARGEST_FILE}", path.display());
         }
         let text = std::fs::read(path).with_context(|| format!("--payload file:{}", path.display()))?;
         let text =
-            text::plain(text).with_context(|| format!("--payload file:{} can't be read", path.display()))?;
+            text::plain(text).with_context(|| format!("cannot read --payload file:{}", path.display()))?;
         let mut lines = Vec::new();
         let mut start = 0;
         for line in text.split_inclusive(|byte| *byte == b'\n') {
-            // Files that were put one after the other have marks in the middle.
+            // Concatenated files can have byte order marks in the middle.
             let mark = if line.starts_with(text::UTF8_MARK) { text::UTF8_MARK.len() } else { 0 };
             let length = text::line(line).len();
             if length > 0 {
@@ -105,12 +104,13 @@ impl Payloads {
             start += line.len();
         }
         if lines.is_empty() {
-            bail!("--payload file:{}: there is no line in it", path.display());
+            bail!("--payload file:{}: the file has no lines", path.display());
         }
         Ok(Payloads::Lines { text: text.into(), lines: lines.into() })
     }
 
-    /// Bytes of the largest value; `largest` is that of `--message-size`, which lines do not heed.
+    /// Returns the size of the largest value. `largest` comes from `--message-size`, which does not apply to
+    /// lines.
     pub fn largest(&self, largest: usize) -> usize {
         match self {
             Payloads::Bytes { .. } => largest,
@@ -120,7 +120,7 @@ impl Payloads {
         }
     }
 
-    /// Makes the value of the `number`-th message in `out`. Lines stand behind room for a stamp.
+    /// Writes the value of message `number` to `out`. A line is preceded by space for a stamp.
     pub fn write(&self, number: u64, size: usize, out: &mut Vec<u8>) {
         const WORDS: &[u8] =
             b"{\"station\":\"harbour\",\"state\":\"open\",\"unit\":\"metre\",\"quality\":\"checked\"}";
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
     use std::io::Write;
 
-    /// By which factor a batch of such values compresses.
+    /// Returns the compression ratio of a batch of such values.
     fn compression(spec: PayloadSpec) -> f64 {
         let payloads = Payloads::new(&spec).unwrap();
         let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::best());

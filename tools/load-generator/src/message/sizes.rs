@@ -1,4 +1,4 @@
-//! Sizes of values: fixed, evenly between two, or from a weighted list.
+//! Value sizes: fixed, uniform within a range, or from a weighted list.
 
 use crate::random::Random;
 use crate::units::Bytes;
@@ -6,15 +6,15 @@ use serde::{Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// Largest value that the tool makes; far above what brokers take.
+/// The maximum value size, far above what brokers accept.
 const LARGEST: usize = 256 << 20;
 
-/// How large values are, as the command line says it.
+/// The value of `--message-size`.
 #[derive(Clone, PartialEq, Debug)]
 pub enum SizeSpec {
-    /// All alike.
+    /// A single size.
     Fixed(Bytes),
-    /// Anything from the first to the second, both included, each as likely.
+    /// Uniform over an inclusive range.
     Uniform(Bytes, Bytes),
     /// Sizes with their weights.
     Weighted(Vec<(Bytes, u32)>),
@@ -38,7 +38,7 @@ impl FromStr for SizeSpec {
                     part.split_once('=').ok_or_else(|| format!("\"{part}\" is not SIZE=WEIGHT"))?;
                 match weight.parse::<u32>() {
                     Ok(weight) if weight > 0 => Ok((size.parse::<Bytes>()?, weight)),
-                    _ => Err(format!("\"{part}\": the weight is not a whole number above 0")),
+                    _ => Err(format!("\"{part}\": the weight must be a positive integer")),
                 }
             };
             SizeSpec::Weighted(text.split(',').map(one).collect::<Result<_, String>>()?)
@@ -47,7 +47,7 @@ impl FromStr for SizeSpec {
         };
         match spec.bounds().1 {
             largest if largest > LARGEST => {
-                Err(format!("\"{text}\": the largest value is {}", Bytes(LARGEST)))
+                Err(format!("\"{text}\": the maximum size is {}", Bytes(LARGEST)))
             }
             _ => Ok(spec),
         }
@@ -55,7 +55,7 @@ impl FromStr for SizeSpec {
 }
 
 impl SizeSpec {
-    /// The smallest and the largest size that can come.
+    /// Returns the minimum and maximum size.
     pub fn bounds(&self) -> (usize, usize) {
         match self {
             SizeSpec::Fixed(size) => (size.0, size.0),
@@ -100,7 +100,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// Prepares the choice.
+    /// Creates a generator.
     pub fn new(spec: &SizeSpec) -> Self {
         let weights = match spec {
             SizeSpec::Weighted(sizes) => sizes.iter().map(|(_, weight)| u64::from(*weight)).sum(),
@@ -109,7 +109,7 @@ impl Sizes {
         Self { spec: spec.clone(), weights }
     }
 
-    /// The size of the next value.
+    /// Returns the size of the next value.
     pub fn choose(&self, random: &mut Random) -> usize {
         match &self.spec {
             SizeSpec::Fixed(size) => size.0,

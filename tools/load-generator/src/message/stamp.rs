@@ -1,48 +1,48 @@
-//! The stamp at the start of each value: who sent it, when, as which message of its partition, and a checksum.
+//! The stamp at the start of each value: its producer, sequence number, send time and checksum.
 //!
 //! ```text
 //! 0   4  "CHB1"
 //! 4   4  CRC-32C of everything after it
-//! 8   8  run: a number that no other run has
+//! 8   8  run: a unique id
 //! 16  4  producer within the run
 //! 20  8  sequence within producer and partition, from 0, without gaps
-//! 28  8  when it should have been sent, nanoseconds since 1970
+//! 28  8  scheduled send time, nanoseconds since the Unix epoch
 //! 36     the rest of the value
 //! ```
 //! All numbers are little-endian.
 
-/// Bytes of the stamp, the least that a value which is checked can have.
+/// The length of the stamp, and so the minimum size of a verifiable value.
 pub const STAMP_LEN: usize = 36;
 
 const MAGIC: &[u8; 4] = b"CHB1";
 const SUMMED_FROM: usize = 8;
 
-/// Who sent a message, when and as which.
+/// Identifies a message and its scheduled send time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
     /// The run that sent it.
     pub run: u64,
     /// The producer within the run.
     pub producer: u32,
-    /// The message's number within producer and partition, from 0.
+    /// The sequence number within producer and partition, starting at 0.
     pub sequence: u64,
-    /// When it should have been sent, in nanoseconds since 1970.
+    /// The scheduled send time, in nanoseconds since the Unix epoch.
     pub due_ns: u64,
 }
 
-/// What a received value turned out to be.
+/// The result of verifying a received value.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Stamped {
-    /// Whole, with this stamp.
+    /// The value is intact.
     Whole(Stamp),
-    /// It bears the mark of this tool, but is too short or its checksum is wrong.
+    /// The value has this tool's magic number, but is too short or has a wrong checksum.
     Corrupt,
-    /// It does not bear the mark of this tool.
+    /// The value does not have this tool's magic number.
     Foreign,
 }
 
 impl Stamp {
-    /// Writes the stamp over the first [`STAMP_LEN`] bytes; a value that is shorter stays as it is.
+    /// Writes the stamp over the first [`STAMP_LEN`] bytes. A shorter value is left unchanged.
     pub fn seal(&self, value: &mut [u8]) {
         if let Some(head) = value.get_mut(SUMMED_FROM..STAMP_LEN) {
             let fields = self.run.to_le_bytes().into_iter();
@@ -70,7 +70,7 @@ impl Stamp {
         }
     }
 
-    /// The fields of a value that this process made itself, without the checks.
+    /// Reads the stamp of a value that this process generated, without verifying it.
     pub fn fields(value: &[u8]) -> Option<Self> {
         Some(Self {
             run: u64::from_le_bytes(field(value, 8)?),
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_values_are_corrupt_and_others_foreign() {
+    fn truncated_values_are_corrupt_and_others_foreign() {
         let mut value = vec![0u8; 64];
         STAMP.seal(&mut value);
         for length in 4..64 {

@@ -1,4 +1,4 @@
-//! A broker and runs of the tool, as processes.
+//! Runs a broker and the tool as child processes.
 
 use chronik_node_launcher::{Node, Signal, beside_this_test, chronik, output, without_settings};
 use rdkafka::ClientConfig;
@@ -11,10 +11,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Longest wait for anything, on a machine that has much else to do.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A generous timeout for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A broker that keeps nothing; it ends with the value.
+/// An ephemeral broker that stops when dropped.
 pub struct Broker(Node);
 
 impl Broker {
@@ -22,8 +22,8 @@ impl Broker {
         Self(Node::ephemeral(&beside_this_test().unwrap()).unwrap())
     }
 
-    /// One that serves only who signs in, and only with TLS. The folder gets `ca.pem`, and the password of `admin` in
-    /// `admin.pw`.
+    /// Starts a broker that requires TLS and authentication. Writes `ca.pem`, and the password of `admin` in
+    /// `admin.pw`, to the directory.
     pub fn secured(folder: &Path) -> Self {
         let binary = beside_this_test().unwrap();
         let file = |name: &str| folder.join(name);
@@ -36,13 +36,13 @@ impl Broker {
         Self(Node::serving(command.arg("--tls-key").arg(file("node.key"))).unwrap())
     }
 
-    /// Starts the tool at this broker.
+    /// Starts the tool against this broker.
     pub fn bench(&self, args: &[&str]) -> Run {
         let (command, rest) = args.split_first().unwrap();
         bench(&[&[*command, "--bootstrap-server", self.0.address(), "--no-disk-probe"], rest].concat())
     }
 
-    /// Stops the process for so long; returns for how long it was stopped at least.
+    /// Pauses the process for `length`, and returns a lower bound of the actual pause.
     pub fn stall(&self, length: Duration) -> Duration {
         self.0.signal(Signal::STOP).unwrap();
         let stopped = Instant::now();
@@ -52,17 +52,17 @@ impl Broker {
         stalled
     }
 
-    /// Waits until so many records were appended since the broker started.
+    /// Waits until `count` records have been appended since the broker started.
     pub fn wait_for_records(&self, count: u64) {
         let started = Instant::now();
         while self.appended() < count {
-            assert!(started.elapsed() < PATIENCE, "{} records instead of {count}", self.appended());
+            assert!(started.elapsed() < TIMEOUT, "{} records instead of {count}", self.appended());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
     fn appended(&self) -> u64 {
-        let (_, page) = chronik_node_launcher::get(self.0.address(), "/metrics", PATIENCE).unwrap();
+        let (_, page) = chronik_node_launcher::get(self.0.address(), "/metrics", TIMEOUT).unwrap();
         let values = page.lines().filter_map(|line| line.strip_prefix("chronik_appended_records_total"));
         values.map(|rest| rest.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as u64).sum()
     }
@@ -77,16 +77,16 @@ impl Broker {
         self.config().create().unwrap()
     }
 
-    /// Makes a topic.
+    /// Creates a topic.
     pub fn create(&self, topic: &str, partitions: i32) {
         let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(1));
         let created = wait_for(self.admin().create_topics([&topic], &AdminOptions::new())).unwrap();
         assert!(created[0].is_ok(), "{created:?}");
     }
 
-    /// Topics that there are, without those of the broker itself.
+    /// Lists the topics, excluding internal ones.
     pub fn topics(&self) -> Vec<String> {
-        let metadata = self.admin().inner().fetch_metadata(None, PATIENCE).unwrap();
+        let metadata = self.admin().inner().fetch_metadata(None, TIMEOUT).unwrap();
         let names = metadata.topics().iter().map(|topic| topic.name().to_owned());
         names.filter(|name| !name.starts_with("__")).collect()
     }
@@ -98,21 +98,21 @@ impl Broker {
             let record: BaseRecord<'_, [u8], [u8]> = BaseRecord::to(topic).partition(0).payload(value);
             producer.send(record).map_err(|(error, _)| error).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
     }
 
-    /// The next offset of partition 0.
+    /// Returns the end offset of partition 0.
     pub fn end_offset(&self, topic: &str) -> i64 {
-        self.admin().inner().fetch_watermarks(topic, 0, PATIENCE).unwrap().1
+        self.admin().inner().fetch_watermarks(topic, 0, TIMEOUT).unwrap().1
     }
 
-    /// Removes everything that is there now; returns how many records that were.
+    /// Deletes all current records, and returns their number.
     pub fn delete_records(&self, topic: &str, partitions: i32) -> u64 {
         let admin = self.admin();
         let mut before = TopicPartitionList::new();
         let mut count = 0;
         for partition in 0..partitions {
-            let (_, end) = admin.inner().fetch_watermarks(topic, partition, PATIENCE).unwrap();
+            let (_, end) = admin.inner().fetch_watermarks(topic, partition, TIMEOUT).unwrap();
             count += end as u64;
             before.add_partition_offset(topic, partition, Offset::Offset(end)).unwrap();
         }
@@ -128,7 +128,7 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // In order, so that it removes its data.
+        // Shut down cleanly, so that the broker removes its data.
         let _ = self.0.stop();
     }
 }
@@ -148,7 +148,7 @@ impl Run {
         assert!(sent.success());
     }
 
-    /// Exit code, and everything that it said.
+    /// Returns the exit code and all output.
     pub fn finish(self) -> (i32, String) {
         let output = self.0.wait_with_output().unwrap();
         let said = [output.stdout, output.stderr].concat();
@@ -156,7 +156,8 @@ impl Run {
     }
 }
 
-/// Exit code and result; standard output holds nothing but one JSON document, and standard error is empty.
+/// Returns the exit code and result. Asserts that standard output is one JSON document and standard error is
+/// empty.
 pub fn json(run: Run) -> (i32, Value) {
     let output = run.0.wait_with_output().unwrap();
     let complaints = String::from_utf8(output.stderr).unwrap();

@@ -22,7 +22,7 @@ const LONG: &str = "600s";
 const HEAD_START: Duration = Duration::from_millis(1500);
 
 /// The loads of one row, on a running server.
-pub struct Neighbours<'a> {
+pub struct Interference<'a> {
     pub tools: &'a Tools,
     pub row: &'a Row,
     pub server: &'a dyn Server,
@@ -30,7 +30,7 @@ pub struct Neighbours<'a> {
     pub round: u32,
 }
 
-impl Neighbours<'_> {
+impl Interference<'_> {
     /// Measures the maximum handshake rate, then the observed client alone and during handshakes.
     pub fn handshakes(&self) -> Result<Vec<(&'static str, f64)>> {
         let most = self.connect(&self.seconds(), &[])?;
@@ -94,8 +94,8 @@ impl Neighbours<'_> {
         std::thread::sleep(HEAD_START);
         let found = self.quiet(name);
         // An interrupted load prints its partial result and deletes its topic.
-        let told = shell::run(Command::new("kill").args(["-INT", &others.id().to_string()]));
-        if told.is_err() {
+        let interrupted = shell::run(Command::new("kill").args(["-INT", &others.id().to_string()]));
+        if interrupted.is_err() {
             let _ = others.kill();
         }
         let others = printed(others)?;
