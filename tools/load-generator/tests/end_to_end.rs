@@ -299,7 +299,7 @@ fn invalid_use_is_rejected_with_a_reason() {
         (&["produce", "--transactional"], "--acks all"),
         (&["produce", "--rate", "5", "--queue"], "cannot be used with"),
         (&["produce", "--rate", "-1"], "invalid value '-1' for '--rate <RATE>'"),
-        (&["produce", "--topic", "a b"], "not of ' '"),
+        (&["produce", "--topic", "a b"], "found ' '"),
         (&["produce", "--duration", "0s"], "greater than zero"),
         (&["produce", "--duration", "soon"], "30s, 500ms"),
         (&["produce", "--clients", "200"], "--concurrency 128 is less than --clients 200"),
@@ -345,7 +345,7 @@ fn a_secured_broker_is_measured_with_credentials() {
     let (code, said) = broker.bench(&[&["connect"], &short[..], &user[..2]].concat()).finish();
     assert_eq!(code, 0, "ApiVersions is served before authentication: {said}");
     let (code, said) = broker.bench(&[&["connect"], &short[..]].concat()).finish();
-    assert!(code == 2 && said.contains("does it want TLS"), "{said}");
+    assert!(code == 2 && said.contains("it may require TLS"), "{said}");
 
     let run = broker.bench(&[&["produce", "--verify"], &short[..], &user].concat());
     if cfg!(feature = "tls") {
