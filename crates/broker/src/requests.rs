@@ -1,7 +1,7 @@
-//! Counts requests and their times, and logs those that are slow.
+//! Request counts and latencies, and the slow request log.
 //!
-//! A produce request is timed while `slow.request.ms` is set, or when it is the one of many that is traced.
-//! Otherwise nothing is read or kept.
+//! A produce request's stages are timed only while `slow.request.ms` is set, or if it is sampled for tracing. Otherwise
+//! no clock is read and nothing is stored.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -20,35 +20,34 @@ use crate::node::Node;
 use crate::replicas::{STAGES, Stages};
 use crate::util::rate_limit::RateLimit;
 
-/// Takes produce requests that were traced.
+/// Receives traces of produce requests.
 pub trait TraceSink: Send + Sync + 'static {
-    /// One request was answered. Must not block.
+    /// Receives the trace of a completed request. Must not block.
     fn produced(&self, trace: ProduceTrace);
 }
 
-/// A produce request that was answered.
+/// The trace of a completed produce request.
 #[derive(Clone, Debug)]
 pub struct ProduceTrace {
-    /// When its frame was there.
+    /// When the frame arrived.
     pub began: SystemTime,
-    /// Who sent it.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// When each of [`STAGES`] ended, in microseconds since it began. One that was not passed ended with the
-    /// one before.
+    /// When each of [`STAGES`] ended, in microseconds since arrival. A skipped stage ends with the previous one.
     pub ends_us: [u64; STAGES.len()],
 }
 
-/// The requests of this node, by API.
+/// This node's request metrics, by API.
 pub(crate) struct Requests {
     node: Arc<Node>,
     by_key: Vec<Option<Counted>>,
-    /// Requests that take longer are logged, in microseconds; 0 logs none.
+    /// The slow request threshold in microseconds. 0 disables logging.
     slow_us: u64,
     log_line: RateLimit,
     traces: OnceLock<Traces>,
 }
 
-/// What is counted of one API.
+/// The metrics of one API.
 struct Counted {
     api: &'static str,
     received: BusyCounter,
@@ -63,8 +62,7 @@ struct Traces {
 }
 
 impl Requests {
-    /// `served` are the APIs whose requests are counted. Requests that take longer than `slow_ms` are logged;
-    /// 0 logs none.
+    /// Creates metrics for the `served` APIs. Requests that take longer than `slow_ms` are logged, unless that is 0.
     pub(crate) fn new(node: Arc<Node>, served: impl Iterator<Item = ApiKey>, slow_ms: u64) -> Self {
         let mut by_key = Vec::new();
         for key in served {
@@ -83,12 +81,12 @@ impl Requests {
         Self { node, by_key, slow_us, log_line: RateLimit::default(), traces: OnceLock::new() }
     }
 
-    /// From now on, one of `every` produce requests is traced. The first call counts.
+    /// Starts tracing one in `every` produce requests. Only the first call has an effect.
     pub(crate) fn set_traces(&self, sink: Arc<dyn TraceSink>, every: u64) {
         let _ = self.traces.set(Traces { sink, every: every.max(1), requests: AtomicU64::new(0) });
     }
 
-    /// For a produce request that began then and has just been decoded; `None` if it isn't timed.
+    /// Starts stage timing for a produce request that has just been decoded. Returns `None` if it is not timed.
     pub(crate) fn stages(&self, began: Instant) -> Option<Stages> {
         let traced = self.traces.get().is_some_and(|traces| {
             traces.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(traces.every)
@@ -107,7 +105,7 @@ impl Requests {
         }
     }
 
-    /// Counts an answer, and logs the request if it was slow.
+    /// Records a response, and logs the request if it was slow.
     pub(crate) fn answered(&self, responder: Responder, began: Instant, connection: &ConnectionContext) {
         let took_us = self.count(responder.key, began);
         if self.is_slow(took_us) {
@@ -115,13 +113,12 @@ impl Requests {
         }
     }
 
-    /// The same for a request that may wait for as long as the client allows, such as a fetch. It is never
-    /// slow.
+    /// Records the response to a long-poll request, such as a fetch, which never counts as slow.
     pub(crate) fn answered_waiter(&self, responder: Responder, began: Instant) {
         self.count(responder.key, began);
     }
 
-    /// The same for a produce request that was acknowledged.
+    /// Records the response to an acknowledged produce request.
     pub(crate) fn produced(
         &self,
         responder: Responder,
@@ -140,7 +137,7 @@ impl Requests {
         }
     }
 
-    /// Counts an answer to a request that came at `began`; gives the time that it took, in microseconds.
+    /// Records and returns the latency, in microseconds, of a request that arrived at `began`.
     fn count(&self, key: ApiKey, began: Instant) -> u64 {
         let took_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         if let Some(counted) = self.of(key) {
@@ -180,7 +177,7 @@ impl Requests {
         }
     }
 
-    /// Writes what is counted here.
+    /// Writes the request metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let served = || self.by_key.iter().flatten();
         let each = |value: fn(&Counted) -> u64| served().map(move |one| ([one.api], value(one) as f64));
@@ -191,12 +188,12 @@ impl Requests {
     }
 }
 
-/// Whether requests of this API wait for as long as the client is willing to.
+/// Returns whether requests of this API wait for as long as the client allows.
 pub(crate) fn waits_by_design(key: ApiKey) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
-/// The time of each stage, in words.
+/// Formats the duration of each stage.
 struct Spent([u64; STAGES.len()]);
 
 impl fmt::Display for Spent {

@@ -1,9 +1,8 @@
-//! Delegation tokens (KIP-48): made for a user by who may do so, for a while, so that many processes can work
-//! in the user's name without a password.
+//! Delegation tokens (KIP-48): time-limited credentials with which many processes can act as a user without a password.
 //!
-//! The metadata say which tokens there are. What signs in with one follows from its identifier and a key that
-//! the metadata don't have: `delegation.token.secret.key`, else one that is made of the cluster's secret. So
-//! a copy of a data directory lets nobody in, and with another key all tokens end.
+//! The metadata lists the tokens. A token's HMAC is derived from its id and a key that is not in the metadata:
+//! `delegation.token.secret.key`, else one derived from the cluster secret. A copy of a data directory therefore grants
+//! no access, and changing the key invalidates all tokens.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -20,45 +19,44 @@ use crate::node::Node;
 use crate::util::random;
 use crate::util::sync::Hold;
 
-/// Tokens that one user may have made at a time. Everybody who signed in may make some, and all nodes keep
-/// them.
+/// The maximum number of tokens per requester. Any authenticated user may create tokens, and all nodes store them.
 const TOKENS_MAX: usize = 10_000;
-/// Users who may renew one token.
+/// The maximum number of renewers per token.
 const RENEWERS_MAX: usize = 1_000;
-/// Memory for the names in all these tokens, in bytes: 16 MiB.
+/// The memory limit for the names in one requester's tokens, in bytes: 16 MiB.
 const NAMES_BYTES_MAX: usize = 16 << 20;
-/// What one of them takes beside its text, about.
+/// The approximate overhead of one name.
 const NAME_OVERHEAD: usize = 64;
-/// Tokens whose credentials are kept, so that only their first use takes milliseconds.
+/// The size of the credential cache, so that only a token's first use takes milliseconds.
 const KEPT: usize = 1_000;
 
-/// See the module's documentation.
+/// Manages delegation tokens.
 pub(crate) struct Tokens {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     peers: Peers,
-    /// That of `delegation.token.secret.key`.
+    /// The key from `delegation.token.secret.key`.
     own_key: Option<TokenKey>,
-    /// How long a token may be used at most.
+    /// The maximum lifetime of a token.
     max_lifetime_ms: i64,
-    /// How long one lasts that nobody renews.
+    /// The lifetime of a token that is not renewed.
     renewal_ms: i64,
-    /// What checks the tokens that were used lately, each with the HMAC that it was made of.
+    /// The credentials of recently used tokens, each with the HMAC that it was derived from.
     credentials: Mutex<BTreeMap<(Uuid, ScramMechanism), Kept>>,
 }
 
-/// What checks a token, and the HMAC that it was made of.
+/// A token's HMAC and the credential derived from it.
 type Kept = (Vec<u8>, ScramCredential);
 
 /// A token and its HMAC.
 type Listed = (Arc<DelegationToken>, Vec<u8>);
 
-/// What somebody asks for who wants a token.
+/// A request for a new token.
 pub(crate) struct Wanted {
     pub(crate) owner: Principal,
     pub(crate) requester: Principal,
     pub(crate) renewers: Vec<Principal>,
-    /// 0 or less for as long as may be.
+    /// 0 or less selects the maximum.
     pub(crate) max_lifetime_ms: i64,
 }
 
@@ -83,14 +81,12 @@ impl Tokens {
 
     fn enabled_key(&self) -> Result<TokenKey, ErrorCode> {
         self.key().ok_or_else(|| {
-            tracing::info!(
-                "a request for delegation tokens is refused: set delegation.token.secret.key, or cluster.secret.file, to the same on all nodes"
-            );
+            tracing::info!("rejected a delegation token request: set delegation.token.secret.key or cluster.secret.file to the same value on all nodes");
             ErrorCode::DelegationTokenAuthDisabled
         })
     }
 
-    /// Makes a token, and gives its HMAC with it.
+    /// Creates a token, and returns it with its HMAC.
     pub(crate) async fn create(&self, wanted: Wanted) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
@@ -102,10 +98,7 @@ impl Tokens {
             bytes += names_bytes(&token.owner, &token.renewers);
         }
         if count >= TOKENS_MAX || wanted.renewers.len() > RENEWERS_MAX || bytes > NAMES_BYTES_MAX {
-            tracing::info!(
-                principal = ?wanted.requester.to_string(),
-                "a delegation token is refused: one user may have made {TOKENS_MAX} at a time, each with {RENEWERS_MAX} renewers, and {NAMES_BYTES_MAX} bytes of names in all of them"
-            );
+            tracing::info!(principal = ?wanted.requester.to_string(), max_tokens = TOKENS_MAX, max_renewers = RENEWERS_MAX, max_name_bytes = NAMES_BYTES_MAX, "rejected a delegation token that exceeds the limit on tokens per user, renewers per token or total bytes of names");
             return Err(ErrorCode::PolicyViolation);
         }
         let max_ms = now_ms.saturating_add(shorter(self.max_lifetime_ms, wanted.max_lifetime_ms));
@@ -127,7 +120,7 @@ impl Tokens {
         Ok((token, hmac))
     }
 
-    /// Lets a token last longer, and says until when.
+    /// Renews a token and returns its new expiry.
     pub(crate) async fn renew(
         &self,
         who: &Principal,
@@ -144,7 +137,7 @@ impl Tokens {
         Ok(expires_ms)
     }
 
-    /// Lets a token end after a time, below 0 at once, and says when.
+    /// Expires a token after a period, or immediately if that is negative. Returns the expiry.
     pub(crate) async fn expire(
         &self,
         who: &Principal,
@@ -165,7 +158,7 @@ impl Tokens {
         Ok(expires_ms)
     }
 
-    /// The tokens for which `is_shown` is true, each with its HMAC.
+    /// Returns the tokens for which `is_shown` is true, each with its HMAC.
     pub(crate) fn list(&self, is_shown: impl Fn(&DelegationToken) -> bool) -> Result<Vec<Listed>, ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
@@ -173,8 +166,8 @@ impl Tokens {
         Ok(shown.map(|token| (token.clone(), key.hmac(&token.id.to_string()))).collect())
     }
 
-    /// What checks somebody who signs in with the token of that identifier. `strangers` has its salt, as if
-    /// there were no such token.
+    /// Returns the credential for authenticating with a token id. The salt comes from the mock credentials, as if the
+    /// token did not exist.
     pub(crate) fn signing_in(
         &self,
         image: &Image,
@@ -200,7 +193,7 @@ impl Tokens {
         Some(SigningIn { credential, owner: token.owner.clone(), expires_ms: token.expires_ms })
     }
 
-    /// The token with that HMAC. Computes one for each until it fits, on a thread that may do so for a while.
+    /// Finds the token with this HMAC, by computing each token's on a blocking thread.
     async fn find(&self, hmac: &[u8]) -> Result<Arc<DelegationToken>, ErrorCode> {
         let (key, image, hmac) = (self.enabled_key()?, self.metadata.image(), hmac.to_vec());
         let look = move || {
@@ -215,18 +208,18 @@ impl Tokens {
         let results = self.metadata.commit(commands).await;
         let failed = results.into_iter().find_map(Result::err);
         failed.map_or(Ok(()), |error| {
-            tracing::info!("delegation tokens were not changed: {error}");
+            tracing::info!(%error, "failed to update delegation tokens");
             Err(error.code())
         })
     }
 }
 
-/// What was asked for, up to a limit; the limit, if nothing was.
+/// Returns the requested duration capped at the limit, or the limit if none was requested.
 fn shorter(limit_ms: i64, asked_ms: i64) -> i64 {
     if asked_ms > 0 { limit_ms.min(asked_ms) } else { limit_ms }
 }
 
-/// About what the names of a token's owner and renewers take in memory.
+/// Estimates the memory for the names of a token's owner and renewers.
 fn names_bytes(owner: &Principal, renewers: &[Principal]) -> usize {
     let all = renewers.iter().chain([owner]);
     all.map(|one| one.kind().len() + one.name().len() + NAME_OVERHEAD).sum()

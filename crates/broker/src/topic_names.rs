@@ -1,22 +1,21 @@
-//! Names of topics that the broker keeps for itself.
+//! Internal and reserved topic names.
 
-/// Where committed offsets live: an ordinary compacted topic, written by the group coordinator only.
+/// The topic of committed offsets: an ordinary compacted topic, written only by the group coordinator.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Where transactional ids live: an ordinary compacted topic, written by the transactions' coordinators only.
+/// The topic of transaction state: an ordinary compacted topic, written only by the transaction coordinators.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// True for topics that clients read but don't write.
+/// Returns whether clients may read but not write the topic.
 pub(crate) fn is_internal(name: &str) -> bool {
     name == OFFSETS_TOPIC || name == TRANSACTIONS_TOPIC
 }
 
-/// Names that Kafka keeps things of its own under, and that no client makes a topic of: what comes to serve
-/// share groups here must not find records of others there. A topic that has such a name
-/// already is one like any other, and can be deleted.
+/// Names of Kafka's internal topics that clients cannot create, so that a future share group implementation finds no
+/// foreign records there. An existing topic with such a name is an ordinary one, and can be deleted.
 const RESERVED: [&str; 2] = ["__cluster_metadata", "__share_group_state"];
 
-/// True for names that no new topic may have.
+/// Returns whether a name is unavailable for new topics.
 pub(crate) fn is_reserved(name: &str) -> bool {
     RESERVED.contains(&name)
 }

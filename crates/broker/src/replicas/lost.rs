@@ -1,8 +1,8 @@
-//! Reports committed records that a replica gives up, after a restore or an unclean election.
+//! Reports committed records that a replica discards after a restore or an unclean election.
 //!
-//! A log does not store its high watermark, and a restored node has just started. So high watermarks are checkpointed
-//! in a file of their own. They decide what is reported, and what a restarted leader serves before it has enough in-sync
-//! replicas. They never decide what is truncated.
+//! A log does not store its high watermark, and a restored node has just started, so high watermarks are checkpointed
+//! in a separate file. They determine what is reported, and what a restarted leader serves before it has enough in-sync
+//! replicas. They never determine what is truncated.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -29,25 +29,25 @@ const OLD_REPORT: &str = "lost-records.old.txt";
 const REPORT_BYTES: u64 = 8 << 20;
 /// The default of Kafka's `replica.high.watermark.checkpoint.interval.ms`.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
-/// The most log lines in five seconds. The report has all.
+/// The maximum number of log lines in five seconds. The report has every entry.
 const LOGGED: u64 = 20;
 
-/// What is remembered of a replica across restarts.
+/// The checkpointed state of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Mark {
     high_watermark: i64,
     /// The log's latest epoch at that time. Records of later epochs have replaced those that were committed.
     epoch: i32,
-    /// The log may have records of a discarded history.
+    /// Whether the log may have records of a discarded history.
     is_suspect: bool,
 }
 
 type Marks = BTreeMap<PartitionKey, Mark>;
 
-/// How a replica gave up records.
+/// The way in which a replica lost records.
 #[derive(Clone, Copy)]
 pub(super) enum Loss {
-    /// The leader doesn't have them.
+    /// The leader does not have them.
     Truncated,
     /// The replica is copied again. The leader may have some of them.
     Dropped,
@@ -57,7 +57,7 @@ pub(super) enum Loss {
 pub(super) struct LostRecords {
     directory: PathBuf,
     marks: Mutex<Marks>,
-    /// What the checkpoint has. Held while it is written.
+    /// The contents of the checkpoint. Locked while it is written.
     written: Mutex<Marks>,
     /// Held while the report is written.
     report: Mutex<()>,
@@ -65,12 +65,12 @@ pub(super) struct LostRecords {
 }
 
 impl LostRecords {
-    /// Reads the checkpoint. What is missing or damaged only shortens the report.
+    /// Reads the checkpoint. Missing or corrupt entries only shorten the report.
     pub(super) fn open(directory: &Path) -> Self {
         let (marks, damage) = read_checkpoint(directory);
         if let Some(error) = damage {
             let file = directory.join(CHECKPOINT);
-            tracing::warn!(%error, file = %file.display(), "ignoring damaged high watermarks; a report of lost records may be incomplete");
+            tracing::warn!(%error, path = %file.display(), "ignoring corrupt high watermark checkpoint; a report of lost records may be incomplete");
         }
         Self {
             directory: directory.to_owned(),
@@ -81,13 +81,13 @@ impl LostRecords {
         }
     }
 
-    /// The offset below which this node knows the log's records to be committed.
+    /// Returns the offset below which this node knows the log's records to be committed.
     pub(super) fn committed(&self, log: &PartitionLog) -> i64 {
         let mark = self.marks.hold().get(&log.key()).copied();
         committed(log, mark)
     }
 
-    /// Gives a log that was just opened the high watermark of the checkpoint.
+    /// Restores the checkpointed high watermark of a log that was just opened.
     pub(super) fn restore_high_watermark(&self, log: &PartitionLog) {
         let stored = self.committed(log).min(log.flushed_offset());
         if stored > log.high_watermark() {
@@ -103,17 +103,17 @@ impl LostRecords {
         self.marks.hold().entry(key).or_default().is_suspect = true;
     }
 
-    /// The log is the partition's history from now on, because this node leads it.
+    /// Marks the log as authoritative, because this node now leads the partition.
     pub(super) fn trust(&self, key: PartitionKey) {
         self.marks.hold().entry(key).and_modify(|mark| mark.is_suspect = false);
     }
 
-    /// The log was truncated to `offset`.
+    /// Records that the log was truncated to `offset`.
     pub(super) fn on_truncated(&self, key: PartitionKey, offset: i64) {
         self.marks.hold().entry(key).and_modify(|mark| mark.high_watermark = mark.high_watermark.min(offset));
     }
 
-    /// The log was emptied.
+    /// Records that the log was emptied.
     pub(super) fn on_emptied(&self, key: PartitionKey) {
         self.marks.hold().remove(&key);
     }
@@ -128,7 +128,7 @@ impl LostRecords {
     }
 }
 
-/// The valid lines of the checkpoint, and what is wrong with the rest.
+/// Returns the valid lines of the checkpoint, and the problem with the rest.
 fn read_checkpoint(directory: &Path) -> (Marks, Option<String>) {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(directory.join(CHECKPOINT))
@@ -145,7 +145,7 @@ fn read_checkpoint(directory: &Path) -> (Marks, Option<String>) {
     (marks, damage)
 }
 
-/// Refuses a data directory that had committed records and has lost all files of its log. With its metadata it would
+/// Rejects a data directory that had committed records but has lost all of its log files. With its metadata it would
 /// still count as in sync, lead with empty logs, and make the other replicas truncate theirs.
 ///
 /// # Errors
@@ -185,7 +185,7 @@ fn format((key, mark): (&PartitionKey, &Mark)) -> String {
 }
 
 impl Replicas {
-    /// Reports that a replica gave up `offsets`, if any of them are below `committed`. Waits for the disk.
+    /// Reports that a replica discarded `offsets`, if any of them are below `committed`. Blocks on disk I/O.
     pub(super) fn report_loss(
         &self,
         partition: &Partition,
@@ -217,9 +217,9 @@ impl Replicas {
         }
     }
 
-    /// Writes the checkpoint if it has changed. Waits for the disk.
+    /// Writes the checkpoint if it has changed. Blocks on disk I/O.
     pub(super) fn checkpoint_high_watermarks(&self) -> Result<(), String> {
-        // A node that is alone follows nobody.
+        // A single node never follows another.
         if self.settings.fixed.ephemeral || self.metadata.image().brokers().nth(1).is_none() {
             return Ok(());
         }

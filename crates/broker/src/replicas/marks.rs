@@ -1,5 +1,4 @@
-//! High watermarks and log start offsets that move without records: followers hear of them soon after, many
-//! at a time.
+//! Propagates high watermark and log start offset changes that come without records, batched after a short delay.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -11,10 +10,10 @@ use super::Replicas;
 use super::partition::Partition;
 use crate::util::sync::Hold;
 
-/// How long a follower waits for a new high watermark while no records are sent.
+/// The maximum delay before an idle follower receives a new high watermark.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// Partitions whose followers have marks to hear of.
+/// Partitions whose followers need an offset update.
 #[derive(Default)]
 pub(super) struct Marks {
     partitions: Mutex<Vec<Weak<Partition>>>,
@@ -22,7 +21,7 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    /// Tells followers of marks that moved; runs for as long as the replicas are there.
+    /// Sends offset updates to followers. Runs as long as the replicas exist.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
@@ -47,8 +46,8 @@ impl Marks {
         }
     }
 
-    /// The high watermark or the log start offset of a partition moved: its followers hear of it, with
-    /// records or soon.
+    /// Records that a partition's high watermark or log start offset moved. Followers receive it with the next records,
+    /// or shortly afterwards.
     pub(super) fn moved(&self, partition: &Arc<Partition>) {
         let listed = &partition.on_marks_list;
         if partition.feeds().is_empty()

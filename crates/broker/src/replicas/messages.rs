@@ -1,4 +1,4 @@
-//! What other nodes send about replicas, and what becomes of the connections to them.
+//! Dispatches replication messages and connection events from other nodes.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use super::feed::Feed;
 use super::{Replicas, follow, lead, tail, wire};
 use crate::util::sync::Share;
 
-/// The kinds of calls and messages from this one on are about replicas.
+/// The first call and message kind that belongs to replication.
 pub(crate) const FIRST_KIND: u8 = wire::SUBSCRIBE;
 
-/// Why a connection ends that has no room for a message which nobody repeats: so both sides begin anew, and none
-/// waits for ever.
-pub(super) const NO_ROOM: &str = "a message about replicas found no room in its queue";
+/// The reason for closing a connection that cannot queue a message that is never resent. Both sides then start over, so
+/// that neither waits forever.
+pub(super) const NO_ROOM: &str = "the send queue is full and cannot take a replication control message";
 
-/// True for a message that brings records: where storage is behind, it has to wait.
+/// Returns whether a message carries records, and is therefore subject to storage backpressure.
 pub(crate) fn brings_records(kind: u8) -> bool {
     kind == wire::APPEND
 }
 
 impl Replicas {
-    /// A follower sent a message over its connection.
+    /// Handles a message from a follower.
     pub(crate) fn on_message(self: &Arc<Self>, link: &InboundLink, kind: u8, payload: Bytes) {
         let from = link.peer().node();
         let done = match kind {
@@ -32,16 +32,16 @@ impl Replicas {
             wire::FLUSH => tail::on_flush_wanted(self, payload),
             wire::UNABLE => lead::on_unable(self, link, payload),
             _ => {
-                tracing::warn!(from, "a message of the unknown kind {kind} was dropped");
+                tracing::warn!(node = from, kind, "dropped replication message of unknown kind");
                 Ok(())
             }
         };
         if let Err(error) = done {
-            tracing::warn!(from, "{error}");
+            tracing::warn!(node = from, %error, "dropped malformed replication message");
         }
     }
 
-    /// A leader sent a message over the connection that this node made to it.
+    /// Handles a message from a leader, on this node's connection to it.
     pub(crate) fn on_reply_message(self: &Arc<Self>, from: &PeerInfo, kind: u8, payload: Bytes) {
         let from = from.node();
         let done = match kind {
@@ -51,31 +51,31 @@ impl Replicas {
             wire::ENDED => follow::on_ended(self, payload),
             wire::SUBSCRIBED => follow::on_subscribed(self, from, payload),
             _ => {
-                tracing::warn!(from, "a message of the unknown kind {kind} was dropped");
+                tracing::warn!(node = from, kind, "dropped replication message of unknown kind");
                 Ok(())
             }
         };
         if let Err(error) = done {
-            tracing::warn!(from, "{error}");
+            tracing::warn!(node = from, %error, "dropped malformed replication message");
         }
     }
 
-    /// There is a new connection to `leader`: whatever is followed there needs a subscription.
+    /// Resubscribes to all partitions of `leader` after a new connection to it.
     pub(crate) fn on_connected(&self, leader: NodeId) {
         self.on_disconnected(leader).into_iter().for_each(|key| self.following.want(key));
     }
 
-    /// The connection of a follower is gone, and its streams with it.
+    /// Ends a follower's streams after its connection closed.
     pub(crate) fn on_closed(&self, link: &InboundLink) {
         lead::on_closed(self, link);
     }
 
-    /// Nobody listens at a node's address: its process is gone.
+    /// Handles a refused connection to a node, which means that its process has exited.
     pub(crate) fn on_refused(&self, node: NodeId) {
         lead::on_refused(self, node);
     }
 
-    /// The feed of a follower's connection.
+    /// Returns the feed of a follower's connection.
     pub(super) fn feed_of(self: &Arc<Self>, link: &InboundLink) -> Arc<Feed> {
         let number = link.peer().link;
         if let Some(feed) = self.feeds.shared().get(&number) {

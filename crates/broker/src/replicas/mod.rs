@@ -1,9 +1,8 @@
-//! Replicas: the partitions that this node has a copy of, as their leader or following another node.
+//! The local replicas of partitions, as leader or follower.
 //!
-//! This is the one place where records are appended, sent to followers, and acknowledged. The decisions are
-//! `chronik_replica`'s, the connections `chronik_peer`'s, the bytes on disk `chronik_log`'s; what lies
-//! between them is here. [`Replicas`] is the door: what other parts ask for is on it, on [`Topics`], and on
-//! [`Partition`].
+//! This is the only module that appends records, sends them to followers and acknowledges them. It connects the state
+//! machines of `chronik_replica`, the connections of `chronik_peer` and the storage of `chronik_log`. Other components
+//! use it through [`Replicas`], [`Topics`] and [`Partition`].
 
 mod appends;
 mod balancing;
@@ -83,7 +82,7 @@ pub use stages::STAGES;
 pub(crate) use stages::Stages;
 pub(crate) use topics::{Topic, Topics};
 
-/// Every partition of which this node has a replica, and its exchange with the nodes that have the others.
+/// All local replicas, and their replication with other nodes.
 pub struct Replicas {
     pub(crate) topics: Topics,
     pub(crate) counters: Counters,
@@ -101,35 +100,34 @@ pub struct Replicas {
     waits: Waits,
     repairs: Repairs,
     lost: LostRecords,
-    /// The metadata are replayed from their beginning beside existing logs. An old image must not delete a log that
-    /// the current one wants here, so no replica is opened before the image has this process's registration.
+    /// Set while the metadata is replayed from the beginning alongside existing logs. An old image must not delete a
+    /// log that the current one assigns here, so no replica is opened before the image has this process's registration.
     awaits_registration: AtomicBool,
-    /// Held while leaderships are given up for a damaged log, and for a pause after that.
+    /// Held while leaderships are yielded because of a corrupt log, and for a pause afterwards.
     yielding: Arc<tokio::sync::Mutex<()>>,
-    /// Connections of followers, by number.
+    /// The followers' feeds, by connection id.
     feeds: RwLock<HashMap<u64, Arc<Feed>>>,
     watchers: RwLock<Vec<Weak<dyn TopicWatcher>>>,
-    /// Starts tasks. Events also come from threads of the log and the metadata, which are outside of the
-    /// runtime.
+    /// Spawns tasks. Events also come from log and metadata threads, which are outside the runtime.
     runtime: tokio::runtime::Handle,
 }
 
-/// Hears of changes to topics on this node. Coordinators do, because their records are in topics.
+/// Observes topic changes on this node. Coordinators implement it, because their state is stored in topics.
 pub(crate) trait TopicWatcher: Send + Sync {
-    /// This node leads other partitions of an internal topic than before, or leads them in another epoch.
+    /// Called when this node's leadership or leader epoch changes for partitions of an internal topic.
     fn internal_topic_changed(self: Arc<Self>);
-    /// A topic is gone.
+    /// Called when a topic is deleted.
     fn topic_deleted(self: Arc<Self>, topic: &str);
 }
 
-/// The log of the node, open and recovered.
+/// The node's log, opened and recovered.
 pub(crate) struct OpenLog {
     log: Arc<LogManager>,
     storage: Arc<Storage>,
 }
 
 impl OpenLog {
-    /// Opens what the last run left in the data directory.
+    /// Opens and recovers the log in the data directory.
     pub(crate) fn open(
         data_dir: DataDir,
         config: &NodeConfig,
@@ -162,7 +160,7 @@ impl OpenLog {
 }
 
 impl Replicas {
-    /// No partition yet: [`Replicas::follow`] brings them. Must be called within a tokio runtime.
+    /// Creates an empty set, which [`Replicas::follow`] populates. Must be called within a tokio runtime.
     pub(crate) fn new(
         opened: OpenLog,
         node: Arc<Node>,
@@ -199,7 +197,7 @@ impl Replicas {
         replicas
     }
 
-    /// Starts the tasks that run as long as the replicas are there.
+    /// Starts the background tasks, which run as long as the replicas exist.
     pub(crate) fn start(self: &Arc<Self>) {
         self.runtime.spawn(Following::run(Arc::downgrade(self)));
         self.runtime.spawn(IsrChanges::run(Arc::downgrade(self)));
@@ -210,23 +208,23 @@ impl Replicas {
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());
         }
-        // The log reported that before anybody listened.
+        // The log reported this before there was a listener.
         if self.storage.is_full() {
             self.yield_while_full();
         }
     }
 
-    /// `watcher` hears of topics from now on.
+    /// Registers a topic watcher.
     pub(crate) fn add_watcher(&self, watcher: Weak<dyn TopicWatcher>) {
         self.watchers.exclusive().push(watcher);
     }
 
-    /// Who hears of topics.
+    /// Returns the topic watchers.
     fn watchers(&self) -> Vec<Arc<dyn TopicWatcher>> {
         self.watchers.shared().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Takes over altered settings of the cleaner, the scrubber and replication, and the limit on producer ids.
+    /// Applies changed settings of the cleaner, the scrubber and replication, and the producer id limit.
     fn take_settings(&self, before: &Dynamic) {
         let now = self.settings.now();
         self.balancing.throttle.set_rate(now.config.balancer_throttle_bytes_per_sec);
@@ -238,34 +236,33 @@ impl Replicas {
         self.log.set_scrubber(scrubber_options(&now.config));
     }
 
-    /// What the disk has run out of, while it is full.
+    /// Returns the resource that the full disk has run out of.
     pub(crate) fn shortage(&self) -> Shortage {
         self.log.shortage().unwrap_or_default()
     }
 
-    /// Starts the write of everything that was appended. Call it once for all requests of one read from a
-    /// socket.
+    /// Starts writing all pending appends. Call it once for all requests of one socket read.
     pub(crate) fn write(&self) {
         self.log.kick();
     }
 
-    /// The same for callers that hold no lock: little is written at once. Not where one thread does everything,
-    /// since a write may wait for the disk.
+    /// Like `write`, for callers that hold no lock: a small amount is written inline. A single-threaded runtime never
+    /// writes inline, since a write may block on disk.
     pub(crate) fn write_little(&self) {
         if self.runtime.metrics().num_workers() > 1 { self.log.write_little() } else { self.log.kick() }
     }
 
-    /// Somebody waits for a flush: the next [`Replicas::write`] asks for one.
+    /// Makes the next [`Replicas::write`] request an fsync.
     pub(crate) fn request_flush(&self) {
         self.log.request_flush();
     }
 
-    /// True while storage is behind by as much as memory allows: connections then stop reading.
+    /// Returns true while unwritten data fills the memory budget. Connections then stop reading, as backpressure.
     pub(crate) fn pressured(&self) -> bool {
         self.log.pressure()
     }
 
-    /// Ends when [`Replicas::pressured`] may be false again.
+    /// Completes when [`Replicas::pressured`] may have become false.
     pub(crate) async fn pressure_relieved(&self) {
         let relieved = self.storage.pressure_relieved.notified();
         if self.log.pressure() {
@@ -273,12 +270,12 @@ impl Replicas {
         }
     }
 
-    /// Whether the log has much to write.
+    /// Returns whether the log has a large write backlog.
     pub(crate) fn has_backlog(&self) -> bool {
         self.log.has_backlog()
     }
 
-    /// Ends when the log has written a part of its backlog, or has none.
+    /// Completes when the log has written part of its backlog, or has none.
     pub(crate) async fn backlog_shrunk(&self) {
         let relieved = self.storage.pressure_relieved.notified();
         if self.log.has_backlog() {
@@ -286,7 +283,7 @@ impl Replicas {
         }
     }
 
-    /// Ready where storage is not behind with records that leaders send; else the task is woken when that may be so.
+    /// Polls whether storage can accept replicated records. If not, the task is woken when that may have changed.
     pub(crate) fn poll_unpressured(&self, cx: &mut Context<'_>) -> Poll<()> {
         let is_behind = || self.log.pressure() || self.log.copy_pressure();
         if !is_behind() {
@@ -296,7 +293,7 @@ impl Replicas {
         if is_behind() { Poll::Pending } else { Poll::Ready(()) }
     }
 
-    /// Writes the figures of appends, acknowledgements and the log.
+    /// Returns the produce and fetch traffic since startup.
     pub(crate) fn traffic(&self) -> Traffic {
         self.counters.traffic()
     }
@@ -305,7 +302,7 @@ impl Replicas {
         self.counters.write(&self.log.stats(), self.storage.state().as_ref(), page);
     }
 
-    /// Flushes and checkpoints the log. Waits for the disk.
+    /// Syncs and checkpoints the log. Blocks on disk I/O.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         if let Err(error) = self.checkpoint_high_watermarks() {
             tracing::warn!(%error, "failed to checkpoint the high watermarks");
@@ -313,7 +310,7 @@ impl Replicas {
         self.log.close()
     }
 
-    /// The times for an append whose request may wait for `timeout_ms`.
+    /// Returns the clock readings for an append whose request may wait for `timeout_ms`.
     pub(crate) fn append_time(&self, timeout_ms: i32) -> AppendTime {
         let now_ms = self.node.now_ms();
         let wait = u64::try_from(timeout_ms).unwrap_or(0).min(self.settings.fixed.replication_timeout_ms);
@@ -325,12 +322,12 @@ impl Replicas {
         }
     }
 
-    /// A marker was appended.
+    /// Handles an appended transaction marker.
     pub(crate) fn on_marker(&self, partition: &Arc<Partition>) {
         self.waits.add(partition);
     }
 
-    /// A batch was appended: counts it, and asks for a flush where a consumer waits for it.
+    /// Counts an appended batch, and requests an fsync if a consumer waits for it.
     pub(crate) fn on_appended(&self, partition: &Arc<Partition>, acks: Acks, bytes: usize, records: usize) {
         self.counters.appended_batches.inc();
         self.counters.appended_records.inc_by(records as u64);
@@ -343,7 +340,7 @@ impl Replicas {
         }
     }
 
-    /// Waits until these partitions' high watermarks have reached these offsets, for `most` at the longest.
+    /// Waits up to `most` for these partitions' high watermarks to reach these offsets.
     pub(crate) async fn wait_until_flushed(&self, waiting: &[(Arc<Partition>, i64)], most: Duration) {
         let wait = Arc::new(FetchWait::default());
         let timeout = tokio::time::sleep(most);
@@ -373,16 +370,16 @@ impl Replicas {
         }
     }
 
-    /// Moves the start of a partition's log up (see [`chronik_log::PartitionLog::delete_records`]); followers
-    /// hear of it soon.
+    /// Advances a partition's log start offset (see [`chronik_log::PartitionLog::delete_records`]). Followers are
+    /// notified shortly afterwards.
     pub(crate) fn delete_records(&self, partition: &Arc<Partition>, before: i64) -> Result<i64, AppendError> {
         let start = partition.log.delete_records(before)?;
         self.marks.moved(partition);
         Ok(start)
     }
 
-    /// The idempotent producers of a partition that sent something within `producer.id.expiration.ms`, or have a
-    /// transaction open.
+    /// Returns a partition's idempotent producers that were active within `producer.id.expiration.ms` or have an open
+    /// transaction.
     pub(crate) fn active_producers(&self, partition: &Partition) -> impl Iterator<Item = ProducerInfo> {
         let (now_ms, expire_ms) = (self.node.wall_ms(), self.settings.fixed.producer_id_expiration_ms);
         let known = partition.log.producers().into_iter();
@@ -392,7 +389,7 @@ impl Replicas {
         })
     }
 
-    /// Does something after a while.
+    /// Runs a closure after a delay.
     fn later(&self, wait: Duration, what: impl FnOnce() + Send + 'static) {
         self.runtime.spawn(async move {
             tokio::time::sleep(wait).await;
@@ -401,7 +398,7 @@ impl Replicas {
     }
 }
 
-/// What Kafka's tools call no limit.
+/// The value that Kafka's tools use for unlimited.
 const NO_LIMIT: u64 = i64::MAX as u64;
 
 fn cleaner_options(config: &NodeConfig) -> CleanerOptions {
@@ -420,7 +417,7 @@ fn scrubber_options(config: &NodeConfig) -> ScrubberOptions {
     }
 }
 
-/// Bytes a second for followers that catch up; 0 is without limit.
+/// Returns the rate for catching-up followers in bytes per second, or 0 for unlimited.
 fn throttle_rate(config: &NodeConfig) -> u64 {
     match (config.replication_throttle_bytes_per_sec, config.leader_replication_throttled_rate) {
         (0, NO_LIMIT..) => 0,

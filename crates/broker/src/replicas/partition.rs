@@ -1,8 +1,8 @@
-//! One partition as the broker sees it: its log, this node's role in it, and who waits for it.
+//! A local partition: its log, this node's role, and its waiters.
 //!
-//! The role's state machine decides on everything that moves: the high watermark, the epoch, who leads.
-//! [`Partition::publish`] alone tells it to those who don't hold the role's lock, so that there is one place
-//! that can be wrong. Lock order: the role, then a feed's state.
+//! The role's state machine owns the high watermark, the epoch and leadership. Only [`Partition::publish`] makes them
+//! visible to readers without the role's lock, so there is a single place to get that right. Lock order: the role, then
+//! a feed's state.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock, Weak};
@@ -18,48 +18,49 @@ use super::role::{ReplicaRole, RoleState};
 use crate::settings::TopicSettings;
 use crate::util::sync::{Hold, Share};
 
-/// A connection to a follower, and whether the high watermark waits for that: it is in sync, or is to be.
+/// A follower's feed, and whether the high watermark waits for that follower, which is so if it is in the ISR or
+/// joining it.
 #[derive(Clone)]
 pub(super) struct FeedOf {
     pub(super) feed: Arc<Feed>,
     pub(super) is_awaited: bool,
 }
 
-/// A partition of which this node has a replica.
+/// A partition with a replica on this node.
 pub(crate) struct Partition {
     pub(crate) topic: Str,
     pub(crate) index: i32,
     pub(crate) log: Arc<PartitionLog>,
-    /// Fetches that wait for the high watermark to move.
+    /// Fetches that wait for the high watermark to advance.
     pub(crate) watchers: Watchers,
     /// Bytes that consumers have fetched from this replica while the balancer was enabled.
     pub(crate) fetched_bytes: AtomicU64,
     settings: RwLock<Arc<TopicSettings>>,
     pub(super) role: Mutex<RoleState>,
     published: Published,
-    /// Subscriptions that came to nothing since this node follows in the leader epoch.
+    /// Failed subscriptions in the current leader epoch.
     pub(super) vain_subscriptions: AtomicU32,
-    /// Whom a leader sends what is written.
+    /// The feeds to which a leader sends written records.
     pub(super) feeds: RwLock<Arc<[FeedOf]>>,
-    /// True while the partition is on the list of those whose followers have marks to hear of.
+    /// Whether the partition is queued for an offset update to its followers.
     pub(super) on_marks_list: AtomicBool,
-    /// True while the partition is on the list of those whose waiters may time out.
+    /// Whether the partition is queued for the timeout sweep.
     on_timeout_list: AtomicBool,
 }
 
-/// What the role says, readable without its lock. The high watermark is kept in the log, which needs it for
-/// retention and compaction.
+/// The role's state, readable without its lock. The high watermark is stored in the log, which needs it for retention
+/// and compaction.
 struct Published {
     leader_epoch: AtomicI32,
     is_leader: AtomicBool,
-    /// Where the log ended when this node became leader; 0 for a follower.
+    /// The log end offset when this node became leader, or 0 for a follower.
     epoch_start: AtomicI64,
-    /// Somebody waits for a commit: followers are to flush what they are sent.
+    /// Whether a request waits for a commit, so that followers must fsync what they receive.
     wants_flush: AtomicBool,
 }
 
 impl Partition {
-    /// A partition whose role is still to be given by [`Partition::follow_metadata`].
+    /// Creates a partition without a role, which [`Partition::follow_metadata`] assigns.
     pub(super) fn new(
         topic: Str,
         index: i32,
@@ -90,28 +91,28 @@ impl Partition {
         partition
     }
 
-    /// Which partition this is.
+    /// Returns the partition's key.
     pub(crate) fn key(&self) -> PartitionKey {
         self.log.key()
     }
 
-    /// The topic's settings in force.
+    /// Returns the topic's effective settings.
     pub(crate) fn settings(&self) -> Arc<TopicSettings> {
         self.settings.shared().clone()
     }
 
-    /// New settings of the topic.
+    /// Replaces the topic's settings.
     pub(super) fn set_settings(&self, settings: Arc<TopicSettings>) {
         if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
-            // The next tick moves the high watermark if this allows it to.
+            // The next tick advances the high watermark if this allows it to.
             leader.set_min_insync_replicas(settings.min_insync_replicas);
         }
         self.log.set_options(settings.log_options.clone());
         *self.settings.exclusive() = settings;
     }
 
-    /// Changes the role, publishes the result, and wakes readers at the tail if the high watermark moved up.
-    /// The second value says whether it did.
+    /// Mutates the role, publishes the result, and wakes tail readers if the high watermark advanced. The second return
+    /// value says whether it did.
     pub(super) fn change<T>(
         &self,
         wakers: &mut Wakers,
@@ -138,14 +139,14 @@ impl Partition {
                 (leader.epoch(), leader.high_watermark(), leader.epoch_start(), leader.wants_flush())
             }
             ReplicaRole::Follower(follower) => {
-                // Compaction leaves gaps, also at the end: a log may lack the last offsets that its follower
-                // was told of.
+                // Compaction leaves gaps, even at the end, so a log may lack the last offsets that the follower was
+                // sent.
                 let high_watermark = follower.high_watermark().min(self.log.log_end_offset());
                 (follower.epoch(), high_watermark, 0, false)
             }
         };
         if published.leader_epoch.load(Ordering::Relaxed) != epoch {
-            // Leadership is taken away before the epoch changes, and given after: see `led_epoch`.
+            // Leadership is cleared before the epoch changes, and set afterwards: see `led_epoch`.
             published.is_leader.store(false, Ordering::Release);
             published.leader_epoch.store(epoch, Ordering::Release);
         }
@@ -155,18 +156,19 @@ impl Partition {
         published.is_leader.store(matches!(role, ReplicaRole::Leader(_)), Ordering::Release);
     }
 
-    /// Consumers read below it.
+    /// Returns the high watermark, below which consumers read.
     pub(crate) fn high_watermark(&self) -> i64 {
         self.log.high_watermark()
     }
 
-    /// No transaction is open below it. Without transactions that is the high watermark.
+    /// Returns the last stable offset, below which no transaction is open. Without transactions it equals the high
+    /// watermark.
     pub(crate) fn last_stable_offset(&self) -> i64 {
         self.log.last_stable_offset()
     }
 
-    /// The high watermark as the answer to "latest". A new leader does not know it until its followers have
-    /// reported: what it knows may lie before what its predecessor told clients (KIP-207).
+    /// Returns the high watermark for a "latest" lookup. A new leader does not know it until its followers have
+    /// reported, since its own value may be below the one that its predecessor gave clients (KIP-207).
     pub(crate) fn latest(&self) -> Result<i64, ErrorCode> {
         let high_watermark = self.high_watermark();
         if high_watermark < self.epoch_start() {
@@ -175,30 +177,30 @@ impl Partition {
         Ok(high_watermark)
     }
 
-    /// Where the log ended when this node became leader.
+    /// Returns the log end offset from when this node became leader.
     pub(crate) fn epoch_start(&self) -> i64 {
         self.published.epoch_start.load(Ordering::Acquire)
     }
 
-    /// The partition's leader epoch, as far as this node knows.
+    /// Returns the latest leader epoch that this node knows.
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.published.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// True if this node leads the partition.
+    /// Returns whether this node leads the partition.
     pub(crate) fn is_leader(&self) -> bool {
         self.published.is_leader.load(Ordering::Acquire)
     }
 
-    /// The epoch in which this node leads the partition, if it does.
+    /// Returns the leader epoch, if this node is the leader.
     pub(crate) fn led_epoch(&self) -> Option<i32> {
-        // Leadership is taken away before the epoch changes, and given after: a stale yes comes with the
-        // epoch that it was for.
+        // Leadership is cleared before the epoch changes and set afterwards, so a stale `true` comes with its own
+        // epoch.
         let epoch = self.leader_epoch();
         self.is_leader().then_some(epoch)
     }
 
-    /// What the leader epoch in a client's request means for it (KIP-320); -1 is "don't check".
+    /// Validates the leader epoch of a client's request (KIP-320). -1 skips the check.
     pub(crate) fn check_leader_epoch(&self, clients: i32) -> ErrorCode {
         let current = self.leader_epoch();
         match clients {
@@ -209,39 +211,39 @@ impl Partition {
         }
     }
 
-    /// True while records wait for a flush that would let consumers read them.
+    /// Returns whether records need an fsync before consumers can read them.
     pub(crate) fn has_unflushed(&self) -> bool {
         self.log.log_end_offset() > self.high_watermark()
     }
 
-    /// Whether followers are to flush what they are sent now.
+    /// Returns whether followers must fsync what they are sent now.
     pub(super) fn wants_flush(&self) -> bool {
         self.published.wants_flush.load(Ordering::Acquire) || !self.watchers.is_empty()
     }
 
-    /// Notes that somebody may be waiting; true if that is news.
+    /// Marks the partition as possibly having waiters. Returns whether it was unmarked.
     pub(super) fn mark_waiting(&self) -> bool {
         !self.on_timeout_list.load(Ordering::Relaxed) && !self.on_timeout_list.swap(true, Ordering::AcqRel)
     }
 
-    /// Takes [`Partition::mark_waiting`] back, before its waiters are looked at.
+    /// Clears [`Partition::mark_waiting`], before the waiters are examined.
     pub(super) fn unmark_waiting(&self) {
         self.on_timeout_list.store(false, Ordering::Release);
     }
 
-    /// The connections to followers.
+    /// Returns the followers' feeds.
     pub(super) fn feeds(&self) -> Arc<[FeedOf]> {
         self.feeds.shared().clone()
     }
 
-    /// Somebody waits for what was sent to followers already: they are to flush it.
+    /// Requests that followers fsync the records already sent to them.
     pub(crate) fn ask_followers_to_flush(&self) {
         for FeedOf { feed, .. } in self.feeds().iter() {
             feed.ask_for_flush(self.key());
         }
     }
 
-    /// Keeps the connections for which `is_awaited` has an answer.
+    /// Retains the feeds for which `is_awaited` returns a value.
     pub(super) fn keep_feeds(&self, is_awaited: impl Fn(&FeedOf) -> Option<bool>) {
         let mut feeds = self.feeds.exclusive();
         if feeds.is_empty() {
@@ -253,14 +255,14 @@ impl Partition {
             .collect();
     }
 
-    /// Sends what is written over `feed`, too.
+    /// Adds a follower's feed.
     pub(super) fn add_feed(&self, feed: FeedOf) {
         let mut feeds = self.feeds.exclusive();
         let others = feeds.iter().filter(|other| other.feed.follower != feed.feed.follower).cloned();
         *feeds = others.chain([feed.clone()]).collect();
     }
 
-    /// Sends nothing more over `feed`.
+    /// Removes a follower's feed.
     pub(super) fn remove_feed(&self, feed: &Arc<Feed>) {
         self.keep_feeds(|other| (!Arc::ptr_eq(&other.feed, feed)).then_some(other.is_awaited));
     }

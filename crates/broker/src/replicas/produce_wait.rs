@@ -1,5 +1,4 @@
-//! A produce request that waits for its acknowledgements: one object for all of its partitions, no lock
-//! across the wait.
+//! A delayed produce request: one object for all of its partitions, with no lock held across the wait.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,17 +11,17 @@ use chronik_base::ErrorCode;
 use super::stages::Stages;
 use crate::util::sync::WakerSlot;
 
-/// What the partitions of one produce request still owe it.
+/// The outstanding acknowledgements of one produce request.
 #[derive(Debug)]
 pub(crate) struct ProduceWait {
     remaining: AtomicUsize,
     waker: WakerSlot,
     errors: Box<[AtomicI16]>,
-    /// When it reached what, if it is timed.
+    /// The stage timestamps, if the request is timed.
     stages: Option<Stages>,
 }
 
-/// One partition's share in a [`ProduceWait`]: what a partition keeps while its append is not acknowledged.
+/// One partition's share of a [`ProduceWait`], which the partition holds until its append is acknowledged.
 #[derive(Debug)]
 pub(crate) struct ProduceShare {
     wait: Arc<ProduceWait>,
@@ -30,13 +29,13 @@ pub(crate) struct ProduceShare {
 }
 
 impl ProduceWait {
-    /// A wait for `partitions` partitions. The request itself holds one more share, so that the wait can't
-    /// end before every partition was asked.
+    /// Creates a wait for `partitions` partitions. The request holds one extra share, so that the wait cannot complete
+    /// before all appends are submitted.
     pub(crate) fn new(partitions: usize) -> Arc<Self> {
         Self::timed(partitions, None)
     }
 
-    /// The same for a request that is timed.
+    /// Creates a wait with optional stage timing.
     pub(crate) fn timed(partitions: usize, stages: Option<Stages>) -> Arc<Self> {
         Arc::new(Self {
             stages,
@@ -46,34 +45,34 @@ impl ProduceWait {
         })
     }
 
-    /// The share of partition `slot` of the request.
+    /// Returns the share of the request's partition `slot`.
     pub(crate) fn share(self: &Arc<Self>, slot: usize) -> ProduceShare {
         ProduceShare { wait: self.clone(), slot }
     }
 
-    /// How partition `slot` ended.
+    /// Returns the error code of partition `slot`.
     pub(crate) fn error(&self, slot: usize) -> ErrorCode {
         let code = self.errors.get(slot).map_or(-1, |error| error.load(Ordering::Acquire));
         ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
     }
 
-    /// When it reached what, if it is timed.
+    /// Returns the stage timestamps, if the request is timed.
     pub(crate) fn stages(&self) -> Option<&Stages> {
         self.stages.as_ref()
     }
 
-    /// One share is settled; gives the waker of the request if it was the last.
+    /// Settles one share. Returns the request's waker if that was the last.
     fn settle(&self) -> Option<Waker> {
         if self.remaining.load(Ordering::Relaxed) == 1
             && let Some(stages) = &self.stages
         {
-            // Before the request can see that it is settled.
+            // Record this before the request can observe completion.
             stages.acknowledged();
         }
         if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1 { self.waker.take() } else { None }
     }
 
-    /// Settles the request's own share. True if nothing is owed any more.
+    /// Settles the request's own share. Returns whether the wait is complete.
     pub(crate) fn opened(&self) -> bool {
         self.settle();
         self.is_settled()
@@ -85,13 +84,12 @@ impl ProduceWait {
 }
 
 impl ProduceShare {
-    /// The request, if it is timed.
+    /// Returns the request's wait, if it is timed.
     pub(crate) fn timed(&self) -> Option<Arc<ProduceWait>> {
         self.wait.stages.is_some().then(|| self.wait.clone())
     }
 
-    /// The partition is done with it: `error` says how. The waker, if any, is to be woken when the caller has
-    /// settled everything of its burst.
+    /// Settles the share with `error`. The caller must wake the returned waker after settling its whole burst.
     pub(crate) fn settle(self, error: ErrorCode) -> Option<Waker> {
         if !error.is_ok()
             && let Some(slot) = self.wait.errors.get(self.slot)
@@ -101,7 +99,7 @@ impl ProduceShare {
         self.wait.settle()
     }
 
-    /// The same where the request may be waiting already, and nothing else is settled with it.
+    /// Settles a single share and wakes the request immediately.
     pub(crate) fn settle_now(self, error: ErrorCode) {
         if let Some(waker) = self.settle(error) {
             waker.wake();
@@ -109,7 +107,7 @@ impl ProduceShare {
     }
 }
 
-/// Ends when nothing is owed to the request any more.
+/// Completes when all shares of the request are settled.
 #[derive(Debug)]
 pub(crate) struct Settled(pub(crate) Arc<ProduceWait>);
 
@@ -125,7 +123,7 @@ impl Future for Settled {
     }
 }
 
-/// Wakers of a burst, each task once.
+/// The wakers of a burst, one per task.
 #[derive(Debug, Default)]
 pub(crate) struct Wakers(Vec<Waker>);
 

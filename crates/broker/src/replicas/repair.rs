@@ -1,5 +1,5 @@
-//! Repairs what the scrubber has found, with the same batches from another replica. The replica keeps its role and
-//! its place in the ISR, and nothing is discarded: it may have the only intact copy of other records.
+//! Repairs corruption found by the scrubber, by copying the same batches from another replica. The replica keeps its
+//! role and stays in the ISR, and nothing is discarded: it may have the only intact copy of other records.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -17,33 +17,33 @@ use crate::node_calls::READ_FOR_REPAIR;
 use crate::util::sync::Hold;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before failed repairs are tried again is ten times what the attempts took, within these bounds.
+/// The backoff before retrying failed repairs is ten times the duration of the attempts, within these bounds.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 
-/// The partitions with damaged ranges. One task repairs them, a range at a time.
+/// The partitions with corrupt ranges. One task repairs them, a range at a time.
 #[derive(Default)]
 pub(super) struct Repairs {
-    /// For each, whether the last attempt left damage.
+    /// Whether the last attempt left corruption, by partition.
     has_failed: Mutex<HashMap<PartitionKey, bool>>,
     wake: Arc<Notify>,
 }
 
-/// Why a replica did not repair a range.
+/// The reason why a replica could not repair a range.
 enum Failure {
-    /// It is not asked for the partition's other ranges in this attempt.
+    /// The replica is skipped for the partition's other ranges in this attempt.
     Unreachable(CallError),
     Other(String),
 }
 
 impl Repairs {
-    /// The scrubber has found damage in this partition.
+    /// Queues a partition in which the scrubber found corruption.
     pub(super) fn want(&self, key: PartitionKey) {
         self.has_failed.hold().entry(key).or_default();
         self.wake.notify_one();
     }
 
-    /// Whether the last attempt left damage in this partition.
+    /// Returns whether the last attempt left corruption in this partition.
     pub(super) fn has_failed(&self, key: PartitionKey) -> bool {
         self.has_failed.hold().get(&key) == Some(&true)
     }
@@ -58,7 +58,7 @@ impl Repairs {
                 if let Some(partition) = &partition {
                     strong.repair(partition).await;
                 }
-                // Under the lock, so that a finding from this moment is not forgotten.
+                // Check under the lock, so that a concurrent finding is not lost.
                 let mut has_failed = repairs.has_failed.hold();
                 if partition.is_some_and(|partition| !repairable(&partition).is_empty()) {
                     has_failed.insert(key, true);
@@ -74,7 +74,7 @@ impl Repairs {
     }
 }
 
-/// The damaged ranges of a log that is not offline.
+/// Returns the corrupt ranges of a log that is not offline.
 fn repairable(partition: &Partition) -> Vec<DamagedRange> {
     if partition.log.offline().is_some() { Vec::new() } else { partition.log.damaged_ranges() }
 }
@@ -97,7 +97,7 @@ impl Replicas {
             for from in others.clone() {
                 match self.repair_from(from, partition, range.clone()).await {
                     Ok(()) => {
-                        tracing::info!(%topic, partition = partition.index, first_offset, last_offset, from, "repaired damaged records from another replica");
+                        tracing::info!(%topic, partition = partition.index, first_offset, last_offset, from, "repaired corrupt records from another replica");
                         causes.clear();
                         break;
                     }
@@ -109,7 +109,7 @@ impl Replicas {
                 }
             }
             if !causes.is_empty() && !std::mem::replace(&mut is_logged, true) {
-                tracing::warn!(%topic, partition = partition.index, first_offset, last_offset, cause = causes.join("; "), "failed to repair damaged records; will retry");
+                tracing::warn!(%topic, partition = partition.index, first_offset, last_offset, cause = causes.join("; "), "failed to repair corrupt records; will retry");
             }
         }
     }

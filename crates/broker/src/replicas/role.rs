@@ -1,4 +1,4 @@
-//! This node's role in a partition, as the metadata gives it.
+//! This node's role in a partition, as assigned by the metadata.
 
 use std::sync::atomic::Ordering;
 
@@ -11,58 +11,58 @@ use super::partition::Partition;
 use super::produce_wait::{ProduceShare, Wakers};
 use super::stages::Timed;
 
-/// What this node does in a partition.
+/// This node's role in a partition.
 #[derive(Default)]
 pub(super) enum ReplicaRole {
-    /// Nothing: the metadata has not said yet, or the partition is gone.
+    /// No role: the metadata has not assigned one yet, or the partition is gone.
     #[default]
     None,
     Leader(Leader<ProduceShare>),
-    /// Of another node, or of none while nobody leads (the leader is then -1).
+    /// A follower. The leader is -1 while the partition has none.
     Follower(Follower),
 }
 
-/// The role, and what is to become of it.
+/// The current role and any pending change.
 #[derive(Default)]
 pub(super) struct RoleState {
     pub(super) role: ReplicaRole,
-    /// The log is being cut to where it agrees with its leader's; the role stays what it is until that is
+    /// Whether the log is being truncated to the leader's divergence point. The role does not change until that is
     /// done.
     pub(super) is_cutting: bool,
-    /// What the metadata said meanwhile.
+    /// The metadata update that arrived meanwhile.
     pub(super) next: Option<Box<chronik_meta::Partition>>,
-    /// Records of a later epoch came in a stream of this leader epoch, and were refused. If the leader gives
-    /// another stream, it still leads, and they are taken: an earlier voter gave such epochs.
+    /// A leader epoch whose stream delivered records of a later epoch, which were rejected. If the leader grants
+    /// another stream, it is still the leader and they are accepted: a former voter assigned such epochs.
     pub(super) doubted_epoch: Option<i32>,
-    /// Produce requests whose stages are noted.
+    /// Produce requests whose stages are timed.
     pub(super) timed: Timed,
 }
 
-/// What a change of the metadata meant for a partition.
+/// The effect of a metadata change on a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoleChange {
-    /// Nothing that others have to know.
+    /// No effect on other components.
     None,
     /// This node leads in a new epoch.
     Leads,
-    /// This node follows, a new leader or in a new epoch.
+    /// This node follows a new leader, or in a new epoch.
     Follows,
-    /// This node is to lead, and its log has to be cut first.
+    /// This node is elected, but must truncate its log first.
     Cuts,
 }
 
-/// What roles depend on beside the metadata.
+/// The inputs of replica roles other than the metadata.
 #[derive(Clone, Copy)]
 pub(super) struct RoleContext {
     pub(super) node: NodeId,
-    /// The metadata know this process. Until then they speak of the process that ran here before: if this one
-    /// led in its epochs, one offset could get two different records of one epoch.
+    /// Whether the metadata has this process's registration. Until then it describes the previous process. If this one
+    /// led in those epochs, one offset could get two different records in the same epoch.
     pub(super) is_registered: bool,
     pub(super) lag_time_max_ms: u64,
     pub(super) now_ms: u64,
 }
 
-/// A log's epochs, for the state machines.
+/// A log's leader epochs, for the state machines.
 pub(super) struct Epochs<'a>(pub(super) &'a PartitionLog);
 
 impl EpochLog for Epochs<'_> {
@@ -80,8 +80,8 @@ impl EpochLog for Epochs<'_> {
 }
 
 impl Partition {
-    /// Takes the role that the metadata give. If the log is being cut, the role is taken when that is done. To be
-    /// called in the order in which the metadata change: no epoch tells what is late.
+    /// Applies the role that the metadata assigns, or defers it during a truncation. Must be called in metadata order,
+    /// because no epoch identifies a stale update.
     pub(super) fn follow_metadata(
         &self,
         now: &chronik_meta::Partition,
@@ -93,11 +93,11 @@ impl Partition {
                 state.next = Some(Box::new(now.clone()));
                 return RoleChange::None;
             }
-            // It failed, on a full disk for example. A leader could append nothing, and would let consumers read
-            // what is yet to be cut off.
+            // A truncation failed, for example on a full disk. A leader could append nothing, and would serve records
+            // that must still be truncated.
             if now.leader == context.node && context.is_registered && !self.log.prepare_to_lead() {
                 if let ReplicaRole::Follower(follower) = &mut state.role {
-                    // What an earlier leader may still answer must not cut the log once this node leads.
+                    // A late response from an earlier leader must not truncate the log once this node leads.
                     follower.on_disconnected();
                 }
                 state.is_cutting = true;
@@ -107,7 +107,7 @@ impl Partition {
             self.take_role(&mut state.role, now, context, wakers)
         });
         if change != RoleChange::None {
-            // Readers at the tail look again, and hear that another node leads.
+            // Tail readers read again and learn that another node leads.
             self.watchers.fire(wakers);
         }
         change
@@ -134,12 +134,12 @@ impl Partition {
                     isr: &now.isr,
                     replication_factor,
                 };
-                // Where several decisions came at once, one may have removed a replica, and another one added it
-                // again. It has deleted its log in between if it heard of them one by one, so what it had flushed
-                // counts no more. It can't be in sync again: only this leader could have proposed that.
+                // If several updates arrived at once, one may have removed a replica and another added it back. If that
+                // replica applied them one by one, it has deleted its log, so its durable offset no longer counts. It
+                // cannot be back in the ISR, since only this leader could have proposed that.
                 let has_skipped = now.partition_epoch > leader.partition_epoch().saturating_add(1);
                 let is_in_doubt = |node: NodeId| has_skipped && !now.isr.contains(&node);
-                // It refuses what comes late.
+                // The leader rejects stale updates.
                 let _ = leader.on_partition(update, context.now_ms, |share, settled| {
                     wakers.add(share.settle(code_of(settled)));
                 });
@@ -148,7 +148,7 @@ impl Partition {
                 }
                 self.keep_feeds(|feed| {
                     let follower = feed.feed.follower;
-                    // Who is in doubt subscribes again.
+                    // A follower in doubt resubscribes.
                     let kept = now.replicas.contains(&follower) && !is_in_doubt(follower);
                     if !kept {
                         feed.feed.end_stream(self.key());
@@ -163,12 +163,12 @@ impl Partition {
             {
                 return RoleChange::None;
             }
-            // Also in an earlier epoch, or in the same one with another leader: where a follower was made the
-            // voter, what the earlier voter has decided since is given up, with the epochs that it gave.
+            // This includes an earlier epoch, or the same one with another leader. Promoting a follower to voter
+            // discards the former voter's later decisions and the epochs that it assigned.
             ReplicaRole::Leader(leader) => {
                 leader.fail_all(|share| wakers.add(share.settle(ErrorCode::NotLeaderOrFollower)));
                 if leader.epoch() == epoch {
-                    // Followers may see no change, and would wait for streams that are over.
+                    // Followers may see no change, and would wait on streams that have ended.
                     self.keep_feeds(|feed| {
                         feed.feed.end_stream(self.key());
                         None
@@ -178,7 +178,7 @@ impl Partition {
             ReplicaRole::Follower(_) | ReplicaRole::None => {}
         }
         self.keep_feeds(|_| None);
-        // A log that began anew may begin above what was known to be committed before.
+        // A log that was reset may start above the previously known high watermark.
         let known = self.high_watermark().max(self.log.log_start_offset());
         let log_end = self.log.log_end_offset();
         if !leads {
@@ -205,8 +205,8 @@ impl Partition {
     }
 }
 
-/// Whether `now` came after what the leader knows. Else another voter has decided it, on an earlier state of the
-/// partition. The leader would ignore these in-sync replicas, and the quorum each of its proposals.
+/// Returns whether `now` succeeds the leader's state. If not, another voter derived it from an earlier state of the
+/// partition. The leader would then ignore this ISR, and the quorum would ignore all of its proposals.
 fn is_later(now: &chronik_meta::Partition, leader: &Leader<ProduceShare>) -> bool {
     let is_same =
         || leader.isr().count() == now.isr.len() && leader.isr().all(|node| now.isr.contains(&node));

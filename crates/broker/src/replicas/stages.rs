@@ -1,7 +1,7 @@
-//! When a produce request reached each stage, for the log lines of slow requests and for traces.
+//! The stage timestamps of a produce request, for slow request logging and traces.
 //!
-//! A clock is read at each stage, for the few requests that are timed; the readings are kept in the object
-//! that the request waits with anyway.
+//! The clock is read at each stage only for timed requests. The readings are stored in the request's existing wait
+//! object.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,15 +10,14 @@ use std::time::{Duration, Instant};
 
 use super::produce_wait::ProduceWait;
 
-/// Requests of one partition that are timed at once; the oldest are let go above that.
+/// The maximum number of timed requests per partition. Beyond that, the oldest are dropped.
 const TIMED_MAX: usize = 1_024;
 
-/// The stages of a produce request, in order: it is decoded; it is checked and queued for the log; it is
-/// written to the journal or the segment; it is flushed to disk; the in-sync replicas have it; it is
-/// answered.
+/// The stages of a produce request, in order: decoded, validated and queued, written to the journal or segment,
+/// fsynced, replicated to the ISR, and responded to.
 pub const STAGES: [&str; 6] = ["decode", "queue", "append", "flush", "replicate", "answer"];
 
-/// What one request has reached, and when, in microseconds since it began.
+/// The time at which a request completed each stage, in microseconds since its arrival.
 #[derive(Debug)]
 pub(crate) struct Stages {
     began: Instant,
@@ -31,7 +30,7 @@ pub(crate) struct Stages {
 }
 
 impl Stages {
-    /// The stages of a request whose frame arrived at `began`, and which has just been decoded.
+    /// Starts timing a request that arrived at `began` and has just been decoded.
     pub(crate) fn new(began: Instant, traced: bool) -> Self {
         Self {
             began,
@@ -44,32 +43,32 @@ impl Stages {
         }
     }
 
-    /// Whether the request is one of those that are traced.
+    /// Returns whether the request is sampled for tracing.
     pub(crate) fn is_traced(&self) -> bool {
         self.traced
     }
 
-    /// All of the request is in the queue of the log.
+    /// Records that the whole request is queued in the log.
     pub(crate) fn queued(&self) {
         self.queued_us.store(us_since(self.began), Ordering::Relaxed);
     }
 
-    /// A part of it is written.
+    /// Records that part of the request is written.
     fn written(&self, now: Instant) {
         self.written_us.fetch_max(us(now.saturating_duration_since(self.began)), Ordering::Relaxed);
     }
 
-    /// A part of it is flushed.
+    /// Records that part of the request is fsynced.
     fn flushed(&self, now: Instant) {
         self.flushed_us.fetch_max(us(now.saturating_duration_since(self.began)), Ordering::Relaxed);
     }
 
-    /// All of it is acknowledged.
+    /// Records that the whole request is acknowledged.
     pub(crate) fn acknowledged(&self) {
         self.replicated_us.store(us_since(self.began), Ordering::Relaxed);
     }
 
-    /// When each of [`STAGES`] ended, the last one now.
+    /// Returns when each of [`STAGES`] ended. The last one ends now.
     pub(crate) fn ends_us(&self) -> [u64; STAGES.len()] {
         let reached = [&self.queued_us, &self.written_us, &self.flushed_us, &self.replicated_us];
         let mut ends = [u64::from(self.decoded_us); STAGES.len()];
@@ -85,16 +84,16 @@ impl Stages {
     }
 }
 
-/// Timed requests of a partition that wait for its log, by the end of what they appended.
+/// A partition's timed requests that wait for its log, ordered by the end offset of their appends.
 #[derive(Debug, Default)]
 pub(super) struct Timed {
     waiting: VecDeque<(i64, Arc<ProduceWait>)>,
-    /// How many of them, from the front, are written.
+    /// How many requests at the front are written.
     written: usize,
 }
 
 impl Timed {
-    /// A request appended up to `end`.
+    /// Adds a request that appended up to `end`.
     pub(super) fn push(&mut self, end: i64, wait: Arc<ProduceWait>) {
         if self.waiting.len() >= TIMED_MAX {
             self.waiting.pop_front();
@@ -103,7 +102,7 @@ impl Timed {
         self.waiting.push_back((end, wait));
     }
 
-    /// The log is written up to `end`.
+    /// Handles the log being written up to `end`.
     pub(super) fn on_written(&mut self, end: i64) {
         if self.waiting.len() == self.written {
             return;
@@ -115,7 +114,7 @@ impl Timed {
         }
     }
 
-    /// The log is flushed up to `end`.
+    /// Handles the log being fsynced up to `end`.
     pub(super) fn on_flushed(&mut self, end: i64) {
         if self.waiting.is_empty() {
             return;
@@ -128,7 +127,7 @@ impl Timed {
         }
     }
 
-    /// What was appended is gone, or is another leader's from now on.
+    /// Drops all requests, after their appends were discarded or leadership was lost.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }

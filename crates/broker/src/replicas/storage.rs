@@ -1,5 +1,5 @@
-//! The state of storage, and the log's events: written, flushed, failed. Each event goes to its partition.
-//! Tasks that can go on are woken when all events of a call are handled.
+//! The storage state, and the log's events: written, fsynced, failed. Each event goes to its partition. Tasks are woken
+//! after all events of a call are handled.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -18,21 +18,21 @@ use super::wire::PartitionAck;
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// What the log tells.
+/// The listener for log events.
 #[derive(Default)]
 pub(crate) struct Storage {
-    /// Connections that stopped reading because storage was behind wait here.
+    /// Client connections that stopped reading because of backpressure wait here.
     pub(super) pressure_relieved: Notify,
-    /// Connections to leaders that do are woken by these.
+    /// The wakers of connections to leaders that are under backpressure.
     pressed: Mutex<Vec<Waker>>,
-    /// Whose followers and leaders hear of it; set once they are there.
+    /// The replicas to notify, once they exist.
     replicas: OnceLock<Weak<Replicas>>,
     state: Mutex<Option<StorageState>>,
     failed_appends: RateLimit,
 }
 
 impl Storage {
-    /// `replicas` hear of the log from now on.
+    /// Routes subsequent log events to `replicas`.
     pub(super) fn set_replicas(&self, replicas: &Arc<Replicas>) {
         let _ = self.replicas.set(Arc::downgrade(replicas));
     }
@@ -41,17 +41,17 @@ impl Storage {
         self.replicas.get().and_then(Weak::upgrade)
     }
 
-    /// Whether the log takes writes, as far as it has told.
+    /// Returns whether the log accepts writes, according to its last report.
     pub(crate) fn takes_writes(&self) -> bool {
         matches!(self.state(), None | Some(StorageState::Writable))
     }
 
-    /// Whether the log has reported a full disk.
+    /// Returns whether the log has reported a full disk.
     pub(super) fn is_full(&self) -> bool {
         self.state() == Some(StorageState::Full)
     }
 
-    /// Wakes a task once storage is not behind any more.
+    /// Wakes a task once backpressure is relieved.
     pub(super) fn wake_when_relieved(&self, waker: &Waker) {
         let mut pressed = self.pressed.hold();
         if !pressed.iter().any(|known| known.will_wake(waker)) {
@@ -59,7 +59,7 @@ impl Storage {
         }
     }
 
-    /// The last state that the log reported; `None` means writable, because it reports only changes.
+    /// Returns the last state that the log reported. `None` means writable, because it reports only changes.
     pub(crate) fn state(&self) -> Option<StorageState> {
         self.state.hold().clone()
     }
@@ -109,7 +109,12 @@ impl LogListener for Storage {
         let replicas = self.replicas();
         if let Some(suppressed) = self.failed_appends.allow(replicas.as_ref().map_or(0, |r| r.node.now_ms()))
         {
-            tracing::error!(suppressed, partitions = from.len(), error, "appends were not acknowledged");
+            tracing::error!(
+                suppressed,
+                partitions = from.len(),
+                error,
+                "log write failed; the appends were not acknowledged"
+            );
         }
         let mut over: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
         for (log, offset) in from {
@@ -146,12 +151,12 @@ impl LogListener for Storage {
         }
     }
 
-    /// The log has written its own line about it.
+    /// Handles a storage state change, which the log has already logged.
     fn on_state(&self, state: &StorageState) {
         *self.state.hold() = Some(state.clone());
         let Some(replicas) = self.replicas() else { return };
         match state {
-            // This process can't write any more: others have to lead.
+            // This process can no longer write, so other nodes must lead.
             StorageState::Poisoned(_) => replicas.hand_over(),
             StorageState::Full => replicas.yield_while_full(),
             StorageState::Writable => {}

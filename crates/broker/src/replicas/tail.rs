@@ -1,5 +1,5 @@
-//! Consumers that read the tail of a follower (KIP-392) wait for a flush, like those at the leader. Only the
-//! leader can have all replicas flush, so the follower passes the request on.
+//! Forwards fsync requests from followers to the leader. A consumer at a follower's tail (KIP-392) waits for an fsync
+//! like one at the leader, but only the leader can make all replicas fsync.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use super::wire::{self, BadFrame};
 use crate::util::sync::Hold;
 
 impl Replicas {
-    /// Asks the leader for a flush, because a consumer waits here for records that only lack one. Does
-    /// nothing if this node follows nobody.
+    /// Requests an fsync from the leader, because a consumer waits here for records that lack only that. Does nothing
+    /// if this node has no leader to follow.
     pub(crate) fn ask_leader_to_flush(&self, partition: &Partition) {
         let (leader, stream) = match &partition.role.hold().role {
             ReplicaRole::Follower(follower) => match follower.stream() {
@@ -25,12 +25,12 @@ impl Replicas {
         };
         let place = vec![Chunk::Bytes(wire::encode_place(partition.key(), stream))];
         if let Err(error) = self.peers.send(leader, wire::FLUSH, place) {
-            tracing::debug!(leader, "not asked for a flush: {error}");
+            tracing::debug!(leader, %error, "failed to send fsync request to leader");
         }
     }
 }
 
-/// A consumer waits at a follower: flushes what is written, here and on the followers.
+/// Fsyncs the written records here and on the followers, because a consumer waits at a follower.
 pub(super) fn on_flush_wanted(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     for (key, _) in wire::decode_places(wire::FLUSH, payload)? {
         if let Some(partition) = replicas.hosted(key)

@@ -1,4 +1,4 @@
-//! `replication.throttle.bytes.per.sec`: how fast replicas that are behind are sent their history.
+//! `replication.throttle.bytes.per.sec`: the rate limit for replicas that are catching up.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// So many bytes a second; 0 is no limit.
+    /// Creates a throttle. A rate of 0 means unlimited.
     pub(super) fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second: AtomicU64::new(bytes_per_second),
@@ -21,12 +21,12 @@ impl Throttle {
         }
     }
 
-    /// The setting was altered.
+    /// Changes the rate.
     pub(super) fn set_rate(&self, bytes_per_second: u64) {
         self.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// How long to wait before more is sent, if at all.
+    /// Returns how long to wait before sending more, if at all.
     pub(super) fn wait(&self, now_ms: u64) -> Option<Duration> {
         let bytes_per_second = self.bytes_per_second.load(Ordering::Relaxed);
         if bytes_per_second == 0 {
@@ -47,7 +47,7 @@ impl Throttle {
         Some(Duration::from_millis(missing_ms.clamp(5, 1_000)))
     }
 
-    /// So many bytes were sent.
+    /// Charges sent bytes.
     pub(super) fn spend(&self, bytes: usize) {
         if self.bytes_per_second.load(Ordering::Relaxed) > 0 {
             self.tokens.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::AcqRel);

@@ -1,4 +1,4 @@
-//! The topics of the cluster, by name and by id, with the partitions that this node has replicas of.
+//! The cluster's topics by name and id, with their local replicas.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use crate::settings::TopicSettings;
 use crate::topic_names::is_internal;
 use crate::util::sync::Share;
 
-/// One topic of the cluster. It is replaced as a whole when partitions come to this node or leave it; the
-/// partitions themselves stay.
+/// One topic of the cluster. The struct is replaced when replicas are added to or removed from this node, but the
+/// partitions are retained.
 pub(crate) struct Topic {
     pub(crate) name: Str,
     pub(crate) id: TopicId,
-    /// By index; `None` where this node has no replica.
+    /// By index, with `None` for partitions without a local replica.
     partitions: Vec<Option<Arc<Partition>>>,
-    /// Whether it asks that records have schemas.
+    /// Whether schema validation is enabled.
     wants_schemas: AtomicBool,
 }
 
@@ -30,20 +30,20 @@ impl Topic {
         Self { name, id, partitions, wants_schemas: rule.is_some().into() }
     }
 
-    /// True if the topic has a partition with this index, here or elsewhere.
+    /// Returns whether the topic has a partition with this index on any node.
     pub(crate) fn has_partition(&self, index: i32) -> bool {
         usize::try_from(index).is_ok_and(|index| index < self.partitions.len())
     }
 
-    /// The partition with this index, if this node has a replica of it.
+    /// Returns the local replica of a partition, if any.
     pub(crate) fn hosted(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
-    /// The partition with this index, of which this node must have a replica.
+    /// Returns the local replica of a partition.
     ///
     /// # Errors
-    /// There is no such partition, or it is elsewhere.
+    /// The partition does not exist, or has no replica on this node.
     pub(crate) fn replica(&self, index: i32) -> Result<&Arc<Partition>, ErrorCode> {
         if !self.has_partition(index) {
             return Err(ErrorCode::UnknownTopicOrPartition);
@@ -51,18 +51,18 @@ impl Topic {
         self.hosted(index).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// The partition with this index, which this node must lead.
+    /// Returns a partition that this node leads.
     ///
     /// # Errors
-    /// There is no such partition, or another node leads it.
+    /// The partition does not exist, or another node leads it.
     pub(crate) fn led(&self, index: i32) -> Result<&Arc<Partition>, ErrorCode> {
         self.replica(index).and_then(|partition| {
             if partition.is_leader() { Ok(partition) } else { Err(ErrorCode::NotLeaderOrFollower) }
         })
     }
 
-    /// The same for a client that names the leader epoch it knows, or -1. Where another node leads the
-    /// partition, a client in another epoch hears of that first (KIP-320).
+    /// Returns a partition that this node leads, validating the client's leader epoch unless it is -1. If another node
+    /// leads it, an epoch mismatch takes precedence (KIP-320).
     ///
     /// # Errors
     /// As [`Topic::led`], and `FENCED_LEADER_EPOCH` or `UNKNOWN_LEADER_EPOCH`.
@@ -73,17 +73,17 @@ impl Topic {
         })
     }
 
-    /// The partitions that this node has replicas of, by index.
+    /// Returns the local replicas in index order.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.partitions.iter().flatten()
     }
 
-    /// How many partitions the topic has in the cluster.
+    /// Returns the topic's partition count in the cluster.
     pub(crate) fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
-    /// Whether the topic asks that records have schemas. Its partitions' settings say what exactly.
+    /// Returns whether schema validation is enabled. The partitions' settings have the details.
     pub(crate) fn wants_schemas(&self) -> bool {
         self.wants_schemas.load(Ordering::Relaxed)
     }
@@ -94,7 +94,7 @@ impl Topic {
     }
 }
 
-/// All topics of the node. Each request looks here, so threads that read don't write to the same place.
+/// All topics of the node. Every request reads this, so reader threads avoid writing to shared memory.
 #[derive(Default)]
 pub(crate) struct Topics {
     index: ShardedLock<Index>,
@@ -115,17 +115,17 @@ impl Topics {
         self.index.shared().by_id.get(&id).cloned()
     }
 
-    /// The partition of a topic by name, if this node has a replica of it.
+    /// Returns the local replica of a partition, by topic name.
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.by_name(topic)?.hosted(index).cloned()
     }
 
-    /// Every topic, in no order.
+    /// Returns all topics in arbitrary order.
     pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
         self.index.shared().by_id.values().cloned().collect()
     }
 
-    /// Adds a topic, or replaces it by one with more partitions.
+    /// Adds a topic, or replaces it with one that has more partitions.
     pub(super) fn put(&self, topic: Topic) {
         let topic = Arc::new(topic);
         let mut index = self.index.exclusive();
@@ -133,7 +133,7 @@ impl Topics {
         index.by_id.insert(topic.id, topic);
     }
 
-    /// Takes a topic out.
+    /// Removes a topic.
     pub(super) fn remove(&self, id: TopicId) -> Option<Arc<Topic>> {
         let mut index = self.index.exclusive();
         let topic = index.by_id.remove(&id)?;
@@ -143,7 +143,7 @@ impl Topics {
         Some(topic)
     }
 
-    /// New settings for every partition of a topic.
+    /// Replaces the settings of every partition of a topic.
     pub(super) fn set_settings(&self, name: &str, settings: &Arc<TopicSettings>) {
         if let Some(topic) = self.by_name(name) {
             topic.partitions().for_each(|partition| partition.set_settings(settings.clone()));

@@ -1,5 +1,5 @@
-//! Timeouts of produce requests, and followers that fall behind. Only partitions where a request waits, or a
-//! follower is not as it should be, are looked at.
+//! Detects produce timeouts and lagging followers. Only partitions with a waiting request or an unhealthy follower are
+//! checked.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::produce_wait::Wakers;
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// How often these partitions are looked at. A timeout is answered at most so much late.
+/// The sweep interval, which bounds how late a timeout is reported.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Partitions in which somebody may be waiting for an acknowledgement, or a follower may be falling behind.
+/// Partitions that may have a waiting request or a lagging follower.
 #[derive(Default)]
 pub(super) struct Waits {
     partitions: Mutex<Vec<Weak<Partition>>>,
@@ -26,7 +26,7 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Watches `partition` from now on. Costs one atomic read if it is watched already.
+    /// Adds `partition` to the sweep. Costs one atomic read if it is already included.
     pub(super) fn add(&self, partition: &Arc<Partition>) {
         if partition.mark_waiting() {
             self.partitions.hold().push(Arc::downgrade(partition));
@@ -34,8 +34,7 @@ impl Waits {
         }
     }
 
-    /// Answers requests past their deadline, and notes followers that fell behind. Runs as long as the
-    /// replicas are there.
+    /// Fails requests past their deadline and detects lagging followers. Runs as long as the replicas exist.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };

@@ -1,9 +1,8 @@
-//! What leaders and followers say to each other, in bytes: one-way messages on the follower's connection to
-//! the leader (`docs/internals/replication-protocol.md`).
+//! The wire format of replication: one-way messages on the follower's connection to the leader
+//! (`docs/internals/replication-protocol.md`).
 //!
-//! All integers are big-endian. A subscription names its stream (`chronik_replica::StreamId`); everything
-//! that belongs to the stream carries that name, so that what is left of an earlier connection or epoch is
-//! never taken for news.
+//! All integers are big-endian. A subscription names its stream (`chronik_replica::StreamId`), and every message of the
+//! stream carries that id, so that stale messages from an earlier connection or epoch are recognized.
 
 use std::ops::Range;
 
@@ -14,25 +13,25 @@ use chronik_replica::{Answer, StreamId, Subscription, SubscriptionRefusal};
 
 use crate::node_calls::READ_FOR_REPAIR;
 
-/// Follower to leader: which partitions it wants to follow, from where.
+/// Follower to leader: the partitions to replicate, and their start offsets.
 pub(super) const SUBSCRIBE: u8 = 32;
 /// Leader to follower: record batches.
 pub(super) const APPEND: u8 = 33;
-/// Follower to leader: how far partitions are flushed.
+/// Follower to leader: the durable offsets of partitions.
 pub(super) const ACK: u8 = 34;
 /// Leader to follower: a high watermark or log start offset that moved without records.
 pub(super) const PROGRESS: u8 = 35;
-/// Leader to follower: somebody waits for what was sent, so flush it now.
+/// Leader to follower: fsync the sent records now, because a request waits for them.
 pub(super) const FLUSH: u8 = 36;
-/// Leader to follower: nothing more comes in this stream; subscribe again.
+/// Leader to follower: this stream has ended, so resubscribe.
 pub(super) const ENDED: u8 = 37;
-/// Leader to follower: the answers to a subscription.
+/// Leader to follower: the responses to a subscription.
 pub(super) const SUBSCRIBED: u8 = 38;
 
-/// Follower to leader: what is sent can't be written here; the streams are over.
+/// Follower to leader: the follower cannot write, and the streams have ended.
 pub(super) const UNABLE: u8 = 39;
 
-/// Partitions of one subscription, at most.
+/// The maximum number of partitions per subscription message.
 pub(super) const SUBSCRIPTIONS_MAX: Capacity = Capacity::new(2_000, 2);
 
 const KEY_BYTES: usize = 16 + 4;
@@ -44,36 +43,39 @@ const ACK_BYTES: usize = KEY_BYTES + STREAM_BYTES + 4 + 8;
 const MARKS_BYTES: usize = KEY_BYTES + STREAM_BYTES + 4 + 8 + 8;
 const PLACE_BYTES: usize = KEY_BYTES + STREAM_BYTES;
 
-/// A frame that can't be understood.
+/// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a replication frame of kind {kind} is cut short, longer than its fields, or of an unknown shape")]
+#[error(
+    "malformed replication frame of kind {kind}: it is truncated, has trailing bytes, or has an unknown \
+     variant"
+)]
 pub(super) struct BadFrame {
     kind: u8,
 }
 
-/// What goes before the batches of an [`APPEND`].
+/// The header that precedes the batches of an [`APPEND`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct AppendHead {
     pub(super) key: PartitionKey,
     pub(super) stream: StreamId,
     pub(super) leader_epoch: i32,
-    /// Where a follower's log must end, and where it ends with the batches.
+    /// The follower's required log end offset before these batches. The next field is the one after them.
     pub(super) from: i64,
     pub(super) to: i64,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
-    /// Somebody waits until it is flushed.
+    /// Whether a request waits for the fsync.
     pub(super) flush: bool,
 }
 
-/// How far one partition is flushed at a follower.
+/// A follower's durable offset for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PartitionAck {
     pub(super) key: PartitionKey,
     pub(super) ack: chronik_replica::Ack,
 }
 
-/// A partition's marks at its leader.
+/// A partition's high watermark and log start offset on its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Marks {
     pub(super) key: PartitionKey,
@@ -90,7 +92,7 @@ fn put_place(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
     to.put_u64(stream.number);
 }
 
-/// Takes fields off the front of a frame.
+/// Reads fields from the front of a frame.
 struct Fields {
     bytes: Bytes,
     kind: u8,
@@ -129,7 +131,7 @@ impl Fields {
         Ok((key, StreamId { broker_epoch: self.bytes.get_i64(), number: self.bytes.get_u64() }))
     }
 
-    /// The rest as so many entries, each of `size` bytes.
+    /// Reads the rest as entries of `size` bytes each.
     fn entries<T>(
         mut self,
         size: usize,
@@ -227,7 +229,7 @@ pub(super) fn encode_append(head: &AppendHead) -> Bytes {
     to.freeze()
 }
 
-/// The head, and the batches behind it (a slice of the frame).
+/// Decodes the header, and returns the batches as a slice of the frame.
 pub(super) fn decode_append(bytes: Bytes) -> Result<(AppendHead, Bytes), BadFrame> {
     let mut from = Fields { bytes, kind: APPEND };
     let (key, stream) = from.place()?;
@@ -284,14 +286,14 @@ pub(super) fn decode_marks(bytes: Bytes) -> Result<Vec<Marks>, BadFrame> {
     })
 }
 
-/// A partition and a stream: what [`FLUSH`] and [`ENDED`] carry.
+/// Encodes a partition and stream id, the payload of [`FLUSH`] and [`ENDED`].
 pub(super) fn encode_place(key: PartitionKey, stream: StreamId) -> Bytes {
     let mut to = BytesMut::with_capacity(PLACE_BYTES);
     put_place(&mut to, key, stream);
     to.freeze()
 }
 
-/// Several of these, for [`UNABLE`].
+/// Encodes several partitions and stream ids, for [`UNABLE`].
 pub(super) fn encode_places(all: &[(PartitionKey, StreamId)]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * PLACE_BYTES);
     all.iter().for_each(|(key, stream)| put_place(&mut to, *key, *stream));
@@ -302,7 +304,7 @@ pub(super) fn decode_places(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey,
     Fields { bytes, kind }.entries(PLACE_BYTES, Fields::place)
 }
 
-/// The request of a [`READ_FOR_REPAIR`].
+/// Encodes a [`READ_FOR_REPAIR`] request.
 pub(super) fn encode_repair_read(key: PartitionKey, offsets: Range<i64>) -> Bytes {
     let mut to = BytesMut::with_capacity(KEY_BYTES + 8 + 8);
     to.put_slice(&key.topic_id.0);

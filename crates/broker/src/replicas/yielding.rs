@@ -1,4 +1,4 @@
-//! Giving up leaderships where this node's storage has failed, is full, or is damaged, and in maintenance mode.
+//! Yields leadership when this node's storage is failed, full or corrupt, and in maintenance mode.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use chronik_quorum::{is_cordoned, is_in_maintenance};
 use super::Replicas;
 use super::partition::Partition;
 
-/// A disk that is full for so long has others lead.
+/// How long the disk must be full before leadership is yielded.
 const YIELD_AFTER: Duration = Duration::from_millis(500);
-/// How often a node with a full disk or a damaged log looks whether it leads again.
+/// How often a node with a full disk or a corrupt log checks whether it was elected again.
 const YIELD_AGAIN: Duration = Duration::from_secs(5);
 /// How often a node in maintenance checks whether it was elected.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How the repair of a damaged log stands.
+/// The repair status of a corrupt log.
 #[derive(Clone, Copy)]
 pub(crate) struct Repair {
     /// The partition's replication factor.
     pub(crate) replicas: usize,
-    /// False while no other replica can supply the damaged ranges, or the partition depends on the offline replica.
+    /// False while no other replica can supply the corrupt ranges, or the partition depends on the offline replica.
     pub(crate) is_possible: bool,
     is_leader: bool,
     /// This replica is in the ISR, and the ISR is large enough without it. It has to leave before an offline log is
@@ -32,7 +32,7 @@ pub(crate) struct Repair {
 }
 
 impl Replicas {
-    /// How the repair of a partition's log stands. `None` unless it is damaged.
+    /// Returns the repair status of a partition's log, or `None` if it is not corrupt.
     pub(crate) fn repair_of(&self, partition: &Partition) -> Option<Repair> {
         if !partition.log.is_damaged() {
             return None;
@@ -54,23 +54,20 @@ impl Replicas {
         })
     }
 
-    /// Hands all leaderships to other nodes, because this one can't write any more.
+    /// Transfers all leaderships to other nodes, because this one can no longer write.
     pub(super) fn hand_over(self: &Arc<Self>) {
         let replicas = self.clone();
         self.runtime.spawn(async move {
             if replicas.metadata.image().brokers().any(|other| other.id != replicas.node.id && !other.fenced)
             {
-                tracing::error!(
-                    "its storage failed: its leaderships go to other nodes; restart it once the disk is well"
-                );
-                // Also where `controlled.shutdown.enable` is off: this is no shutdown.
+                tracing::error!("storage failed; transferring leaderships to other nodes. Restart this node once the disk is healthy");
+                // This ignores `controlled.shutdown.enable`, since it is not a shutdown.
                 replicas.metadata.quorum().begin_shutdown().await;
             }
         });
     }
 
-    /// While the disk is full, other nodes lead this node's partitions. Once there is space, it takes its
-    /// part again by itself.
+    /// Yields this node's leaderships while the disk is full. It resumes automatically once there is space.
     pub(super) fn yield_while_full(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         self.runtime.spawn(async move {
@@ -90,7 +87,7 @@ impl Replicas {
         });
     }
 
-    /// Acts on a change of this node's `maintenance.mode` or `cordoned.log.dirs`. At the start, `before` is empty.
+    /// Applies a change of this node's `maintenance.mode` or `cordoned.log.dirs`. At startup, `before` is empty.
     pub(crate) fn follow_cordon_and_maintenance(self: &Arc<Self>, before: &Image, after: &Image) {
         let id = self.node.id;
         if is_in_maintenance(after, id) && !is_in_maintenance(before, id) {
@@ -98,14 +95,14 @@ impl Replicas {
         }
         let has_ended = |holds: fn(&Image, NodeId) -> bool| holds(before, id) && !holds(after, id);
         if has_ended(is_in_maintenance) || has_ended(is_cordoned) {
-            // The metadata leader then looks at preferred leaders and missing replicas.
+            // The metadata leader then checks preferred leaders and missing replicas.
             let metadata = self.metadata.clone();
             self.runtime.spawn(async move { metadata.quorum().offer_to_lead().await });
         }
     }
 
-    /// Elections know nothing of maintenance, so the node yields whatever it wins. That also keeps it available as
-    /// the leader of last resort.
+    /// Yields every leadership that the node wins in maintenance mode, which elections ignore. That also keeps it
+    /// available as the leader of last resort.
     fn yield_while_in_maintenance(self: &Arc<Self>, since_offset: u64) {
         let weak = Arc::downgrade(self);
         self.runtime.spawn(async move {
@@ -118,7 +115,7 @@ impl Replicas {
                         return;
                     }
                     if can_yield(&image, id) {
-                        replicas.yield_leaderships("the node is in maintenance").await;
+                        replicas.yield_leaderships("the node is in maintenance mode").await;
                         // Bounds the rate of elections if leadership keeps coming back.
                         pause *= 4;
                     } else {
@@ -131,18 +128,18 @@ impl Replicas {
         });
     }
 
-    /// Has an in-sync replica lead a partition whose log is damaged here. This node copies it from there then.
-    /// The metadata know no way to give up one leadership, so it gives up all, and gets them back.
+    /// Transfers leadership of a partition with a corrupt local log to an in-sync replica, from which this node then
+    /// copies it. The metadata cannot yield a single leadership, so the node yields all and later regains them.
     pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
         let weak = Arc::downgrade(self);
         self.runtime.spawn(async move {
             while let Some(replicas) = weak.upgrade() {
-                // The first one to yield does it for all damaged partitions.
+                // The first task to yield does so for all corrupt partitions.
                 let turn = replicas.yielding.clone().lock_owned().await;
                 let Some(can_leave) = replicas.can_leave_damaged(key) else { return };
                 let held = can_leave.then_some(turn);
                 if can_leave {
-                    replicas.yield_leaderships(&format!("the log of partition {key} is damaged")).await;
+                    replicas.yield_leaderships(&format!("the log of partition {key} is corrupt")).await;
                 }
                 drop(replicas);
                 tokio::time::sleep(YIELD_AGAIN).await;
@@ -153,8 +150,8 @@ impl Replicas {
         });
     }
 
-    /// Whether this node would leave the ISR of a damaged partition by yielding. If it stayed, it could be elected
-    /// again. `None` unless it leads the partition, with an offline log and other replicas.
+    /// Returns whether yielding would remove this node from the ISR of a corrupt partition. If it stayed, it could be
+    /// elected again. Returns `None` unless it leads the partition, with an offline log and other replicas.
     fn can_leave_damaged(&self, key: PartitionKey) -> Option<bool> {
         let partition = self.hosted(key)?;
         partition.log.offline()?;
@@ -162,7 +159,7 @@ impl Replicas {
         (repair.is_leader && repair.replicas > 1).then_some(repair.can_leave_isr)
     }
 
-    /// Whether this node leads anything that it can't write to, and that another one could lead.
+    /// Returns whether this node leads a partition that it cannot write to and that another node could lead.
     fn leads_with_others(&self) -> bool {
         self.metadata.image().topics().any(|topic| {
             let mut partitions = topic.partitions.iter();
@@ -178,13 +175,13 @@ impl Replicas {
         let Some(epoch) = self.metadata.broker_epoch() else { return };
         let command = Command::YieldLeaderships { id: self.node.id, epoch };
         match self.metadata.commit(vec![command]).await.into_iter().next() {
-            Some(Err(error)) => tracing::debug!("leaderships are not given up: {error}"),
-            _ => tracing::warn!("{why}: other nodes lead what they are in sync with"),
+            Some(Err(error)) => tracing::debug!(%error, "failed to yield leaderships"),
+            _ => tracing::warn!(reason = why, "transferred leaderships to in-sync replicas"),
         }
     }
 }
 
-/// Whether `node` leads a partition that an in-sync replica outside maintenance can take over.
+/// Returns whether `node` leads a partition that an in-sync replica outside maintenance can take over.
 fn can_yield(image: &Image, node: NodeId) -> bool {
     let is_successor = |id: &NodeId| {
         image.broker(*id).is_some_and(|broker| broker.may_lead()) && !is_in_maintenance(image, *id)

@@ -1,6 +1,6 @@
-//! Records with schemas: a topic may ask (`schema.validation.*`) that what is written to it was written by a
-//! schema that the registry has for it. The registry is beside the broker, which only looks at how records
-//! name their schemas: in their first bytes, or in a header.
+//! Schema validation: a topic can require (`schema.validation.*`) that its records use a schema that is registered for
+//! it. The registry is outside the broker, which only checks the schema reference in a record's first bytes or in a
+//! header.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,10 +10,10 @@ use chronik_base::{BoxFuture, ErrorCode, SchemaName, SchemaSubjects, Schemas};
 use chronik_config::{SubjectNameStrategy, TopicConfig};
 use chronik_records::{Batch, RECORD_ISSUES_MAX, Record, RecordError, RecordIssue, RecordPart};
 
-/// How many schemas the records of one batch may have. Looking for more takes memory, and nobody has them.
+/// The maximum number of distinct schemas per batch. Tracking more costs memory, and no real workload needs it.
 const SCHEMAS_MAX: usize = 1_000;
 
-/// What a topic asks of its records.
+/// A topic's schema requirements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SchemaRule {
     key: bool,
@@ -21,24 +21,24 @@ pub(crate) struct SchemaRule {
     strategy: SubjectNameStrategy,
 }
 
-/// What the records of one batch say of their schemas.
+/// The schema references of one batch.
 #[derive(Debug)]
 pub(crate) struct Named {
     subjects: [SchemaSubjects; 2],
-    /// The records that name a schema, by their places in the batch.
+    /// The indexes of the records that reference each schema.
     by_schema: BTreeMap<(RecordPart, SchemaName), Vec<i32>>,
-    /// Those that name none, or one too many.
+    /// Records without a schema reference, or with one beyond the limit.
     without: Vec<RecordIssue>,
 }
 
-/// The door to what knows schemas.
+/// The broker's interface to the schema registry.
 #[derive(Default)]
 pub(crate) struct SchemaChecks {
     schemas: OnceLock<Arc<dyn Schemas>>,
 }
 
 impl SchemaRule {
-    /// What a topic with these settings asks; `None` if nothing.
+    /// Returns a topic's rule, or `None` if validation is disabled.
     pub(crate) fn of(topic: &TopicConfig) -> Option<Self> {
         let (key, value) = (topic.schema_validation_key, topic.schema_validation_value);
         (key || value).then_some(Self { key, value, strategy: topic.schema_validation_subject })
@@ -52,8 +52,7 @@ impl SchemaRule {
         }
     }
 
-    /// Reads how the records of a batch name their schemas. `None` if they can't be read: other checks say
-    /// why.
+    /// Reads the schema references of a batch. Returns `None` for an unreadable batch, which other checks report.
     pub(crate) fn read(self, topic: &str, batch: &[u8], decompressed_max: usize) -> Option<Named> {
         let batch = Batch::parse(batch).ok()?;
         batch.verify_crc().ok()?;
@@ -77,7 +76,7 @@ impl SchemaRule {
 
 impl Named {
     fn take(&mut self, index: i32, part: RecordPart, record: &Record<'_>) {
-        // There is nothing that a schema could say.
+        // A null key or value needs no schema.
         let Some(bytes) = record.part(part) else { return };
         let problem = match record.schema_of(part) {
             Some(schema) => {
@@ -92,7 +91,7 @@ impl Named {
                     Some(_) => return,
                     None if self.without.len() >= RECORD_ISSUES_MAX => return,
                     None => {
-                        format!("{schema} is one too many: the records of a batch may have {SCHEMAS_MAX}")
+                        format!("{schema} exceeds the limit of {SCHEMAS_MAX} distinct schemas per batch")
                     }
                 }
             }
@@ -104,7 +103,8 @@ impl Named {
                     first => format!("begins with 0x{first}"),
                 };
                 format!(
-                    "the {} names no schema: it {begin}, not with 0x00 and a schema's id, and there is none in {}",
+                    "the {} has no schema id: it {begin}, not with 0x00 and a schema id, and there is \
+                     none in {}",
                     part.name(),
                     part.schema_header()
                 )
@@ -119,7 +119,7 @@ impl Named {
         if part == RecordPart::Key { key } else { value }
     }
 
-    /// The batch's refusal, if there is a schema that `is_there` does not know.
+    /// Rejects the batch if `is_there` does not know one of its schemas.
     fn check(&self, is_there: impl Fn(SchemaName, &SchemaSubjects) -> bool) -> Result<(), RecordError> {
         let mut issues = self.without.clone();
         for ((part, schema), records) in &self.by_schema {
@@ -142,27 +142,27 @@ impl Named {
     }
 }
 
-/// The refusals of a request's batches, by the batches' places in it.
+/// The errors of a request's batches, by batch index.
 pub(crate) type Refusals = BTreeMap<usize, RecordError>;
 
-/// What can be said of batches at once.
+/// The result of validating batches.
 pub(crate) enum Checked {
-    /// All.
+    /// The result is known.
     Now(Refusals),
-    /// Some schemas may have been registered a moment ago, elsewhere.
+    /// The result is pending, because schemas may have just been registered through another node.
     Later(BoxFuture<Refusals>),
 }
 
 impl SchemaChecks {
-    /// From now on schemas can be asked for. The first call counts.
+    /// Sets the schema source. Only the first call has an effect.
     pub(crate) fn set(&self, schemas: Arc<dyn Schemas>) {
         let _ = self.schemas.set(schemas);
     }
 
-    /// Looks for the schemas that the batches of a request name.
+    /// Looks up the schemas that the batches of a request reference.
     pub(crate) fn check(&self, batches: Vec<(usize, Named)>) -> Checked {
         let Some(schemas) = self.schemas.get() else {
-            return Checked::Now(refuse_all(&batches, "this node has no registry of schemas"));
+            return Checked::Now(refuse_all(&batches, "this node has no schema registry"));
         };
         let mut wanted: Vec<(SchemaName, SchemaSubjects)> = Vec::new();
         for (_, named) in &batches {
@@ -196,10 +196,11 @@ fn refusals(batches: &[(usize, Named)], is_there: impl Fn(SchemaName, &SchemaSub
     batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).collect()
 }
 
-/// The same for all, because nobody can tell. Producers try again after this error.
+/// Rejects all batches with a retriable error, because they cannot be validated now.
 fn refuse_all(batches: &[(usize, Named)], problem: &str) -> Refusals {
     let message = format!(
-        "the topic wants records with schemas (schema.validation.*), which can't be looked up now: {problem}"
+        "the topic requires schema validation (schema.validation.*), but schemas cannot be looked up \
+         now: {problem}"
     );
     let error = |_: &Named| RecordError {
         code: ErrorCode::NotEnoughReplicas,

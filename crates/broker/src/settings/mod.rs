@@ -1,5 +1,4 @@
-//! The node's settings as they are now: those it was started with, and what was altered since over the
-//! protocol.
+//! The node's current settings: the startup configuration plus dynamic overrides.
 
 mod topic;
 
@@ -15,12 +14,12 @@ pub(crate) use topic::TopicSettings;
 
 /// The settings of this node.
 pub(crate) struct NodeSettings {
-    /// Those that don't change while the node runs.
+    /// The static settings.
     pub(crate) fixed: NodeConfig,
     now: RwLock<Arc<Dynamic>>,
 }
 
-/// All settings at one moment, in both shapes.
+/// A snapshot of all settings, in raw and typed form.
 #[derive(Debug)]
 pub(crate) struct Dynamic {
     pub(crate) settings: Settings,
@@ -28,7 +27,7 @@ pub(crate) struct Dynamic {
 }
 
 impl NodeSettings {
-    /// The settings that the node is started with.
+    /// Creates the settings from the startup configuration.
     pub(crate) fn new(settings: Settings) -> Self {
         let config = NodeConfig::from_settings(&settings);
         let dynamic_only = [
@@ -44,13 +43,12 @@ impl NodeSettings {
         Self { fixed: config.clone(), now: RwLock::new(Arc::new(Dynamic { settings, config })) }
     }
 
-    /// All settings as they are now.
+    /// Returns the current settings.
     pub(crate) fn now(&self) -> Arc<Dynamic> {
         self.now.shared().clone()
     }
 
-    /// Takes over the settings of `node` that were altered over the protocol. They win over those that it was
-    /// started with.
+    /// Applies the dynamic overrides of `node`, which take precedence over the startup configuration.
     pub(crate) fn refresh(&self, node: NodeId, image: &Image) {
         let none = Arc::new(BTreeMap::new());
         let own = image.broker_configs(node).unwrap_or(&none);

@@ -1,4 +1,4 @@
-//! One topic's settings in the shapes that the broker's parts want them in.
+//! A topic's settings, in the forms that the broker's components need.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, Pro
 use crate::schemas::{Named, SchemaRule};
 use crate::util::random;
 
-/// Settings of one topic, made once and shared by its partitions.
+/// The settings of one topic, built once and shared by its partitions.
 #[derive(Debug)]
 pub(crate) struct TopicSettings {
     rules: ProduceRules,
     pub(crate) log_options: Arc<PartitionOptions>,
     pub(crate) min_insync_replicas: usize,
-    /// What is asked of the schemas of records.
+    /// The schema validation rule.
     pub(crate) schema_rule: Option<SchemaRule>,
-    /// Part of them is drawn at random, so each new partition gets settings of its own.
+    /// Whether the settings include random jitter, so that each new partition needs its own copy.
     pub(crate) has_jitter: bool,
 }
 
 impl TopicSettings {
-    /// The settings of a topic with `overrides`, on a node with `settings`. The cluster asks for at least
+    /// Builds the settings of a topic from its `overrides` and the node's `settings`. The cluster requires at least
     /// `min_in_sync` in-sync replicas.
     pub(crate) fn new(
         overrides: &BTreeMap<String, String>,
@@ -70,7 +70,7 @@ impl TopicSettings {
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
-            // The setting may have been larger when the batches came.
+            // The setting may have been larger when the batches were written.
             max_decompressed_bytes: node.max_decompressed_bytes.max(DEFAULT_MAX_DECOMPRESSED_BYTES),
         };
         Arc::new(Self {
@@ -82,25 +82,25 @@ impl TopicSettings {
         })
     }
 
-    /// How the records of a batch name their schemas, where the topic wants that.
+    /// Returns the schema references of a batch, if the topic validates schemas.
     pub(crate) fn schemas_of(&self, topic: &str, batch: &[u8]) -> Option<Named> {
         self.schema_rule?.read(topic, batch, self.rules.max_decompressed_bytes)
     }
 
-    /// What a batch of a Produce request of `version` is held to.
+    /// Returns the validation rules for batches of a Produce request of `version`.
     pub(crate) fn produce_rules(&self, version: i16) -> ProduceRules {
         ProduceRules { produce_version: version, ..self.rules }
     }
 }
 
-/// A random part of `segment.jitter.ms` that is taken off `segment.ms`, so that topics don't all roll their
+/// Returns a random part of `segment.jitter.ms` to subtract from `segment.ms`, so that topics do not all roll their
 /// segments at once.
 fn jitter(topic: &TopicConfig, random: u64) -> i64 {
     let most = topic.segment_jitter_ms.min(topic.segment_ms - 1);
     if most <= 0 { 0 } else { i64::try_from(random >> 1).unwrap_or(0) % (most + 1) }
 }
 
-/// What `compression.type` asks for; `None` leaves records as the producer sent them.
+/// Returns the encoding that `compression.type` requires. `None` keeps the producer's.
 fn encoding(topic: &TopicConfig) -> Option<Encoding> {
     let (compression, level) = match topic.compression_type {
         CompressionType::Producer => return None,

@@ -1,4 +1,4 @@
-//! The side of the partition's leader.
+//! The leader's side of a shared topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use chronik_records::validate_produce;
 use super::{Bookmark, SharedRead, SharedTopicError, TIMEOUT, wire};
 use crate::replicas::{Acks, Partition, ProduceWait, Replicas, Settled};
 
-/// How long a reader waits until everything that was acknowledged can be read.
+/// How long a read waits for all acknowledged records to become readable.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
-/// What is read at once, in bytes. A batch comes whole even if it is larger.
+/// The size of one read, in bytes. A larger batch is still returned whole.
 const READ_BYTES: usize = 1 << 20;
-/// The rules for batches are those for clients of this version of Produce.
+/// Batches are validated as for this version of Produce.
 const PRODUCE_VERSION: i16 = 13;
 
-/// Answers another node's [`READ_SHARED`](crate::node_calls::READ_SHARED).
+/// Handles another node's [`READ_SHARED`](crate::node_calls::READ_SHARED) call.
 pub(crate) async fn read_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (from, _) = wire::bookmark(payload)?;
     Ok(wire::answer_read(read(replicas, from).await))
 }
 
-/// Answers another node's [`APPEND_SHARED`](crate::node_calls::APPEND_SHARED).
+/// Handles another node's [`APPEND_SHARED`](crate::node_calls::APPEND_SHARED) call.
 pub(crate) async fn append_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (at, batch) = wire::bookmark(payload)?;
     Ok(wire::answer_append(append(&replicas, at, batch).await))
 }
 
-/// Reads on in a partition that this node leads.
+/// Reads from a partition that this node leads, starting at the bookmark.
 pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<SharedRead, SharedTopicError> {
     let partition = led(&replicas, &from)?;
     let epoch = partition.leader_epoch();
@@ -50,7 +50,7 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
     if from.offset >= end {
         return Ok(SharedRead::Batches { bytes: Bytes::new(), next: next(from.offset), at_end: true });
     }
-    // Somebody may have deleted the first records.
+    // The first records may have been deleted.
     let offset = from.offset.max(partition.log.log_start_offset());
     let work =
         tokio::task::spawn_blocking(move || replicas.read_committed(&from.topic, 0, offset, READ_BYTES));
@@ -70,7 +70,8 @@ pub(super) async fn append(
     batch: Bytes,
 ) -> Result<(), SharedTopicError> {
     let partition = led(replicas, &at)?;
-    let refused = |why: &str| SharedTopicError::Refused(format!("{} refused it: {why}", partition.topic));
+    let refused =
+        |why: &str| SharedTopicError::Refused(format!("{} rejected the batch: {why}", partition.topic));
     let time = replicas.append_time(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX));
     let rules = partition.settings().produce_rules(PRODUCE_VERSION);
     let checked =
@@ -92,16 +93,19 @@ pub(super) async fn append(
         Settled(wait.clone()).await;
     }
     match wait.error(0) {
-        // What came first can be read by now.
+        // The competing append is readable by now.
         _ if !appended => Err(SharedTopicError::Overtaken),
         ErrorCode::None => Ok(()),
-        error => Err(SharedTopicError::Undecided(format!("{} answered {}", partition.topic, error.name()))),
+        error => {
+            Err(SharedTopicError::Undecided(format!("{} responded with {}", partition.topic, error.name())))
+        }
     }
 }
 
 fn led(replicas: &Replicas, at: &Bookmark) -> Result<Arc<Partition>, SharedTopicError> {
-    let refused =
-        |error: ErrorCode| SharedTopicError::Unavailable(format!("the leader answered {}", error.name()));
+    let refused = |error: ErrorCode| {
+        SharedTopicError::Unavailable(format!("the leader responded with {}", error.name()))
+    };
     let topic = replicas.topics.by_id(at.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
     if topic.is_internal() {
         return Err(refused(ErrorCode::InvalidTopicException));
@@ -110,5 +114,5 @@ fn led(replicas: &Replicas, at: &Bookmark) -> Result<Arc<Partition>, SharedTopic
 }
 
 fn unavailable(partition: &Partition, why: impl std::fmt::Display) -> SharedTopicError {
-    SharedTopicError::Unavailable(format!("the topic {} can't be used now: {why}", partition.topic))
+    SharedTopicError::Unavailable(format!("topic {} is unavailable: {why}", partition.topic))
 }

@@ -1,6 +1,7 @@
-//! A topic with one partition that every node writes to, without an election among them. A node reads to the
-//! end, decides what to write, and has it appended only if nothing else was appended since. The partition's
-//! leader checks that under the lock under which it appends, so two nodes never decide on the same state.
+//! A single-partition topic that every node writes to, with optimistic concurrency instead of an election.
+//!
+//! A node reads to the end, decides what to write, and appends only if the log has not grown since. The partition's
+//! leader checks that under its append lock, so two nodes never act on the same state.
 
 mod lead;
 mod wire;
@@ -26,10 +27,10 @@ use crate::util::random;
 
 pub(crate) use lead::{append_for_node, read_for_node};
 
-/// How long a leader may take for one call.
+/// The timeout for one call to the leader.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
+/// A single-partition topic with conditional appends from every node.
 #[derive(Clone)]
 pub struct SharedTopic {
     pub(crate) name: &'static str,
@@ -41,61 +42,61 @@ pub struct SharedTopic {
     pub(crate) audit: Arc<Audit>,
 }
 
-/// How far somebody has read. The default is the beginning.
+/// A reader's position. The default is the beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bookmark {
-    /// The topic: one that is deleted and created again has another id.
+    /// The topic id, which changes if the topic is deleted and recreated.
     pub topic: TopicId,
-    /// The epoch of the leader that was asked last.
+    /// The leader epoch of the last read.
     pub epoch: i32,
     /// The offset after the last record.
     pub offset: i64,
 }
 
-/// What there was to read.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedRead {
-    /// There is no such topic.
+    /// The topic does not exist.
     Missing,
-    /// What was read is not in the log any more. The reader has to forget it and begin anew.
+    /// Records that were read are no longer in the log. The reader must discard its state and start over.
     Changed,
     /// Committed records.
     Batches {
         /// Whole record batches. The first may begin before the bookmark.
         bytes: Bytes,
-        /// Where to go on.
+        /// The position for the next read.
         next: Bookmark,
-        /// True if that is the end.
+        /// Whether that is the end of the log.
         at_end: bool,
     },
 }
 
-/// Why the topic can't be read or written.
+/// A failure to read or write the topic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SharedTopicError {
-    /// Something else was appended first, and this was not.
-    #[error("something else was written first")]
+    /// Another append came first, so this one was not applied.
+    #[error("a concurrent write was appended first")]
     Overtaken,
-    /// The records are refused, and will be each time.
+    /// The records are rejected permanently.
     #[error("{0}")]
     Refused(String),
-    /// It can't be done now. Nothing was written.
+    /// The topic is temporarily unavailable. Nothing was written.
     #[error("{0}")]
     Unavailable(String),
-    /// Nobody knows whether it was written.
-    #[error("it may have been written or not: {0}")]
+    /// The outcome of the write is unknown.
+    #[error("the write may or may not have succeeded: {0}")]
     Undecided(String),
 }
 
 impl SharedTopic {
-    /// Reads on from a bookmark. Everything that was acknowledged before is seen, whichever node wrote it.
+    /// Reads from a bookmark. The read sees every earlier acknowledged write from any node.
     ///
     /// # Errors
-    /// The leader can't be asked.
+    /// The leader is unavailable.
     pub async fn read(&self, from: Bookmark) -> Result<SharedRead, SharedTopicError> {
         let place = match self.place()? {
             None => {
-                // Another node may have made it a moment ago.
+                // Another node may have just created it.
                 let caught_up = self.metadata.quorum().catch_up().await;
                 caught_up.map_err(|error| self.unavailable(error))?;
                 self.place()?
@@ -116,8 +117,7 @@ impl SharedTopic {
             .map_err(|error| self.unavailable(error))?
     }
 
-    /// Appends a batch if the log ends at the bookmark. When this ends without an error, every in-sync
-    /// replica has it.
+    /// Appends a batch if the log ends at the bookmark. On success, every in-sync replica has it.
     ///
     /// # Errors
     /// See [`SharedTopicError`].
@@ -139,14 +139,14 @@ impl SharedTopic {
         wire::append_answer(answer).map_err(SharedTopicError::Undecided)?
     }
 
-    /// Makes the topic, compacted, if there is none.
+    /// Creates the topic, compacted, if it does not exist.
     ///
     /// # Errors
-    /// It can't be made now.
+    /// The topic cannot be created now.
     pub async fn create(&self) -> Result<(), SharedTopicError> {
         let image = self.metadata.image();
         let nodes = image.brokers().count();
-        // With fewer nodes in the cluster it has fewer replicas, as the coordinators' topics.
+        // A smaller cluster gives it fewer replicas, as for the coordinators' topics.
         let replicas = self.settings.now().settings.offsets_replication_factor(nodes).min(nodes).max(1);
         let assignments =
             automatic(&image, 0, 1, replicas).map_err(|refusal| self.unavailable(refusal.message))?;
@@ -164,20 +164,21 @@ impl SharedTopic {
                 self.audit.record(&self.audit.by_node(), [made]);
                 Ok(())
             }
-            // Another node was faster.
+            // Another node created it first.
             Some(error) if error.code() == ErrorCode::TopicAlreadyExists => Ok(()),
-            Some(error) => Err(self.unavailable(format!("it can't be created: {error}"))),
+            Some(error) => Err(self.unavailable(format!("failed to create it: {error}"))),
         }
     }
 
-    /// The topic's id and who leads it. `None` while there is no such topic.
+    /// Returns the topic's id and leader, or `None` if it does not exist.
     fn place(&self) -> Result<Option<(TopicId, NodeId)>, SharedTopicError> {
         let image = self.metadata.image();
         let Some(topic) = image.topic(self.name) else { return Ok(None) };
         let count = topic.partitions.len();
         let Some(partition) = topic.partitions.get(0).filter(|_| count == 1) else {
             return Err(SharedTopicError::Refused(format!(
-                "the topic {} has {count} partitions and must have one, so that its records have an order",
+                "topic {} has {count} partitions, but must have exactly one so that its records are \
+                 ordered",
                 self.name
             )));
         };
@@ -198,6 +199,6 @@ impl SharedTopic {
     }
 
     fn unavailable(&self, why: impl std::fmt::Display) -> SharedTopicError {
-        SharedTopicError::Unavailable(format!("the topic {} can't be used now: {why}", self.name))
+        SharedTopicError::Unavailable(format!("topic {} is unavailable: {why}", self.name))
     }
 }

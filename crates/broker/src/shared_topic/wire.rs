@@ -1,12 +1,12 @@
-//! What nodes send each other: a bookmark and what follows it, and answers that begin with what became of the
-//! call.
+//! The wire format of shared topic calls. A request is a bookmark and a payload, and a response starts with a status
+//! byte.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use chronik_base::Uuid;
 
 use super::{Bookmark, SharedRead, SharedTopicError};
 
-/// The beginnings of answers.
+/// The status bytes of responses.
 const DONE: u8 = 0;
 const MISSING: u8 = 1;
 const CHANGED: u8 = 2;
@@ -15,10 +15,10 @@ const REFUSED: u8 = 4;
 const UNAVAILABLE: u8 = 5;
 const UNDECIDED: u8 = 6;
 
-/// Bytes of a bookmark.
+/// The encoded size of a bookmark.
 const BOOKMARK_BYTES: usize = 16 + 4 + 8;
 
-/// A bookmark, and `rest` behind it.
+/// Encodes a bookmark followed by `rest`.
 pub(super) fn with_bookmark(bookmark: Bookmark, rest: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(BOOKMARK_BYTES + rest.len());
     put_bookmark(&mut bytes, bookmark);
@@ -26,7 +26,7 @@ pub(super) fn with_bookmark(bookmark: Bookmark, rest: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// The bookmark at the beginning, and what is behind it.
+/// Splits a payload into its bookmark and the rest.
 pub(super) fn bookmark(mut bytes: Bytes) -> Result<(Bookmark, Bytes), String> {
     let bookmark = get_bookmark(&mut bytes).map_err(|error| error.to_string())?;
     Ok((bookmark, bytes))
@@ -74,7 +74,7 @@ fn answer_error(error: &SharedTopicError) -> Bytes {
     [&[kind], text.as_bytes()].concat().into()
 }
 
-/// Reads an answer to a read. The outer error is about the answer itself.
+/// Decodes a read response. The outer error is a decoding failure.
 pub(super) fn read_answer(mut bytes: Bytes) -> Result<Result<SharedRead, SharedTopicError>, String> {
     let read = |bytes: &mut Bytes| {
         let at_end = bytes.try_get_u8()? != 0;
@@ -91,7 +91,7 @@ pub(super) fn read_answer(mut bytes: Bytes) -> Result<Result<SharedRead, SharedT
     }
 }
 
-/// Reads an answer to an append. The outer error is about the answer itself.
+/// Decodes an append response. The outer error is a decoding failure.
 pub(super) fn append_answer(mut bytes: Bytes) -> Result<Result<(), SharedTopicError>, String> {
     match first(&mut bytes)? {
         DONE => Ok(Ok(())),
@@ -110,7 +110,7 @@ fn error(kind: u8, text: &[u8]) -> Result<SharedTopicError, String> {
         REFUSED => Ok(SharedTopicError::Refused(text)),
         UNAVAILABLE => Ok(SharedTopicError::Unavailable(text)),
         UNDECIDED => Ok(SharedTopicError::Undecided(text)),
-        _ => Err(format!("the answer begins with {kind}, which is not known here")),
+        _ => Err(format!("unknown response status {kind}")),
     }
 }
 

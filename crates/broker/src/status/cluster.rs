@@ -1,5 +1,4 @@
-//! What this node knows of the cluster, for people and programs: `GET /v1/cluster/status` and
-//! `GET /v1/cluster/lag`.
+//! This node's view of the cluster, for `GET /v1/cluster/status` and `GET /v1/cluster/lag`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use crate::util::sync::Hold;
 /// How long the status shows a process that was rejected because its node id is in use.
 const CONFLICT_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
-/// What one walk over the metadata finds.
+/// The result of one pass over the metadata.
 #[derive(Debug, Default)]
 struct Survey {
     totals: Totals,
@@ -34,12 +33,12 @@ struct Survey {
     held: BTreeMap<NodeId, (u64, u64)>,
     /// The highest replication factor among each broker's partitions.
     replication_factor_max: BTreeMap<NodeId, u64>,
-    /// Partitions that are not as they should be, the worst first.
+    /// Unhealthy partitions, worst first.
     bad: Vec<PartitionStatus>,
     left_out: u64,
 }
 
-/// Looks at every partition.
+/// Examines every partition.
 fn survey(image: &Image) -> Survey {
     let mut survey = Survey::default();
     let mut bad = Vec::new();
@@ -62,7 +61,7 @@ fn survey(image: &Image) -> Survey {
             }
         }
     }
-    // The order of topics and partitions stays within each rank.
+    // The sort is stable, so topics and partitions keep their order within each rank.
     bad.sort_by_key(rank);
     survey.left_out = bad.len().saturating_sub(PARTITIONS_MAX) as u64;
     bad.truncate(PARTITIONS_MAX);
@@ -70,7 +69,7 @@ fn survey(image: &Image) -> Survey {
     survey
 }
 
-/// Whether nothing can be wrong with a partition, as nearly always: then there is no need to describe it.
+/// Returns whether a partition is certainly healthy. That is the common case, and needs no description.
 fn is_well(partition: &Decided, min_in_sync: usize) -> bool {
     let is_at_rest = partition.adding.is_empty() && partition.removing.is_empty();
     is_at_rest
@@ -79,14 +78,14 @@ fn is_well(partition: &Decided, min_in_sync: usize) -> bool {
         && all_in_sync(partition)
 }
 
-/// Whether every replica is in sync that isn't just being added.
+/// Returns whether every replica is in sync, apart from those being added.
 fn all_in_sync(partition: &Decided) -> bool {
     partition.replicas.iter().all(|id| partition.isr.contains(id) || partition.adding.contains(id))
 }
 
 const HEALTHY: u8 = 4;
 
-/// How bad a partition's state is; the worst is 0.
+/// Returns the severity rank of a partition's state. 0 is the worst.
 fn rank(state: &PartitionStatus) -> u8 {
     let faults =
         [state.is_offline(), state.is_under_min_isr(), state.is_under_replicated(), state.is_reassigning()];
@@ -135,7 +134,7 @@ fn state_of(topic: &Topic, index: i32, partition: &Decided, min_in_sync: usize) 
 }
 
 impl Status {
-    /// What this node knows of its cluster.
+    /// Returns this node's view of the cluster.
     pub(crate) fn cluster(&self) -> ClusterStatus {
         let image = self.metadata.image();
         let quorum = self.metadata.quorum().status();
@@ -149,7 +148,7 @@ impl Status {
                 chronik_config::Mode::RaftCluster => Mode::RaftCluster,
             },
             cluster_id: Some(image.cluster_id()).filter(|id| !id.is_zero()).map(|id| id.to_string()),
-            // The node's clock begins with the node.
+            // The monotonic clock starts with the node.
             uptime_ms: self.node.now_ms(),
             not_ready: self.not_ready(),
             storage: self.storage(),
@@ -167,8 +166,8 @@ impl Status {
         status.with_problems()
     }
 
-    /// The command line connects to the addresses in a status. So one from before the cluster was copied or moved
-    /// is replaced by the address that this node dials instead, or left empty.
+    /// Replaces each address from before the cluster was copied or moved with the one that this node dials, or leaves
+    /// it empty. The CLI connects to the addresses in a status.
     fn replace_former_addresses(&self, status: &mut ClusterStatus) {
         let dialled = |id| self.peers.address_of(id).unwrap_or_default();
         for broker in &mut status.brokers {
@@ -184,7 +183,7 @@ impl Status {
         }
     }
 
-    /// The topics that are wanted by their names, in the order of these.
+    /// Returns the topics whose names match the filter, sorted by name.
     pub(crate) fn topics(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<TopicSummary> {
         let image = self.metadata.image();
         let summary = |topic: &Arc<Topic>| {
@@ -235,9 +234,8 @@ impl Status {
         all
     }
 
-    /// The lag of the followers of partitions that this node leads: of one topic, or of all. Lists the
-    /// partitions that have a follower behind or out of sync, or with `all` every partition with followers;
-    /// `limit` of them at the most.
+    /// Returns the follower lag of the partitions that this node leads, for one topic or all. Lists at most `limit`
+    /// partitions: those with a lagging or out-of-sync follower or, with `all`, every one that has followers.
     pub(crate) fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport {
         let now_ms = self.node.now_ms();
         let mut report = LagReport { node_id: self.node.id, ..LagReport::default() };
@@ -330,7 +328,7 @@ fn metadata(quorum: &QuorumStatus, image: &Image) -> MetadataStatus {
     }
 }
 
-/// Why nothing can be decided, as far as this node sees.
+/// Describes why the metadata quorum is unavailable, as far as this node knows.
 fn without_leader(quorum: &QuorumStatus) -> String {
     let since = quorum.leaderless_ms.map(chronik_status::duration);
     let since =
@@ -372,7 +370,7 @@ fn brokers(quorum: &QuorumStatus, image: &Image, survey: &Survey) -> Vec<BrokerS
     brokers.collect()
 }
 
-/// The followers of a partition that this node leads, by id; none where it does not.
+/// Returns a partition's followers by id. The list is empty if this node is not the leader.
 pub(super) fn followers(partition: &Partition, now_ms: u64) -> Vec<FollowerLag> {
     let lag = partition.lag(now_ms);
     if lag.is_empty() {
@@ -399,13 +397,13 @@ pub(super) fn followers(partition: &Partition, now_ms: u64) -> Vec<FollowerLag> 
     followers
 }
 
-/// The average size of a record. A lag in bytes is estimated from it.
+/// Returns the average record size, from which the lag in bytes is estimated.
 fn record_bytes(log: &PartitionLog) -> f64 {
     let records = log.log_end_offset().saturating_sub(log.log_start_offset()).max(1);
     log.size() as f64 / records as f64
 }
 
-/// Why a follower is behind, as far as its leader sees.
+/// Returns why a follower is lagging, as far as its leader knows.
 fn cause(state: MemberState, records: u64, in_sync: bool) -> Option<&'static str> {
     match state {
         MemberState::NeverSubscribed => Some("not subscribed"),
@@ -414,7 +412,7 @@ fn cause(state: MemberState, records: u64, in_sync: bool) -> Option<&'static str
         MemberState::Unable => Some("its disk takes no writes"),
         MemberState::CatchingUp if !in_sync => Some("catching up"),
         MemberState::CatchingUp | MemberState::CaughtUp if !in_sync && records == 0 => {
-            Some("waits to be taken into the in-sync replicas")
+            Some("caught up, waiting to join the ISR")
         }
         MemberState::CatchingUp | MemberState::CaughtUp => None,
     }
@@ -427,7 +425,7 @@ fn add(total: &mut FollowerTotal, follower: &FollowerLag, leader: NodeId) {
     total.in_sync += u64::from(follower.in_sync);
     total.lag_records = total.lag_records.saturating_add(follower.lag_records);
     total.lag_bytes = total.lag_bytes.saturating_add(follower.lag_bytes);
-    // The cause is taken from the partition that is behind for longest.
+    // The cause is taken from the partition that has lagged longest.
     if total.cause.is_none() || follower.lag_ms > total.lag_ms_max && follower.cause.is_some() {
         total.cause.clone_from(&follower.cause);
     }

@@ -1,9 +1,8 @@
-//! The cluster's part of the metrics page: partitions that are not as they should be, followers and how far
-//! they are behind, connections to other nodes, and the metadata's quorum.
+//! Cluster metrics: unhealthy partitions, follower lag, peer connections and the metadata quorum.
 //!
-//! What is counted by partition is told by the partition's leader, so that the sum over all nodes counts each
-//! once. Lines for each partition, and for each follower of one, are limited (`metrics.partitions.max`);
-//! where there are more followers, those that are furthest behind are shown, and the rest is counted.
+//! Partition counts are reported by each partition's leader, so that the sum over all nodes counts each once.
+//! Per-partition and per-follower series are limited by `metrics.partitions.max`. Beyond that, the followers with the
+//! most lag are reported, and the rest are counted.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use super::cluster::followers;
 use crate::metric_families as families;
 use crate::replicas::Partition;
 
-/// Appends the figures to the page.
+/// Writes the metrics.
 pub(crate) fn write(status: &Status, page: &mut Page) {
     let image = status.metadata.image();
     write_partitions(status.node.id, &image, page);
@@ -75,7 +74,7 @@ fn write_partitions(node: NodeId, image: &Image, page: &mut Page) {
     page.value(&families::UNCLEAN_ELECTIONS, tally.unclean);
 }
 
-/// What is told of each partition that is led here.
+/// Writes the per-partition series of the partitions that this node leads.
 fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut Page) {
     let shown = || led.iter().take(most).map(|partition| (partition, partition.index.to_string()));
     let mut each = |family: &Family, value: &dyn Fn(&Partition) -> Option<f64>| {
@@ -143,7 +142,7 @@ fn write_peers(status: &Status, page: &mut Page) {
             received.push((labels.clone(), bytes_received as f64));
             sent.push((labels, bytes_sent as f64));
         };
-        // Over the connection that it makes, a node follows; over the one that the other makes, it leads.
+        // A node follows over its outbound connection, and leads over the inbound one.
         add("following", peer.received_bytes, peer.sent_bytes);
         if let Some(inbound) = &peer.inbound {
             add("leading", inbound.received_bytes, inbound.sent_bytes);

@@ -1,4 +1,4 @@
-//! What the node tells of itself and of its cluster: to people, to programs, and on the metrics page.
+//! Node and cluster status, for operators, tools and metrics.
 
 mod cluster;
 mod metrics;
@@ -18,14 +18,14 @@ use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
 use crate::util::sync::Hold;
 
-/// See the module's documentation.
+/// Reports the status of the node and its cluster.
 pub(crate) struct Status {
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
     replicas: Arc<Replicas>,
     peers: Peers,
-    /// Why nodes that are to follow this one do not, by address, and since when on the monotonic clock.
+    /// Why configured followers are not following, by address, and since when on the monotonic clock.
     follower_problems: Mutex<BTreeMap<String, (String, u64)>>,
 }
 
@@ -40,7 +40,7 @@ impl Status {
         Self { node, settings, metadata, replicas, peers, follower_problems: Mutex::default() }
     }
 
-    /// Why this node doesn't serve, or not everything; `None` when it does.
+    /// Returns why this node is not fully ready, or `None` if it is.
     pub(crate) fn not_ready(&self) -> Option<String> {
         if self.node.is_closing() {
             return Some("the node is shutting down".to_owned());
@@ -48,14 +48,15 @@ impl Status {
         match self.replicas.storage.state() {
             None | Some(StorageState::Writable) => self.metadata.quorum().not_ready(),
             Some(StorageState::Full) => Some(format!(
-                "the disk is full ({}): writes are refused, reads go on; consumer groups can start, rebalance and commit only until the remaining space is used up",
+                "the disk is full ({}): writes are rejected, reads continue; consumer groups can start, \
+                 rebalance and commit only until the remaining space is used up",
                 self.replicas.shortage()
             )),
             Some(StorageState::Poisoned(error)) => Some(format!("storage failed: {error}")),
         }
     }
 
-    /// The state of this node's disk and logs.
+    /// Returns the state of this node's disk and logs.
     fn storage(&self) -> StorageStatus {
         let remedy = match self.replicas.storage.state() {
             None | Some(StorageState::Writable) => None,
@@ -96,8 +97,8 @@ impl Status {
         status
     }
 
-    /// Notes why the node at `address`, which is to follow this one (`replication.followers`), does not;
-    /// `None` if it does.
+    /// Records why the configured follower at `address` (`replication.followers`) is not following. `None` clears the
+    /// problem.
     pub(crate) fn set_follower_problem(&self, address: &str, problem: Option<String>) {
         let mut problems = self.follower_problems.hold();
         let Some(problem) = problem else {
@@ -109,7 +110,7 @@ impl Status {
         }
     }
 
-    /// Writes the cluster's part of the metrics page.
+    /// Writes the cluster metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         metrics::write(self, page);
     }

@@ -19,7 +19,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 4;
 
 impl Status {
-    /// Why this node is not in sync; `None` if it is. The probe is public, so the reason names no topic.
+    /// Returns why this node is not in sync, or `None` if it is. The probe is public, so the reason names no topic.
     pub(crate) async fn not_in_sync(&self) -> Option<String> {
         if let Some(reason) = self.not_ready() {
             return Some(reason);
@@ -43,7 +43,7 @@ impl Status {
         hosted.any(|partition| partition.log.offline().is_some()).then(|| "a log is offline".to_owned())
     }
 
-    /// Whether `node`, or else this node, can stop without making a partition or the metadata unavailable.
+    /// Checks whether `node`, or else this node, can stop without making a partition or the metadata unavailable.
     pub(crate) async fn check_stop(&self, node: Option<NodeId>) -> StopCheck {
         let node = node.unwrap_or(self.node.id);
         let reasons = match self.catch_up().await {
@@ -70,7 +70,7 @@ impl Status {
         match tokio::time::timeout(CATCH_UP_TIMEOUT, self.metadata.quorum().catch_up()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(format!(
-                "node {} can't reach a metadata leader, so its metadata may be stale",
+                "node {} cannot reach a metadata leader, so its metadata may be stale",
                 self.node.id
             )),
         }
@@ -88,7 +88,7 @@ fn replicas_out_of_sync(image: &Image, node: NodeId) -> u64 {
     behind.count() as u64
 }
 
-/// What stopping `node` would break, if only the `live` brokers can be relied on.
+/// Returns what stopping `node` would break, if only the `live` brokers can be relied on.
 fn reasons_not_to_stop(
     image: &Image,
     voters: &[NodeId],

@@ -1,4 +1,4 @@
-//! Records of the transactions topic as bytes, in Kafka's own layout, so that Kafka's tools can read them.
+//! Encodes the records of the transaction state topic in Kafka's format, so that Kafka's tools can read them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::util::text::{arc, text};
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 
-/// Key and value; without a value it is a tombstone.
+/// Encodes the key and value. A missing value is a tombstone.
 pub(super) fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {
     let key = TransactionLogKey { transactional_id: text(&record.transactional_id) };
     let value = record.value.as_ref().map(|value| encode_payload(&value_of(value), VALUE_VERSION));
@@ -38,7 +38,7 @@ fn value_of(value: &TransactionValue) -> TransactionLogValue {
         producer_epoch: value.producer_epoch,
         transaction_timeout_ms: value.timeout_ms,
         transaction_status: value.state.code(),
-        // Kafka writes null where there can be none.
+        // Kafka writes null in the state that cannot have partitions.
         transaction_partitions: (value.state != TransactionState::Empty).then(|| partitions.collect()),
         last_update_timestamp: value.updated_ms,
         start_timestamp: value.started_ms,
@@ -47,7 +47,7 @@ fn value_of(value: &TransactionValue) -> TransactionLogValue {
     }
 }
 
-/// The record of a key and value; `None` for keys and states that are not known here.
+/// Decodes a record. Returns `None` for unknown key types and states.
 pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<TransactionRecord>, DecodeError> {
     if payload_version(&key)? != KEY_VERSION {
         return Ok(None);

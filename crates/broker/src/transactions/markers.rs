@@ -1,4 +1,4 @@
-//! Markers: how a transaction ends in the partitions that it wrote to.
+//! Writes transaction markers to the partitions of a transaction.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -24,32 +24,32 @@ use crate::node_calls::WRITE_MARKERS;
 use crate::replicas::{ProduceWait, Replicas, Settled, TransactionMarker};
 use crate::util::text::{arc, text};
 
-/// The version of WriteTxnMarkers in which nodes ask each other.
+/// The WriteTxnMarkers version used between nodes.
 const VERSION: i16 = 2;
-/// How long a partition's leader has, before it is asked again.
+/// How long a partition's leader may take before the call is retried.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A write of markers is given up after so long, in milliseconds, and begun again by who wants it.
+/// The timeout for a marker write, in milliseconds. The requester then retries.
 const WRITE_TIMEOUT_MS: i32 = 5_000;
-/// After a failure it is tried again, first after this long, then after twice as long each time.
+/// The initial backoff after a failure. It doubles with each retry.
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_MOST: Duration = Duration::from_millis(500);
 
-/// One end of one transaction.
+/// The completion of one transaction.
 pub(super) struct Ending {
     pub(super) shard: Arc<Shard<TransactionalIds>>,
     pub(super) id: EndingId,
     pub(super) marker: Marker,
 }
 
-/// What a leader says of each partition that it was asked for.
+/// A leader's result for each requested partition.
 type Answer = Vec<(TopicPartition, ErrorCode)>;
 
 impl Ending {
-    /// Has the marker written until every partition has it, or this node no longer coordinates the
-    /// transaction: then another one goes on.
+    /// Writes the marker until every partition has it, or until this node stops coordinating the transaction and its
+    /// successor takes over.
     ///
-    /// A leader that fails is asked again, or its successor is, while others are still waited for. A partition
-    /// is in one call at a time, so there are never more calls than partitions.
+    /// A failed call is retried, possibly on a new leader, while other calls are still pending. A partition is in one
+    /// call at a time, so there are never more calls than partitions.
     pub(super) async fn write(self, transactions: Weak<Transactions>, partitions: Vec<TopicPartition>) {
         let mut calls = JoinSet::new();
         let mut left = partitions;
@@ -64,12 +64,12 @@ impl Ending {
             left = self.take_answers(&transactions, &mut calls, pause).await;
             pause = (pause * 2).min(RETRY_MOST);
         }
-        // A marker that this node has begun to write has to be told to its groups as well.
+        // A marker write that this node has started must still be delivered to its group coordinators.
         calls.detach_all();
     }
 
-    /// Takes the leaders' answers until every partition has the marker, or until `pause` after the first
-    /// failure. Returns the partitions to ask for again.
+    /// Collects the leaders' results until every partition has the marker, or until `pause` after the first failure.
+    /// Returns the partitions to retry.
     async fn take_answers(
         &self,
         transactions: &Weak<Transactions>,
@@ -89,11 +89,11 @@ impl Ending {
             let mut marked = Vec::new();
             for (partition, error) in answer {
                 match error {
-                    // Whoever has a later epoch there began after this transaction was over.
+                    // A producer with a later epoch there started after this transaction ended.
                     ErrorCode::None | ErrorCode::InvalidProducerEpoch => marked.push(partition),
                     _ if is_gone(&transactions, &partition) => marked.push(partition),
-                    // One that knows a later coordinator must not keep others waiting: if there is one, this node
-                    // will hear of it.
+                    // A leader that knows a later coordinator must not block the others. If there is one, this node
+                    // will learn of it.
                     _ => failed.push(partition),
                 }
             }
@@ -107,7 +107,7 @@ impl Ending {
         }
     }
 
-    /// Asks each partition's leader for the marker.
+    /// Sends the marker to each partition's leader.
     fn ask_leaders(
         &self,
         transactions: &Arc<Transactions>,
@@ -144,7 +144,7 @@ impl Ending {
     }
 }
 
-/// True if there is no such partition any more.
+/// Returns whether the partition no longer exists.
 fn is_gone(transactions: &Transactions, partition: &TopicPartition) -> bool {
     transactions.metadata.image().partition(&partition.topic, partition.partition).is_none()
 }
@@ -177,13 +177,13 @@ async fn ask(
     let is_dead = |image: &Image| image.broker(leader).is_none_or(|broker| broker.fenced);
     let answer = tokio::select! {
         biased;
-        () = transactions.metadata.quorum().wait_for(is_dead) => Err("it is taken for dead".to_owned()),
+        () = transactions.metadata.quorum().wait_for(is_dead) => Err("the leader is fenced".to_owned()),
         answer = transactions.kind.peers.call(leader, WRITE_MARKERS, payload, CALL_TIMEOUT) => {
             answer.map_err(|error| error.to_string())
         }
     };
     let codes = answer.map(codes_of).unwrap_or_else(|problem| {
-        tracing::debug!(leader, "markers are not written yet: {problem}");
+        tracing::debug!(leader, error = %problem, "failed to write transaction markers; retrying");
         BTreeMap::new()
     });
     let code_of = |p: &TopicPartition| codes.get(p).copied().unwrap_or(ErrorCode::LeaderNotAvailable);
@@ -203,8 +203,8 @@ fn codes_of(answer: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
     partitions.collect()
 }
 
-/// Writes a marker into partitions that this node leads. Ends when no in-sync replica can lose it any more,
-/// with an error for each partition.
+/// Writes a marker to partitions that this node leads. Completes once it is durable on every in-sync replica, with an
+/// error code per partition.
 pub(crate) async fn write_markers(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
@@ -218,7 +218,7 @@ pub(crate) async fn write_markers(
         let topic = replicas.topics.by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
         match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
             Ok(found) => {
-                // An error is in the share.
+                // An error is reported through the share.
                 if let Ok(Some(_)) = found.append_marker(marker, share, time) {
                     replicas.on_marker(&found);
                 }

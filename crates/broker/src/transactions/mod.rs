@@ -1,9 +1,7 @@
-//! Transactions: coordinators of transactional ids, which live in `__transaction_state`, and what partitions
-//! need of them.
+//! Transaction coordinators, which store their state in `__transaction_state`, and their interaction with partitions.
 //!
-//! A partition's leader asks the coordinator before a transaction writes there for the first time
-//! (`openings.rs`), and the coordinator has every partition end the transaction (`markers.rs`). Both may be on
-//! any node.
+//! A partition's leader verifies a transaction with its coordinator before the first write (`verification.rs`). The
+//! coordinator ends the transaction by writing a marker to every partition (`markers.rs`). Each may be on any node.
 
 mod codec;
 mod markers;
@@ -34,13 +32,13 @@ pub(crate) use markers::write_markers;
 use openings::Openings;
 pub(crate) use openings::{Opened, Opening};
 
-/// The feature that every node must have before there are transactions.
+/// The feature that every node must support before transactions are enabled.
 const FEATURE: &str = "transaction.version";
 
-/// The coordinators of transactions on this node.
+/// The transaction coordinators on this node.
 pub(crate) type Transactions = Coordinators<TransactionalIds>;
 
-/// What the coordinators of transactions have in common.
+/// The state shared by the transaction coordinators.
 pub(crate) struct TransactionalIds {
     config: TransactionConfig,
     peers: Peers,
@@ -76,12 +74,12 @@ impl TransactionalIds {
 }
 
 impl Transactions {
-    /// Whether there can be transactions: every node of the cluster has to know them.
+    /// Returns whether transactions are enabled, which requires support on every node.
     pub(crate) fn are_served(&self) -> bool {
         self.metadata.image().brokers().all(|broker| broker.supports(FEATURE) >= 1)
     }
 
-    /// Appends the figures to the page.
+    /// Writes the metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let mut states = TransactionState::ALL.map(|state| (state, 0usize));
         let mut oldest = None;
@@ -100,7 +98,7 @@ impl Transactions {
         page.value(&families::TRANSACTIONS_TIMED_OUT, self.kind.timed_out.get());
     }
 
-    /// The node that coordinates a transactional id, if there is one at the moment.
+    /// Returns the current coordinator of a transactional id, if any.
     fn coordinator(&self, transactional_id: &str) -> Option<NodeId> {
         let partition = self.partition_of(transactional_id)?;
         let image = self.metadata.image();
@@ -123,7 +121,7 @@ impl Kind for TransactionalIds {
 
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic {
         let replicas = settings.now().settings.transactions_replication_factor(nodes);
-        // With one replica less, transactions go on.
+        // Transactions must survive the loss of one replica.
         let in_sync = usize::try_from(settings.fixed.transaction_state_log_min_isr).unwrap_or(1);
         let in_sync = in_sync.min(replicas.min(nodes).saturating_sub(1)).max(1);
         InternalTopic {
@@ -236,22 +234,19 @@ impl Kind for TransactionalIds {
             TransactionAction::TimedOut { transactional_id, started_ms, timeout_ms } => {
                 transactions.kind.timed_out.inc();
                 let age_ms = transactions.node.wall_ms().saturating_sub(started_ms);
-                // Ids are the clients' own texts: as literals, so that they can't look like a line of the log.
-                tracing::info!(
-                    transactional_id = ?transactional_id,
-                    "a transaction is aborted: it is open for {age_ms} ms, and its timeout is {timeout_ms} ms"
-                );
+                // Clients control the ids. Quote them to prevent log injection.
+                tracing::info!(transactional_id = ?transactional_id, age_ms, timeout_ms, "aborting transaction that exceeded its timeout");
             }
             TransactionAction::LimitExceeded(exceeded) => {
                 transactions.kind.groups.kind.limits.report(&exceeded, transactions.node.now_ms());
             }
-            // These are no other actions: see `todo`.
+            // The shard executes these: see `todo`.
             TransactionAction::Reply { .. } | TransactionAction::Persist { .. } => {}
         }
     }
 }
 
-/// The error for clients while no producer ids can be had: they ask again.
+/// Maps a producer id allocation failure to an error that clients retry.
 pub(crate) fn for_clients(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::RequestTimedOut | ErrorCode::NotController | ErrorCode::BrokerNotAvailable => {

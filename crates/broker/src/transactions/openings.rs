@@ -1,5 +1,5 @@
-//! Transactions open in a partition: its leader asks the coordinator before it appends the first batch
-//! (KIP-890). What the producer sends on meanwhile waits as well, so that its batches stay in order.
+//! Transaction verification (KIP-890): a partition's leader checks with the coordinator before it appends a
+//! transaction's first batch. The producer's later batches wait too, to stay in order.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -24,24 +24,24 @@ use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, Produce
 use crate::util::sync::Hold;
 use crate::util::text::{arc, text};
 
-/// The version of AddPartitionsToTxn in which nodes ask each other.
+/// The AddPartitionsToTxn version used between nodes.
 const VERSION: i16 = 5;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pauses, in milliseconds, after which a coordinator is asked again that was just moving to another node.
+/// The backoffs, in milliseconds, for retrying a coordinator that is moving to another node.
 const MOVING_MS: [u64; 7] = [5, 10, 20, 40, 80, 160, 320];
 
-/// What became of an append, for who answers the producer.
+/// The result of an append, for the producer's response.
 pub(crate) type Opened = Arc<Mutex<Option<Result<Appended, PartitionAppendError>>>>;
 
-/// A batch of a transaction, on its way into a partition.
+/// A transactional batch that is about to be appended.
 pub(crate) struct Opening {
     pub(crate) transactional_id: Arc<str>,
-    /// Whether the partition joins the transaction by this; else it must have joined before.
+    /// Whether this batch adds the partition to the transaction. Otherwise it must have been added already.
     pub(crate) joins: bool,
     pub(crate) producer: ProducerIdAndEpoch,
     pub(crate) partition: Arc<Partition>,
     pub(crate) batch: Bytes,
-    /// Records in it.
+    /// The record count.
     pub(crate) count: usize,
     pub(crate) acks: Acks,
     pub(crate) share: ProduceShare,
@@ -49,8 +49,8 @@ pub(crate) struct Opening {
     pub(crate) opened: Opened,
 }
 
-/// Batches that wait for a coordinator, by question, in their order. The answer to one question, if it comes
-/// late, says nothing about what began after a marker: that is another transaction.
+/// The batches that wait for a coordinator, in order, by verification. A late result does not apply to batches that
+/// arrived after a marker, since those belong to another transaction.
 #[derive(Default)]
 pub(super) struct Openings {
     waiting: Mutex<HashMap<Verification, Vec<Opening>>>,
@@ -61,7 +61,7 @@ pub(super) struct Openings {
 type Verification = (VerificationGuard, Arc<str>);
 
 impl Opening {
-    /// Appends the batch. The error, if any, is in `opened` and in the share.
+    /// Appends the batch. An error is reported through `opened` and the share.
     fn append(self, transactions: &Transactions, guard: Option<VerificationGuard>) {
         let size = self.batch.len();
         let (partition, acks) = (&self.partition, self.acks);
@@ -91,17 +91,17 @@ impl Opening {
     }
 }
 
-/// Appends, and says what became of it. True if it was appended. The batch may be acknowledged before `append`
-/// returns: who answers the producer then waits for the lock, and does not take it that there is nothing to say.
+/// Appends and stores the result. Returns whether the batch was appended. It may be acknowledged before `append`
+/// returns, so the lock makes the response wait for the result instead of finding none.
 fn tell(opened: &Opened, append: impl FnOnce() -> Result<Appended, PartitionAppendError>) -> bool {
     let mut opened = opened.hold();
     opened.insert(append()).is_ok()
 }
 
 impl Transactions {
-    /// Appends a batch of a transaction, at once or when the coordinator has said that it may.
+    /// Appends a transactional batch, immediately or after verification.
     pub(crate) fn open(self: &Arc<Self>, opening: Opening) {
-        // Don't wait for a coordinator that can't be reached.
+        // Do not wait for an unreachable coordinator.
         if opening.time.is_cut_off && opening.partition.is_stalled(opening.time.now_ms) {
             return opening.append(self, None);
         }
@@ -141,14 +141,14 @@ impl Transactions {
         });
     }
 
-    /// Appends or refuses the batches that wait for a question. The first `asked` of them were there when it was
-    /// asked. False if it has to be asked again for the others.
+    /// Appends or rejects the batches that wait for a verification. The first `asked` of them were queued when it
+    /// started. Returns false if the others need another verification.
     fn end_question(&self, verification: &Verification, asked: usize, joined: Result<(), ErrorCode>) -> bool {
-        // What comes meanwhile has to come after these.
+        // Batches that arrive meanwhile must come after these.
         let mut waiting = self.kind.openings.waiting.hold();
         let mut openings = waiting.remove(verification).unwrap_or_default();
-        // The question may have been about a late batch of the transaction before, and the partition has joined
-        // the next one since.
+        // The verification may have been for a late batch of the previous transaction, and the partition may have
+        // joined the next one since.
         let is_over = joined != Err(ErrorCode::TransactionAbortable) || openings.len() <= asked;
         if !is_over {
             waiting.insert(verification.clone(), openings.split_off(asked));
@@ -163,8 +163,8 @@ impl Transactions {
         is_over
     }
 
-    /// Has partitions join a transaction, or asks whether they did, wherever its coordinator is. Errors are
-    /// those that a producer understands in an answer to Produce.
+    /// Adds partitions to a transaction or verifies that they were added, with a coordinator on any node. Errors are
+    /// mapped to those of a Produce response.
     pub(crate) async fn join(
         self: &Arc<Self>,
         request: AddPartitionsRequest,
@@ -173,7 +173,7 @@ impl Transactions {
         let (began, mut pauses) = (Instant::now(), MOVING_MS.into_iter());
         let joined = loop {
             let joined = self.ask_coordinator(&request, joins).await;
-            // A producer that is told so would try again, too, and wait for much longer before it does.
+            // The producer would also retry after this error, but with a much longer backoff.
             let is_moving =
                 matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
                     && self.has_topic()
@@ -186,11 +186,11 @@ impl Transactions {
             }
         };
         joined.map_err(|error| match error {
-            // Producers try again after these, and take others for final.
+            // Producers retry after these errors, and treat others as fatal.
             ErrorCode::CoordinatorNotAvailable
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::NotCoordinator
-            // The coordinator's node has yet to hear of the partition, which is here.
+            // The coordinator's node does not know this local partition yet.
             | ErrorCode::UnknownTopicOrPartition => ErrorCode::NotEnoughReplicas,
             ErrorCode::ConcurrentTransactions if !joins => ErrorCode::NotEnoughReplicas,
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -198,7 +198,7 @@ impl Transactions {
         })
     }
 
-    /// Asks the node once that is the coordinator by the metadata.
+    /// Sends one request to the coordinator that the metadata names.
     async fn ask_coordinator(
         self: &Arc<Self>,
         request: &AddPartitionsRequest,
@@ -212,7 +212,7 @@ impl Transactions {
                 match self.kind.peers.call(node, JOIN_TRANSACTION, payload, CALL_TIMEOUT).await {
                     Ok(answer) => error_of(answer),
                     Err(error) => {
-                        tracing::debug!(node, "a transaction's coordinator does not answer: {error}");
+                        tracing::debug!(node, %error, "call to transaction coordinator failed");
                         Err(ErrorCode::CoordinatorNotAvailable)
                     }
                 }
@@ -256,7 +256,7 @@ fn question(request: &AddPartitionsRequest, joins: bool) -> AddPartitionsToTxnRe
     AddPartitionsToTxnRequest { transactions: vec![transaction], ..AddPartitionsToTxnRequest::default() }
 }
 
-/// The first error of an answer.
+/// Returns the first error of a response.
 fn error_of(answer: Bytes) -> Result<(), ErrorCode> {
     let (_, response) = decode_payload::<AddPartitionsToTxnResponse>(answer)
         .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;

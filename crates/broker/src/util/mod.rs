@@ -1,4 +1,4 @@
-//! Small tools that every part may use.
+//! Small utilities for all components.
 
 pub(crate) mod random;
 pub(crate) mod rate_limit;

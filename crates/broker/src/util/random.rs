@@ -1,20 +1,19 @@
-//! Random identifiers. The operating system seeds them; nothing here is a secret.
+//! Random identifiers, seeded by the operating system. They are not suitable as secrets.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 
 use chronik_base::Uuid;
 
-/// A random number: the standard library's per-instance hash keys, which the operating system's generator
-/// seeds.
+/// Returns a random number, derived from the standard library's OS-seeded hash keys.
 pub(crate) fn u64() -> u64 {
     let mut hasher = RandomState::new().build_hasher();
     hasher.write_u8(0);
     hasher.finish()
 }
 
-/// A random identifier that is none of the reserved ones. Its text does not begin with a dash, which command
-/// lines would take for an option.
+/// Returns a random, non-reserved UUID. Its text never starts with a dash, which command lines would parse as an
+/// option.
 pub fn uuid() -> Uuid {
     loop {
         let mut bytes = [0; 16];

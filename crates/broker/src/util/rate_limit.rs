@@ -1,4 +1,4 @@
-//! Log lines that hostile or broken clients can cause without end come at most every few seconds.
+//! Rate limits for log lines that hostile or broken clients can trigger indefinitely.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,16 +7,16 @@ use crate::util::sync::Hold;
 
 const INTERVAL_MS: u64 = 5_000;
 
-/// Lets one line through each five seconds and counts the others.
+/// Allows one line per five seconds, and counts the suppressed ones.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit {
-    /// When the next line may come, on the monotonic clock; 0 is "at once".
+    /// When the next line is allowed, on the monotonic clock. 0 means immediately.
     next_ms: AtomicU64,
     suppressed: AtomicU64,
 }
 
 impl RateLimit {
-    /// If a line may be written now: how many were left out since the last one.
+    /// If a line is allowed now, returns how many were suppressed since the last one.
     pub(crate) fn allow(&self, now_ms: u64) -> Option<u64> {
         let next = self.next_ms.load(Ordering::Relaxed);
         let claimed = now_ms >= next
@@ -32,7 +32,7 @@ impl RateLimit {
     }
 }
 
-/// Lets some lines through in each five seconds and counts the others: where each line says something else.
+/// Allows a burst of lines per five seconds, and counts the suppressed ones. For lines whose contents differ.
 #[derive(Debug)]
 pub(crate) struct BurstLimit {
     most: u64,
@@ -41,19 +41,19 @@ pub(crate) struct BurstLimit {
 
 #[derive(Debug, Default)]
 struct Burst {
-    /// When the next one begins, on the monotonic clock.
+    /// When the next burst starts, on the monotonic clock.
     next_ms: u64,
     lines: u64,
     suppressed: u64,
 }
 
 impl BurstLimit {
-    /// At most `most` lines at a time.
+    /// Creates a limit of `most` lines per burst.
     pub(crate) fn new(most: u64) -> Self {
         Self { most, burst: Mutex::default() }
     }
 
-    /// If a line may be written now: how many were left out since the last one.
+    /// If a line is allowed now, returns how many were suppressed since the last one.
     pub(crate) fn allow(&self, now_ms: u64) -> Option<u64> {
         let mut burst = self.burst.hold();
         if now_ms >= burst.next_ms {

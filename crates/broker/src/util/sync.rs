@@ -1,4 +1,4 @@
-//! Small pieces for waiting and for locks that a panic elsewhere doesn't take down with it.
+//! Synchronization helpers: a waker slot, and locks that ignore poisoning.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
@@ -17,7 +17,7 @@ impl<T> Hold<T> for Mutex<T> {
     }
 }
 
-/// The same for locks with many readers.
+/// Locks a reader-writer lock without poisoning.
 pub(crate) trait Share<T> {
     fn shared(&self) -> impl Deref<Target = T>;
     fn exclusive(&self) -> impl DerefMut<Target = T>;
@@ -43,12 +43,12 @@ impl<T> Share<T> for ShardedLock<T> {
     }
 }
 
-/// The waker of the one task that waits for something.
+/// The waker of a single waiting task.
 #[derive(Debug, Default)]
 pub(crate) struct WakerSlot(Mutex<Option<Waker>>);
 
 impl WakerSlot {
-    /// Remembers whom to wake. The caller looks at its condition again afterwards.
+    /// Stores the waker. The caller must recheck its condition afterwards.
     pub(crate) fn set(&self, waker: &Waker) {
         let mut slot = self.0.hold();
         match &mut *slot {
@@ -57,7 +57,7 @@ impl WakerSlot {
         }
     }
 
-    /// Takes whom to wake.
+    /// Takes the waker.
     pub(crate) fn take(&self) -> Option<Waker> {
         self.0.hold().take()
     }

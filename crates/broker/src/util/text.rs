@@ -1,16 +1,16 @@
-//! Texts between the protocol, which shares them with a request's frame, and the coordinators, which keep
+//! Converts strings between the protocol, which borrows them from a request's frame, and the coordinators, which own
 //! them.
 
 use std::sync::Arc;
 
 use chronik_protocol::Str;
 
-/// A text of a request, to be kept.
+/// Copies a request string for storage.
 pub(crate) fn arc(text: &str) -> Arc<str> {
     Arc::from(text)
 }
 
-/// A text that was kept, for an answer.
+/// Copies a stored string for a response.
 pub(crate) fn text(text: &str) -> Str {
     Str::from(text)
 }
