@@ -17,11 +17,11 @@ use chronik_records::{BatchBuilder, BatchOptions, validate_produce};
 use tokio::task::JoinHandle;
 
 use crate::administration::automatic;
-use crate::audit::{Audit, Change, Packed};
+use crate::audit::{Audit, AuditEntry, EncodedAuditRecord};
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::node_calls::APPEND_AUDIT;
-use crate::replicas::{Acks, ProduceWait, Replicas, Settled};
+use crate::replicas::{Acks, ProduceCompletion, ProduceWait, Replicas};
 use crate::settings::NodeSettings;
 use crate::util::random;
 use crate::util::rate_limit::RateLimit;
@@ -98,7 +98,7 @@ impl AuditTopic {
         }
     }
 
-    async fn write(&self, name: &str, records: &[Packed]) -> Result<(), String> {
+    async fn write(&self, name: &str, records: &[EncodedAuditRecord]) -> Result<(), String> {
         let (index, leader) = match self.place(name) {
             Some(place) => place,
             None => {
@@ -163,7 +163,7 @@ impl AuditTopic {
         match error {
             None => {
                 let what = format!("partitions=1, replicas={replicas}");
-                let made = Change::new(Operation::Create, ResourceKind::Topic, name, 0, what);
+                let made = AuditEntry::new(Operation::Create, ResourceKind::Topic, name, 0, what);
                 self.audit.record(&self.audit.by_node(), [made]);
                 Ok(())
             }
@@ -174,7 +174,7 @@ impl AuditTopic {
     }
 }
 
-fn batch(records: &[Packed]) -> Result<Bytes, String> {
+fn batch(records: &[EncodedAuditRecord]) -> Result<Bytes, String> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     for record in records {
         batch.append(record.time, None, Some(&record.json), &[]).map_err(|error| error.to_string())?;
@@ -215,7 +215,7 @@ async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Re
     replicas.request_flush();
     replicas.write();
     if !wait.opened() {
-        Settled(wait.clone()).await;
+        ProduceCompletion(wait.clone()).await;
     }
     let error = wait.error(0);
     if error.is_ok() { Ok(()) } else { Err(refused(error)) }

@@ -20,10 +20,11 @@ use chronik_status::{
 };
 
 use crate::access::{
-    Access, Administrator, Admitted, ConnectionContext, HttpAsker, Listener, Passwords, Proofs, Unwelcome,
+    Access, Administrator, AdmittedClient, ConnectionContext, CredentialSources, HttpAsker, Listener,
+    Passwords, Unwelcome,
 };
 use crate::administration::Administration;
-use crate::audit::{Audit, Change, HttpChange};
+use crate::audit::{Audit, AuditEntry, HttpChange};
 use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
 use crate::cluster::{Cluster, ClusterOptions};
@@ -34,14 +35,14 @@ use crate::node::Node;
 use crate::on_behalf::OnBehalf;
 use crate::outcome::Outcome;
 use crate::parts::Parts;
-use crate::peer_ear::PeerEar;
-use crate::producers::Producers;
-use crate::quotas::Quotas;
+use crate::peer_handler::PeerEar;
+use crate::producers::ProducerIdAllocator;
+use crate::quotas::QuotaManager;
 use crate::replicas::{OpenLog, Replicas, Traffic};
 use crate::requests::{Requests, TraceSink};
 use crate::settings::NodeSettings;
 use crate::shared_topic::SharedTopic;
-use crate::status::Status;
+use crate::status::StatusReporter;
 use crate::tokens::Tokens;
 use crate::transactions::{TransactionalIds, Transactions};
 use crate::{api, dispatch};
@@ -121,11 +122,12 @@ impl Broker {
         if administrator.is_some() {
             let what =
                 format!("user {} is a super user while admin.password.file is set", Administrator::NAME);
-            audit.record(&audit.by_node(), [Change::of_cluster(Operation::Alter, 0, what)]);
+            audit.record(&audit.by_node(), [AuditEntry::of_cluster(Operation::Alter, 0, what)]);
         }
         let tokens = Arc::new(Tokens::new(node.clone(), &settings.fixed, metadata.clone(), peers.clone()));
-        let proofs = Proofs { administrator, bearers, tokens: tokens.clone(), peers: peers.clone() };
-        let producers = Arc::new(Producers::new(metadata.clone()));
+        let proofs =
+            CredentialSources { administrator, bearers, tokens: tokens.clone(), peers: peers.clone() };
+        let producers = Arc::new(ProducerIdAllocator::new(metadata.clone()));
         let groups = Groups::new(
             ConsumerGroups::new(&settings.fixed, peers.clone()),
             node.clone(),
@@ -138,7 +140,7 @@ impl Broker {
             TransactionalIds::new(&settings.fixed, peers.clone(), producers.clone(), groups.clone());
         let parts = Arc::new(Parts {
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
-            quotas: Arc::new(Quotas::new(node.clone(), &settings.fixed)),
+            quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
             schemas: Arc::default(),
             requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
             fetches: Arc::new(Fetches::new(
@@ -173,7 +175,7 @@ impl Broker {
                 metadata.clone(),
                 peers.clone(),
             )),
-            status: Status::new(
+            status: StatusReporter::new(
                 node.clone(),
                 settings.clone(),
                 metadata.clone(),
@@ -228,7 +230,7 @@ impl Broker {
     ///
     /// # Errors
     /// The reason for rejecting it.
-    pub async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<Admitted, Unwelcome> {
+    pub async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<AdmittedClient, Unwelcome> {
         self.parts.access.admit_http(asker, wanted).await
     }
 
@@ -277,7 +279,7 @@ impl Broker {
     }
 
     /// Returns a handle that authorizes and executes requests on behalf of an admitted client.
-    pub fn on_behalf_of(&self, admitted: Admitted) -> OnBehalf {
+    pub fn on_behalf_of(&self, admitted: AdmittedClient) -> OnBehalf {
         OnBehalf::new(self.parts.clone(), admitted)
     }
 

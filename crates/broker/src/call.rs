@@ -33,7 +33,7 @@ pub(crate) struct Responder {
 }
 
 /// A response that may be the last on its connection, because the client must turn to other nodes.
-pub(crate) struct Parting<B> {
+pub(crate) struct MaybeLastResponse<B> {
     pub(crate) body: B,
     pub(crate) last: bool,
 }
@@ -56,7 +56,10 @@ impl Responder {
     }
 
     /// Encodes a response that closes the connection if `last` is set.
-    pub(crate) fn frame_of<B: Encode>(self, Parting { body, last }: &Parting<B>) -> Response {
+    pub(crate) fn frame_of<B: Encode>(
+        self,
+        MaybeLastResponse { body, last }: &MaybeLastResponse<B>,
+    ) -> Response {
         Response { close: *last, ..self.frame(body) }
     }
 }
@@ -73,7 +76,10 @@ impl Call<'_> {
     }
 
     /// Responds after all earlier requests on the connection. The response is built only then.
-    pub(crate) fn in_turn<B: Encode>(&self, answer: impl FnOnce() -> Parting<B> + Send + 'static) -> Outcome {
+    pub(crate) fn in_turn<B: Encode>(
+        &self,
+        answer: impl FnOnce() -> MaybeLastResponse<B> + Send + 'static,
+    ) -> Outcome {
         let responder = self.responder;
         Outcome::Pending(Box::pin(async move { responder.frame_of(&answer()) }))
     }

@@ -28,7 +28,7 @@ mod old_errors;
 mod on_behalf;
 mod outcome;
 mod parts;
-mod peer_ear;
+mod peer_handler;
 mod producers;
 mod quotas;
 mod refusal;
@@ -44,8 +44,8 @@ mod transactions;
 mod util;
 
 pub use access::{
-    Administrator, Admitted, ClientSoftware, ConnectionContext, HttpAsker, HttpProof, Listener, Passwords,
-    Unwelcome, strangers,
+    Administrator, AdmittedClient, ClientSoftware, ConnectionContext, HttpAsker, HttpProof, Listener,
+    Passwords, Unwelcome, strangers,
 };
 pub use api::served_apis;
 pub use audit::HttpChange;
@@ -55,7 +55,7 @@ pub use metric_families::METRIC_SECTIONS;
 pub use node_calls::BESIDE_BROKER;
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
-pub use peer_ear::{PeerAnswers, PeerEar};
+pub use peer_handler::{ExternalCallHandler, PeerEar};
 pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};

@@ -13,8 +13,8 @@ use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, Chunk, KafkaApi, NodeId, Transport};
 use chronik_protocol::ApiKey;
 
-use crate::access::{Admitted, ConnectionContext};
-use crate::audit::By;
+use crate::access::{AdmittedClient, ConnectionContext};
+use crate::audit::AuditOrigin;
 use crate::dispatch::dispatch;
 use crate::node_calls::ASK_ON_BEHALF;
 use crate::outcome::{Outcome, Response};
@@ -27,12 +27,12 @@ const LENGTH_BYTES: usize = 4;
 #[derive(Clone)]
 pub struct OnBehalf {
     parts: Arc<Parts>,
-    admitted: Admitted,
+    admitted: AdmittedClient,
     connection: Arc<ConnectionContext>,
 }
 
 impl OnBehalf {
-    pub(crate) fn new(parts: Arc<Parts>, admitted: Admitted) -> Self {
+    pub(crate) fn new(parts: Arc<Parts>, admitted: AdmittedClient) -> Self {
         let connection = connection(&admitted.principal, admitted.peer, admitted.is_checked);
         Self { parts, admitted, connection }
     }
@@ -48,8 +48,8 @@ impl OnBehalf {
     pub fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let may = self.sees(operation, kind, name);
         if !may {
-            let Admitted { principal, peer, path, .. } = &self.admitted;
-            self.parts.audit.deny(&By::new(principal, *peer, None, path), operation, kind, name);
+            let AdmittedClient { principal, peer, path, .. } = &self.admitted;
+            self.parts.audit.deny(&AuditOrigin::new(principal, *peer, None, path), operation, kind, name);
         }
         may
     }
@@ -75,7 +75,7 @@ impl KafkaApi for OnBehalf {
                 tokio::time::timeout(limit, answer).await.map_err(late)?
             });
         };
-        let Admitted { principal, peer, is_checked, .. } = &self.admitted;
+        let AdmittedClient { principal, peer, is_checked, .. } = &self.admitted;
         let payload = encode(principal, *peer, *is_checked, &request);
         let call = self.parts.peers.call(node, ASK_ON_BEHALF, payload, limit);
         Box::pin(async move { call.await.map_err(|error| error.to_string()) })

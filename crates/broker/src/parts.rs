@@ -13,13 +13,13 @@ use crate::fetches::Fetches;
 use crate::groups::Groups;
 use crate::metadata::Metadata;
 use crate::node::Node;
-use crate::producers::Producers;
-use crate::quotas::Quotas;
+use crate::producers::ProducerIdAllocator;
+use crate::quotas::QuotaManager;
 use crate::replicas::Replicas;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
 use crate::settings::NodeSettings;
-use crate::status::Status;
+use crate::status::StatusReporter;
 use crate::tokens::Tokens;
 use crate::transactions::Transactions;
 
@@ -36,7 +36,7 @@ pub(crate) struct Parts {
     /// The audit log.
     pub(crate) audit: Arc<Audit>,
     /// Quotas and throttling.
-    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) quotas: Arc<QuotaManager>,
     /// Request metrics and logging.
     pub(crate) requests: Arc<Requests>,
     /// The committed metadata, and the way to change it.
@@ -54,7 +54,7 @@ pub(crate) struct Parts {
     /// Transactions.
     pub(crate) transactions: Arc<Transactions>,
     /// Producer ids.
-    pub(crate) producers: Arc<Producers>,
+    pub(crate) producers: Arc<ProducerIdAllocator>,
     /// Administration of topics, configs and reassignments.
     pub(crate) administration: Arc<Administration>,
     /// Background balancing and re-replication.
@@ -62,5 +62,5 @@ pub(crate) struct Parts {
     /// Delegation tokens.
     pub(crate) tokens: Arc<Tokens>,
     /// Node and cluster status.
-    pub(crate) status: Status,
+    pub(crate) status: StatusReporter,
 }

@@ -13,13 +13,13 @@ use crate::metadata::Metadata;
 const BLOCK: u32 = 1000;
 
 /// The node's producer id allocator.
-pub(crate) struct Producers {
+pub(crate) struct ProducerIdAllocator {
     metadata: Arc<Metadata>,
     /// The block in use.
     block: Mutex<Range<i64>>,
 }
 
-impl Producers {
+impl ProducerIdAllocator {
     pub(crate) fn new(metadata: Arc<Metadata>) -> Self {
         Self { metadata, block: Mutex::default() }
     }

@@ -40,22 +40,22 @@ pub struct ProduceTrace {
 /// This node's request metrics, by API.
 pub(crate) struct Requests {
     node: Arc<Node>,
-    by_key: Vec<Option<Counted>>,
+    by_key: Vec<Option<ApiMetrics>>,
     /// The slow request threshold in microseconds. 0 disables logging.
     slow_us: u64,
     log_line: RateLimit,
-    traces: OnceLock<Traces>,
+    traces: OnceLock<TraceSampler>,
 }
 
 /// The metrics of one API.
-struct Counted {
+struct ApiMetrics {
     api: &'static str,
     received: BusyCounter,
     slow: Counter,
     time: Histogram,
 }
 
-struct Traces {
+struct TraceSampler {
     sink: Arc<dyn TraceSink>,
     every: u64,
     requests: AtomicU64,
@@ -70,7 +70,7 @@ impl Requests {
             if by_key.len() <= at {
                 by_key.resize_with(at + 1, || None);
             }
-            by_key[at] = Some(Counted {
+            by_key[at] = Some(ApiMetrics {
                 api: key.name(),
                 received: BusyCounter::default(),
                 slow: Counter::default(),
@@ -83,7 +83,7 @@ impl Requests {
 
     /// Starts tracing one in `every` produce requests. Only the first call has an effect.
     pub(crate) fn set_traces(&self, sink: Arc<dyn TraceSink>, every: u64) {
-        let _ = self.traces.set(Traces { sink, every: every.max(1), requests: AtomicU64::new(0) });
+        let _ = self.traces.set(TraceSampler { sink, every: every.max(1), requests: AtomicU64::new(0) });
     }
 
     /// Starts stage timing for a produce request that has just been decoded. Returns `None` if it is not timed.
@@ -94,7 +94,7 @@ impl Requests {
         (traced || self.slow_us > 0).then(|| Stages::new(began, traced))
     }
 
-    fn of(&self, key: ApiKey) -> Option<&Counted> {
+    fn of(&self, key: ApiKey) -> Option<&ApiMetrics> {
         self.by_key.get(usize::try_from(key as i16).ok()?)?.as_ref()
     }
 
@@ -180,7 +180,7 @@ impl Requests {
     /// Writes the request metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let served = || self.by_key.iter().flatten();
-        let each = |value: fn(&Counted) -> u64| served().map(move |one| ([one.api], value(one) as f64));
+        let each = |value: fn(&ApiMetrics) -> u64| served().map(move |one| ([one.api], value(one) as f64));
         page.lines(&families::REQUESTS, each(|one| one.received.get()));
         let timed = served().filter(|one| one.time.count() > 0);
         page.histograms(&families::REQUEST_TIME, timed.map(|one| ([one.api], &one.time)));

@@ -42,17 +42,17 @@ pub(crate) struct Tokens {
     /// The lifetime of a token that is not renewed.
     renewal_ms: i64,
     /// The credentials of recently used tokens, each with the HMAC that it was derived from.
-    credentials: Mutex<BTreeMap<(Uuid, ScramMechanism), Kept>>,
+    credentials: Mutex<BTreeMap<(Uuid, ScramMechanism), CachedTokenCredential>>,
 }
 
 /// A token's HMAC and the credential derived from it.
-type Kept = (Vec<u8>, ScramCredential);
+type CachedTokenCredential = (Vec<u8>, ScramCredential);
 
 /// A token and its HMAC.
-type Listed = (Arc<DelegationToken>, Vec<u8>);
+type TokenWithHmac = (Arc<DelegationToken>, Vec<u8>);
 
 /// A request for a new token.
-pub(crate) struct Wanted {
+pub(crate) struct TokenRequest {
     pub(crate) owner: Principal,
     pub(crate) requester: Principal,
     pub(crate) renewers: Vec<Principal>,
@@ -87,7 +87,7 @@ impl Tokens {
     }
 
     /// Creates a token, and returns it with its HMAC.
-    pub(crate) async fn create(&self, wanted: Wanted) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
+    pub(crate) async fn create(&self, wanted: TokenRequest) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
         let own =
@@ -159,7 +159,10 @@ impl Tokens {
     }
 
     /// Returns the tokens for which `is_shown` is true, each with its HMAC.
-    pub(crate) fn list(&self, is_shown: impl Fn(&DelegationToken) -> bool) -> Result<Vec<Listed>, ErrorCode> {
+    pub(crate) fn list(
+        &self,
+        is_shown: impl Fn(&DelegationToken) -> bool,
+    ) -> Result<Vec<TokenWithHmac>, ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
         let shown = image.tokens().filter(|token| is_alive(token, now_ms) && is_shown(token));

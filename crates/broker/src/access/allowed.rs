@@ -12,7 +12,7 @@ const NAME_BYTES_MAX: usize = 255;
 
 /// The cached authorizations of one connection. Denials are not cached, because each one is logged.
 #[derive(Debug, Default)]
-pub(super) struct Allowed {
+pub(super) struct AuthorizationCache {
     /// The security state that the entries were decided under. A change invalidates all of them.
     by: Option<Arc<Security>>,
     resources: Vec<(Operation, ResourceKind, Box<str>)>,
@@ -20,7 +20,7 @@ pub(super) struct Allowed {
     next: usize,
 }
 
-impl Allowed {
+impl AuthorizationCache {
     pub(super) fn knows(
         &self,
         by: &Arc<Security>,
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn long_names_are_not_cached() {
-        let (by, mut allowed) = (Arc::new(Security::default()), Allowed::default());
+        let (by, mut allowed) = (Arc::new(Security::default()), AuthorizationCache::default());
         for (length, is_cached) in [(255, true), (256, false)] {
             let name = "a".repeat(length);
             allowed.keep(&by, Operation::Read, ResourceKind::Topic, &name);
@@ -67,9 +67,10 @@ mod tests {
     #[test]
     fn answers_count_until_the_lists_change() {
         let (first, second) = (Arc::new(Security::default()), Arc::new(Security::default()));
-        let mut allowed = Allowed::default();
-        let knows =
-            |allowed: &Allowed, by, name: &str| allowed.knows(by, Operation::Read, ResourceKind::Topic, name);
+        let mut allowed = AuthorizationCache::default();
+        let knows = |allowed: &AuthorizationCache, by, name: &str| {
+            allowed.knows(by, Operation::Read, ResourceKind::Topic, name)
+        };
         for at in 0..=KEPT {
             allowed.keep(&first, Operation::Read, ResourceKind::Topic, &at.to_string());
         }

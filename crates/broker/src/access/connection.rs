@@ -9,7 +9,7 @@ use chronik_access::Principal;
 use chronik_auth::{Done, Mechanism, SaslServer};
 use chronik_base::Timestamp;
 
-use super::allowed::Allowed;
+use super::allowed::AuthorizationCache;
 use super::listener::Listener;
 use crate::util::sync::Hold;
 
@@ -31,13 +31,13 @@ pub struct ConnectionContext {
     /// Set if another layer admitted the client. The value says whether ACLs apply.
     let_in: Option<bool>,
     /// The SASL session, once the client has authenticated.
-    signed_in: OnceLock<SignedIn>,
+    signed_in: OnceLock<SaslSession>,
     /// The SASL exchange in progress, between two client messages.
     exchange: Mutex<Option<Box<Exchange>>>,
     is_bare: AtomicBool,
     was_without_user: AtomicBool,
     /// Cached authorizations.
-    pub(super) allowed: Mutex<Allowed>,
+    pub(super) allowed: Mutex<AuthorizationCache>,
     software: OnceLock<ClientSoftware>,
     was_refused: AtomicBool,
     /// Type-erased node handles that deferred responses on this connection need.
@@ -46,7 +46,7 @@ pub struct ConnectionContext {
 
 /// The SASL session of an authenticated connection.
 #[derive(Debug)]
-pub(crate) struct SignedIn {
+pub(crate) struct SaslSession {
     pub(crate) principal: Arc<Principal>,
     pub(crate) mechanism: Mechanism,
     /// The deadline for re-authentication, or [`Timestamp::MAX`] if there is none.
@@ -171,7 +171,7 @@ impl ConnectionContext {
     }
 
     /// Returns the SASL session, if any.
-    pub(crate) fn signed_in(&self) -> Option<&SignedIn> {
+    pub(crate) fn signed_in(&self) -> Option<&SaslSession> {
         self.signed_in.get()
     }
 
@@ -179,7 +179,7 @@ impl ConnectionContext {
     /// updates the session expiry and whether a token was used.
     pub(crate) fn sign_in(&self, mechanism: Mechanism, done: Done) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
-        let signed_in = self.signed_in.get_or_init(|| SignedIn {
+        let signed_in = self.signed_in.get_or_init(|| SaslSession {
             principal: Arc::new(done.principal),
             mechanism,
             expires_ms: AtomicI64::new(expires_ms),
@@ -188,7 +188,7 @@ impl ConnectionContext {
         signed_in.expires_ms.store(expires_ms, Ordering::Relaxed);
         signed_in.by_token.store(done.by_token, Ordering::Relaxed);
         // Earlier entries were cached for the certificate's principal or the anonymous one.
-        *self.allowed.hold() = Allowed::default();
+        *self.allowed.hold() = AuthorizationCache::default();
     }
 
     /// Returns whether the client authenticated with a delegation token.
@@ -245,7 +245,7 @@ impl ConnectionContext {
     }
 }
 
-impl SignedIn {
+impl SaslSession {
     /// Returns whether the re-authentication deadline has passed.
     pub(crate) fn is_over(&self, now_ms: impl FnOnce() -> Timestamp) -> bool {
         let expires_ms = self.expires_ms.load(Ordering::Relaxed);

@@ -8,7 +8,7 @@ use chronik_auth::Secret;
 use chronik_config::Security;
 
 use super::{Access, Listener, Passwords};
-use crate::audit::By;
+use crate::audit::AuditOrigin;
 
 /// The origin and credentials of an HTTP request.
 pub struct HttpAsker {
@@ -34,7 +34,7 @@ pub enum HttpProof {
 
 /// The client of an admitted HTTP request.
 #[derive(Clone, Debug)]
-pub struct Admitted {
+pub struct AdmittedClient {
     /// The client's principal.
     pub principal: Arc<Principal>,
     /// The client's address.
@@ -71,14 +71,18 @@ impl Access {
     }
 
     /// Authenticates and authorizes an HTTP request.
-    pub(crate) async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<Admitted, Unwelcome> {
+    pub(crate) async fn admit_http(
+        &self,
+        asker: HttpAsker,
+        wanted: Wanted,
+    ) -> Result<AdmittedClient, Unwelcome> {
         let anonymous = || Arc::new(Principal::anonymous());
         let HttpAsker { path, peer, listener, certified, proof } = asker;
         let listener = listener.as_deref();
         let must_sign_in = self.must_sign_in(listener);
         if self.security == Security::Open && !self.is_for_all && !must_sign_in {
             let principal = certified.unwrap_or_else(anonymous);
-            return Ok(Admitted { principal, peer, path, is_checked: false });
+            return Ok(AdmittedClient { principal, peer, path, is_checked: false });
         }
         let proven = match proof {
             Some(HttpProof::Password(user, password)) => {
@@ -98,7 +102,7 @@ impl Access {
         }
         if !self.checks(listener, principal.is_some()) {
             self.tell_of_unknown(peer, "HTTP");
-            return Ok(Admitted { principal: anonymous(), peer, path, is_checked: false });
+            return Ok(AdmittedClient { principal: anonymous(), peer, path, is_checked: false });
         }
         let principal = principal.unwrap_or_else(anonymous);
         let image = self.metadata.image();
@@ -108,7 +112,7 @@ impl Access {
             if decision.is_allowed() {
                 return Ok(());
             }
-            self.audit.deny(&By::new(&principal, peer, None, path), operation, kind, name);
+            self.audit.deny(&AuditOrigin::new(&principal, peer, None, path), operation, kind, name);
             // Quote the resource name and the principal: the client controls both.
             Err(Unwelcome::Forbidden(format!(
                 "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
@@ -135,6 +139,6 @@ impl Access {
                 all.map_err(|_| Unwelcome::Forbidden(reason()))
             }
         }
-        .map(|()| Admitted { principal: principal.clone(), peer, path, is_checked: true })
+        .map(|()| AdmittedClient { principal: principal.clone(), peer, path, is_checked: true })
     }
 }

@@ -4,10 +4,10 @@
 //! Inter-broker authentication is in `chronik_peer`.
 
 mod allowed;
+mod authenticator;
 mod connection;
 mod http;
 mod listener;
-mod sign_in;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use chronik_config::{Protocol, Security};
 use chronik_metrics::Page;
 use chronik_protocol::ApiKey;
 
-use crate::audit::{Audit, By, Change};
+use crate::audit::{Audit, AuditEntry, AuditOrigin};
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::outcome::CloseReason;
@@ -25,12 +25,12 @@ use crate::settings::NodeSettings;
 use crate::util::rate_limit::BurstLimit;
 use crate::util::sync::Hold;
 
+pub use authenticator::{Administrator, Passwords, strangers};
+pub(crate) use authenticator::{Authenticator, CredentialSources};
 pub use connection::{ClientSoftware, ConnectionContext};
-pub use http::{Admitted, HttpAsker, HttpProof, Unwelcome};
+pub use http::{AdmittedClient, HttpAsker, HttpProof, Unwelcome};
 pub use listener::Listener;
 pub(crate) use listener::{endpoint_by, is_reached_by};
-pub use sign_in::{Administrator, Passwords, strangers};
-pub(crate) use sign_in::{Proofs, SignIn};
 
 /// Burst limit for log lines about unauthenticated clients.
 const UNKNOWN_LINES: u64 = 20;
@@ -47,7 +47,7 @@ pub(crate) struct Access {
     /// Whether ACLs also apply to unauthenticated clients.
     is_for_all: bool,
     rules: Rules,
-    sign_in: SignIn,
+    sign_in: Authenticator,
     audit: Arc<Audit>,
     unknown: BurstLimit,
 }
@@ -76,10 +76,10 @@ impl Access {
         settings: &Arc<NodeSettings>,
         metadata: Arc<Metadata>,
         audit: Arc<Audit>,
-        proofs: Proofs,
+        proofs: CredentialSources,
     ) -> Arc<Self> {
         let config = &settings.fixed;
-        let sign_in = SignIn::new(node.clone(), metadata.clone(), settings, proofs);
+        let sign_in = Authenticator::new(node.clone(), metadata.clone(), settings, proofs);
         let signs_in =
             |listener: &chronik_config::Listener| listener.protocol.is_some_and(Protocol::signs_in);
         let some_sign_in = settings.now().settings.listeners().iter().any(signs_in);
@@ -106,7 +106,7 @@ impl Access {
     }
 
     /// Returns the authenticator.
-    pub(crate) fn sign_in(&self) -> &SignIn {
+    pub(crate) fn sign_in(&self) -> &Authenticator {
         &self.sign_in
     }
 
@@ -207,8 +207,8 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Returns the requester, for the audit log.
-    pub(crate) fn by(self) -> By {
-        By::new(
+    pub(crate) fn by(self) -> AuditOrigin {
+        AuditOrigin::new(
             &self.connection.principal(),
             self.connection.peer.ip(),
             Some(self.connection.id),
@@ -217,7 +217,7 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Audits changes that the request made as a side effect.
-    pub(crate) fn record(self, changes: Vec<Change>) {
+    pub(crate) fn record(self, changes: Vec<AuditEntry>) {
         if !changes.is_empty() {
             self.access.audit.record(&self.by(), changes);
         }

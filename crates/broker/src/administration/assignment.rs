@@ -4,7 +4,7 @@ use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
 use chronik_quorum::is_cordoned;
 
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 use crate::util::random;
 
 /// The maximum number of partitions that one request may create. The node's own limit is usually lower. This one
@@ -21,7 +21,7 @@ pub(crate) fn automatic(
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, Refusal> {
+) -> Result<Assignments, ApiError> {
     automatic_uncordoned(image, first, count, replicas)
         .or_else(|_| place_without(image, &[], first, count, replicas))
 }
@@ -33,7 +33,7 @@ pub(crate) fn automatic_uncordoned(
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, Refusal> {
+) -> Result<Assignments, ApiError> {
     let cordoned: Vec<NodeId> =
         image.brokers().map(|broker| broker.id).filter(|id| is_cordoned(image, *id)).collect();
     place_without(image, &cordoned, first, count, replicas).map_err(|refusal| {
@@ -44,7 +44,7 @@ pub(crate) fn automatic_uncordoned(
             "{} Brokers {cordoned:?} are cordoned and are not counted: see `chronik cluster uncordon`.",
             refusal.message
         );
-        Refusal::new(refusal.code, message)
+        ApiError::new(refusal.code, message)
     })
 }
 
@@ -54,12 +54,13 @@ fn place_without(
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, Refusal> {
+) -> Result<Assignments, ApiError> {
     if count > MAX_PARTITIONS {
         let message = format!("{count} partitions exceed the limit of {MAX_PARTITIONS} per request");
-        return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
+        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
-    let refused = |error: TooFewBrokers| Refusal::new(ErrorCode::InvalidReplicationFactor, error.to_string());
+    let refused =
+        |error: TooFewBrokers| ApiError::new(ErrorCode::InvalidReplicationFactor, error.to_string());
     let mut there = image.candidates();
     there.retain(|candidate| !excluded.contains(&candidate.id));
     // If there are too few live brokers, offline ones get replicas too. They catch up when they return.
@@ -82,8 +83,8 @@ pub(crate) fn check_manual(
     image: &Image,
     assignments: &[Vec<NodeId>],
     replicas: Option<usize>,
-) -> Result<(), Refusal> {
-    let bad = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+) -> Result<(), ApiError> {
+    let bad = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     let expected = replicas.or_else(|| assignments.first().map(Vec::len)).unwrap_or(0);
     for list in assignments {
         if list.is_empty() {
@@ -115,22 +116,22 @@ pub(crate) fn check_manual(
 pub(crate) fn check_cordons<'a>(
     image: &Image,
     mut new_replicas: impl Iterator<Item = &'a NodeId>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let Some(id) = new_replicas.find(|id| is_cordoned(image, **id)) else { return Ok(()) };
     let message = format!(
         "The manual partition assignment includes broker {id}, but all its log directories are cordoned. \
          Choose another broker, or run `chronik cluster uncordon {id}`."
     );
-    Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
+    Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Checks that `more` partitions fit within `max.partitions.per.node`.
-pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), Refusal> {
+pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), ApiError> {
     let total = image.partition_count().saturating_add(promised).saturating_add(more);
     if total <= limit {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         ErrorCode::PolicyViolation,
         format!(
             "{total} partitions would exceed max.partitions.per.node ({limit}): raise the limit or \
@@ -141,7 +142,7 @@ pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usi
 
 /// Rejects a request that names far more partitions than exist. Each takes four bytes in the request, but hundreds
 /// during processing and in the response.
-pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), Refusal> {
+pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), ApiError> {
     let there = image.partition_count();
     if named <= there.saturating_add(NAMED_BESIDE) {
         return Ok(());
@@ -150,7 +151,7 @@ pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), Refusal> {
         "The request names {named} partitions, but the cluster has {there}: name each partition \
              only once."
     );
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
 #[cfg(test)]

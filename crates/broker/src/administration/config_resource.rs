@@ -9,7 +9,7 @@ use chronik_meta::{Command, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -18,7 +18,7 @@ pub(crate) const GROUP: i8 = 32;
 
 /// A resource that has configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resource {
+pub(crate) enum ConfigTarget {
     /// A topic.
     Topic(TopicId),
     /// One node.
@@ -31,25 +31,25 @@ pub(crate) enum Resource {
     ClientMetrics,
 }
 
-impl Resource {
+impl ConfigTarget {
     /// Resolves a request's resource type and name.
     pub(crate) fn find(
         administration: &Administration,
         image: &Image,
         kind: i8,
         name: &str,
-    ) -> Result<Self, Refusal> {
-        let bad = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    ) -> Result<Self, ApiError> {
+        let bad = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         match kind {
             TOPIC => match (image.topic(name), topic_name_problem(name)) {
-                (Some(topic), _) => Ok(Resource::Topic(topic.id)),
-                (None, Some(problem)) => Err(Refusal::new(ErrorCode::InvalidTopicException, problem)),
-                (None, None) => Err(Refusal::unknown_topic()),
+                (Some(topic), _) => Ok(ConfigTarget::Topic(topic.id)),
+                (None, Some(problem)) => Err(ApiError::new(ErrorCode::InvalidTopicException, problem)),
+                (None, None) => Err(ApiError::unknown_topic()),
             },
-            BROKER if name.is_empty() => Ok(Resource::AllNodes),
+            BROKER if name.is_empty() => Ok(ConfigTarget::AllNodes),
             BROKER => match name.parse::<i32>() {
                 Ok(id) if id == administration.node.id || image.broker(id).is_some() => {
-                    Ok(Resource::Node(id))
+                    Ok(ConfigTarget::Node(id))
                 }
                 Ok(id) => bad(format!(
                     "broker {id} is not registered: DescribeCluster lists the registered brokers"
@@ -57,9 +57,9 @@ impl Resource {
                 Err(_) => bad(format!("Broker id must be an integer, but it is: {name}")),
             },
             GROUP if name.is_empty() => bad("Default group resources are not allowed.".to_owned()),
-            GROUP => Ok(Resource::Group),
+            GROUP => Ok(ConfigTarget::Group),
             CLIENT_METRICS if name.is_empty() => bad("Subscription name can't be empty".to_owned()),
-            CLIENT_METRICS => Ok(Resource::ClientMetrics),
+            CLIENT_METRICS => Ok(ConfigTarget::ClientMetrics),
             _ => bad(format!(
                 "Unsupported resource type {kind}: only topics ({TOPIC}) and brokers ({BROKER}) have \
                  configs"
@@ -69,31 +69,33 @@ impl Resource {
 
     pub(crate) fn scope(self) -> Scope {
         match self {
-            Resource::Topic(_) => Scope::Topic,
-            Resource::Node(_) | Resource::AllNodes => Scope::Node,
-            Resource::Group | Resource::ClientMetrics => Scope::Other,
+            ConfigTarget::Topic(_) => Scope::Topic,
+            ConfigTarget::Node(_) | ConfigTarget::AllNodes => Scope::Node,
+            ConfigTarget::Group | ConfigTarget::ClientMetrics => Scope::Other,
         }
     }
 
     /// Returns the resource's current overrides.
     pub(crate) fn current(self, image: &Image) -> Arc<Configs> {
         match self {
-            Resource::Topic(id) => {
+            ConfigTarget::Topic(id) => {
                 image.topic_by_id(&id).map(|topic| topic.configs.clone()).unwrap_or_default()
             }
-            Resource::Node(id) => image.broker_configs(id).cloned().unwrap_or_default(),
-            Resource::AllNodes => image.default_broker_configs().clone(),
-            Resource::Group | Resource::ClientMetrics => Arc::default(),
+            ConfigTarget::Node(id) => image.broker_configs(id).cloned().unwrap_or_default(),
+            ConfigTarget::AllNodes => image.default_broker_configs().clone(),
+            ConfigTarget::Group | ConfigTarget::ClientMetrics => Arc::default(),
         }
     }
 
     /// Returns the error code and message that Kafka clients expect for this resource type.
-    fn refusal(self, error: &ConfigError) -> Refusal {
+    fn refusal(self, error: &ConfigError) -> ApiError {
         let code = match self {
-            Resource::Topic(_) | Resource::Group => ErrorCode::InvalidConfig,
-            Resource::Node(_) | Resource::AllNodes | Resource::ClientMetrics => ErrorCode::InvalidRequest,
+            ConfigTarget::Topic(_) | ConfigTarget::Group => ErrorCode::InvalidConfig,
+            ConfigTarget::Node(_) | ConfigTarget::AllNodes | ConfigTarget::ClientMetrics => {
+                ErrorCode::InvalidRequest
+            }
         };
-        Refusal::new(code, error.to_string())
+        ApiError::new(code, error.to_string())
     }
 
     /// Validates changes of `cordoned.log.dirs` and `maintenance.mode`.
@@ -105,12 +107,12 @@ impl Resource {
     ) -> Result<(), String> {
         for (name, value) in changes {
             match (name.as_str(), value.as_deref(), self) {
-                ("cordoned.log.dirs" | "maintenance.mode", Some(_), Resource::AllNodes) => {
+                ("cordoned.log.dirs" | "maintenance.mode", Some(_), ConfigTarget::AllNodes) => {
                     return Err(format!(
                         "Cannot update {name} at default cluster level, broker id must be specified."
                     ));
                 }
-                ("cordoned.log.dirs", Some(value), Resource::Node(id)) if value.trim() != "*" => {
+                ("cordoned.log.dirs", Some(value), ConfigTarget::Node(id)) if value.trim() != "*" => {
                     // Only the broker itself knows its directory. Kafka's clients send the request there.
                     let node = &administration.node;
                     let own = std::path::absolute(&node.data_path).ok().filter(|_| id == node.id);
@@ -124,7 +126,7 @@ impl Resource {
                         ));
                     }
                 }
-                ("maintenance.mode", Some("true"), Resource::Node(id)) => {
+                ("maintenance.mode", Some("true"), ConfigTarget::Node(id)) => {
                     // Two such brokers would pass leadership back and forth.
                     let mut others = image.brokers().map(|broker| broker.id).filter(|other| *other != id);
                     if let Some(other) = others.find(|other| is_in_maintenance(image, *other)) {
@@ -147,7 +149,7 @@ impl Resource {
         administration: &Administration,
         image: &Image,
         changes: Vec<ConfigChange>,
-    ) -> Result<Option<Command>, Refusal> {
+    ) -> Result<Option<Command>, ApiError> {
         let as_kept = |(name, value): ConfigChange| {
             let value = value.map(|value| kept(&name, &value));
             (name, value)
@@ -157,35 +159,37 @@ impl Resource {
         let settings = &administration.settings.now().settings;
         let refuse = |error: ConfigError| self.refusal(&error);
         match self {
-            Resource::Topic(topic) => {
+            ConfigTarget::Topic(topic) => {
                 validate_topic(&next, settings).map_err(refuse)?;
                 Ok(Some(image.bind(Command::AlterTopicConfigs { topic, changes })))
             }
-            Resource::Group | Resource::ClientMetrics => match next.keys().next() {
+            ConfigTarget::Group | ConfigTarget::ClientMetrics => match next.keys().next() {
                 None => Ok(None),
-                Some(name) if self == Resource::Group => {
+                Some(name) if self == ConfigTarget::Group => {
                     let message = format!(
                         "Unknown group config name: {name} (group configs, KIP-848, are not supported \
                          yet)"
                     );
-                    Err(Refusal::new(ErrorCode::InvalidConfig, message))
+                    Err(ApiError::new(ErrorCode::InvalidConfig, message))
                 }
                 Some(name) => {
                     let message = format!(
                         "Unknown client metrics configuration: {name} (client metrics are not supported \
                          yet)"
                     );
-                    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+                    Err(ApiError::new(ErrorCode::InvalidRequest, message))
                 }
             },
-            Resource::Node(_) | Resource::AllNodes => {
+            ConfigTarget::Node(_) | ConfigTarget::AllNodes => {
                 validate_dynamic(&next).map_err(refuse)?;
                 self.check_per_broker(administration, image, &changes)
-                    .map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
+                    .map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
                 let (cluster, own, node) = match self {
-                    Resource::Node(id) => (image.default_broker_configs().clone(), Arc::new(next), Some(id)),
+                    ConfigTarget::Node(id) => {
+                        (image.default_broker_configs().clone(), Arc::new(next), Some(id))
+                    }
                     _ => {
-                        let own = Resource::Node(administration.node.id).current(image);
+                        let own = ConfigTarget::Node(administration.node.id).current(image);
                         (Arc::new(next), own, None)
                     }
                 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_base::ErrorCode;
 use chronik_meta::{Command, Feature, Image, Level, METADATA_LEVEL};
 
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// The permitted direction of a feature level update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) enum Direction {
 
 /// A requested feature level update.
 #[derive(Clone, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct FeatureLevelUpdate {
     pub(crate) feature: String,
     pub(crate) level: i16,
     /// `None` for an upgrade type that this version does not know.
@@ -28,7 +28,7 @@ pub(crate) struct Wish {
 }
 
 /// Returns the command that applies all updates, or `None` if nothing changes.
-pub(crate) fn plan(wishes: &[Wish], image: &Image) -> Result<Option<Command>, Refusal> {
+pub(crate) fn plan(wishes: &[FeatureLevelUpdate], image: &Image) -> Result<Option<Command>, ApiError> {
     let mut wanted = BTreeMap::new();
     for wish in wishes {
         let (feature, level) = checked(wish, image).map_err(|reason| invalid(wish, &reason))?;
@@ -53,7 +53,7 @@ pub(crate) fn plan(wishes: &[Wish], image: &Image) -> Result<Option<Command>, Re
     Ok(Some(command))
 }
 
-fn checked(wish: &Wish, image: &Image) -> Result<(&'static Feature, Level), String> {
+fn checked(wish: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Feature, Level), String> {
     let direction = wish.direction.ok_or("The controller does not support the given upgrade type.")?;
     let level = Level::try_from(wish.level).map_err(|_| "A feature version cannot be less than 0.")?;
     let feature = Feature::find(&wish.feature).ok_or("This cluster does not support this feature.")?;
@@ -91,9 +91,9 @@ fn check_metadata_level(level: Level, current: Level, direction: Direction) -> R
     if level < lowest { Err(format!("The lowest level that can be set is {lowest}.")) } else { Ok(()) }
 }
 
-fn invalid(wish: &Wish, reason: &str) -> Refusal {
+fn invalid(wish: &FeatureLevelUpdate, reason: &str) -> ApiError {
     let message = format!("Invalid update version {} for feature {}. {reason}", wish.level, wish.feature);
-    Refusal::new(ErrorCode::InvalidUpdateVersion, message)
+    ApiError::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
 #[cfg(test)]
@@ -110,8 +110,8 @@ mod tests {
         image
     }
 
-    fn wish(feature: &str, level: i16, direction: Direction) -> Wish {
-        Wish { feature: feature.to_owned(), level, direction: Some(direction) }
+    fn wish(feature: &str, level: i16, direction: Direction) -> FeatureLevelUpdate {
+        FeatureLevelUpdate { feature: feature.to_owned(), level, direction: Some(direction) }
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn what_can_not_be_is_refused_with_all_the_rest() {
         let good = wish(METADATA_LEVEL, LEVEL as i16, Direction::Up);
-        let unknown = Wish { direction: None, ..good.clone() };
+        let unknown = FeatureLevelUpdate { direction: None, ..good.clone() };
         for (bad, reason) in [
             (wish("no.such", 1, Direction::Up), "does not know this feature"),
             (wish("metadata.version", 34, Direction::Up), "versions 29-33"),

@@ -16,10 +16,10 @@ use chronik_meta::{Command, Image, MetaError, Results};
 use chronik_peer::Peers;
 use chronik_protocol::Str;
 
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::metadata::Metadata;
 use crate::node::Node;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 use crate::settings::{Dynamic, NodeSettings};
 use crate::topic_names::is_reserved;
 use crate::util::random;
@@ -27,8 +27,8 @@ use crate::util::random;
 pub(crate) use assignment::{
     automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,
 };
-pub(crate) use config_resource::{BROKER, GROUP, Resource, TOPIC};
-pub(crate) use features::{Direction, Wish, plan as plan_features};
+pub(crate) use config_resource::{BROKER, ConfigTarget, GROUP, TOPIC};
+pub(crate) use features::{Direction, FeatureLevelUpdate, plan as plan_features};
 
 /// Validates, plans and commits administrative requests.
 pub(crate) struct Administration {
@@ -95,14 +95,14 @@ impl Administration {
     /// Commits the plans that were not rejected. Returns one outcome per plan, in order.
     pub(crate) async fn commit_planned(
         &self,
-        planned: Vec<Result<Command, Refusal>>,
+        planned: Vec<Result<Command, ApiError>>,
         timeout_ms: i32,
-    ) -> Vec<Result<(), Refusal>> {
+    ) -> Vec<Result<(), ApiError>> {
         let commands = planned.iter().filter_map(|plan| plan.as_ref().ok()).cloned().collect();
         let mut results = self.commit_within(commands, timeout_ms).await.into_iter();
         let settled = planned.into_iter().map(|plan| {
             plan.and_then(|_| match results.next() {
-                Some(result) => result.map(|_| ()).map_err(Refusal::from),
+                Some(result) => result.map(|_| ()).map_err(ApiError::from),
                 None => Err(MetaError::Closed.into()),
             })
         });
@@ -113,12 +113,15 @@ impl Administration {
     /// node, so one request changes at most 10,000, as in Kafka.
     pub(crate) async fn commit_security_changes(
         &self,
-        planned: Vec<Result<Command, Refusal>>,
-    ) -> Vec<Result<(), Refusal>> {
+        planned: Vec<Result<Command, ApiError>>,
+    ) -> Vec<Result<(), ApiError>> {
         const CHANGES_MAX: usize = 10_000;
         if planned.iter().flatten().count() > CHANGES_MAX {
             let message = format!("A request can make at most {CHANGES_MAX} changes: split it into several.");
-            return vec![Err(Refusal::new(chronik_base::ErrorCode::PolicyViolation, message)); planned.len()];
+            return vec![
+                Err(ApiError::new(chronik_base::ErrorCode::PolicyViolation, message));
+                planned.len()
+            ];
         }
         self.commit_planned(planned, NO_TIMEOUT).await
     }
@@ -126,7 +129,7 @@ impl Administration {
     /// Auto-creates topics with the node's defaults, and returns the changes for the audit log. A topic that cannot be
     /// created is reported to the client as missing.
     #[must_use]
-    pub(crate) async fn create_missing_topics(&self, names: Vec<Str>) -> Vec<Change> {
+    pub(crate) async fn create_missing_topics(&self, names: Vec<Str>) -> Vec<AuditEntry> {
         let (image, limit) = (self.metadata.image(), self.settings.now().config.max_partitions_per_node);
         let (mut commands, mut planned, mut promised) = (Vec::new(), Vec::new(), 0);
         for name in names {
@@ -143,7 +146,7 @@ impl Administration {
         let done =
             planned.iter().zip(self.metadata.commit(commands).await).filter(|(_, result)| result.is_ok());
         let what = "auto-created with the defaults";
-        done.map(|(name, _)| Change::new(Operation::Create, ResourceKind::Topic, name, 0, what)).collect()
+        done.map(|(name, _)| AuditEntry::new(Operation::Create, ResourceKind::Topic, name, 0, what)).collect()
     }
 
     /// Returns the command that creates a topic with the node's defaults, and its partition count.

@@ -14,13 +14,13 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 
 /// The state of the partitions once the former voters are fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Outlook {
+struct PromotionForecast {
     leads: u64,
     led_unclean: u64,
     offline: u64,
 }
 
-impl Outlook {
+impl PromotionForecast {
     /// Computes the outcome for `node` in `after`. `before` provides the previous count of unclean elections.
     fn of(before: &Image, after: &Image, node: NodeId) -> Self {
         let partitions = || after.topics().flat_map(|topic| topic.partitions.iter());
@@ -40,7 +40,7 @@ impl Administration {
         let before = self.metadata.image();
         let outlook = if request.voters_are_gone {
             self.take_over(&former, request.unclean).await?;
-            Outlook::of(&before, &self.metadata.image(), self.node.id)
+            PromotionForecast::of(&before, &self.metadata.image(), self.node.id)
         } else {
             foresee(&before, self.node.id, &former, request.unclean)
         };
@@ -150,7 +150,7 @@ fn unclean_elections(image: &Image, node: NodeId) -> Vec<Command> {
 }
 
 /// Simulates a promotion of `node`.
-fn foresee(image: &Image, node: NodeId, former: &[NodeId], unclean: bool) -> Outlook {
+fn foresee(image: &Image, node: NodeId, former: &[NodeId], unclean: bool) -> PromotionForecast {
     let mut next = image.clone();
     let apply = |next: &mut Image, commands: Vec<Command>| {
         for command in commands {
@@ -168,7 +168,7 @@ fn foresee(image: &Image, node: NodeId, former: &[NodeId], unclean: bool) -> Out
         let elections = unclean_elections(&next, node);
         apply(&mut next, elections);
     }
-    Outlook::of(image, &next, node)
+    PromotionForecast::of(image, &next, node)
 }
 
 #[cfg(test)]
@@ -198,8 +198,14 @@ mod tests {
             partition_epoch: 0,
             isr: vec![(1, image.broker(1).unwrap().epoch)],
         }));
-        assert_eq!(foresee(&image, 2, &[1], false), Outlook { leads: 1, led_unclean: 0, offline: 2 });
-        assert_eq!(foresee(&image, 2, &[1], true), Outlook { leads: 2, led_unclean: 1, offline: 1 });
+        assert_eq!(
+            foresee(&image, 2, &[1], false),
+            PromotionForecast { leads: 1, led_unclean: 0, offline: 2 }
+        );
+        assert_eq!(
+            foresee(&image, 2, &[1], true),
+            PromotionForecast { leads: 2, led_unclean: 1, offline: 1 }
+        );
         assert_eq!(image.partition("t", 0).unwrap().leader, 1, "nothing changed");
     }
 }

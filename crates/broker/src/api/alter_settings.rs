@@ -10,14 +10,14 @@ use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
 
 use crate::access::RequestContext;
-use crate::administration::{Administration, GROUP, NO_TIMEOUT, Resource, TOPIC};
-use crate::audit::Change;
+use crate::administration::{Administration, ConfigTarget, GROUP, NO_TIMEOUT, TOPIC};
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// A resource in a request, with its config changes.
-pub(super) trait Wanted: Send + Sync + 'static {
+pub(super) trait ConfigAlteration: Send + Sync + 'static {
     /// Returns the resource type and name.
     fn resource(&self) -> (i8, &Str);
 
@@ -32,8 +32,8 @@ pub(super) trait Wanted: Send + Sync + 'static {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: Resource,
-    ) -> Result<Option<Command>, Refusal>;
+        resource: ConfigTarget,
+    ) -> Result<Option<Command>, ApiError>;
 }
 
 /// The maximum number of attempts when concurrent changes conflict. It suffices for this many clients altering the same
@@ -55,13 +55,13 @@ pub(super) struct Altered {
 pub(super) fn alter<B: Encode + Send + 'static>(
     call: &Call<'_>,
     administration: &Arc<Administration>,
-    wanted: Vec<impl Wanted>,
+    wanted: Vec<impl ConfigAlteration>,
     validate_only: bool,
     answer: impl FnOnce(Vec<Altered>) -> B + Send + 'static,
 ) -> Outcome {
     let (administration, asker) = (administration.clone(), call.asker.later());
     call.spawn(async move {
-        let to_compute: Result<(), Refusal> = Err(MetaError::SettingsChanged.into());
+        let to_compute: Result<(), ApiError> = Err(MetaError::SettingsChanged.into());
         let mut outcomes = vec![to_compute; wanted.len()];
         for _ in 0..ROUNDS {
             administration.catch_up().await;
@@ -89,7 +89,7 @@ pub(super) fn alter<B: Encode + Send + 'static>(
 }
 
 /// Returns whether a change must be planned again because of a possible concurrent change to the same configs.
-fn is_overtaken(outcome: &Result<(), Refusal>) -> bool {
+fn is_overtaken(outcome: &Result<(), ApiError>) -> bool {
     matches!(outcome, Err(refusal) if refusal.code == ErrorCode::InvalidUpdateVersion)
 }
 
@@ -97,28 +97,28 @@ fn is_overtaken(outcome: &Result<(), Refusal>) -> bool {
 fn plan_all(
     asker: RequestContext<'_>,
     administration: &Administration,
-    wanted: &[impl Wanted],
-) -> Vec<Result<Option<Command>, Refusal>> {
+    wanted: &[impl ConfigAlteration],
+) -> Vec<Result<Option<Command>, ApiError>> {
     let image = administration.image();
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> =
-        wanted.iter().map(Wanted::resource).filter(|resource| !seen.insert(*resource)).collect();
+        wanted.iter().map(ConfigAlteration::resource).filter(|resource| !seen.insert(*resource)).collect();
     let plans = wanted.iter().map(|one| {
         let (kind, name) = one.resource();
         if repeated.contains(&(kind, name)) {
             let message = "Each resource must appear at most once.";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         check_settings(&one.settings())?;
         may_configure(asker, Operation::AlterConfigs, kind, name)?;
         if kind == TOPIC && name.is_empty() {
             let message = "Default topic resources are not allowed.";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
-        match Resource::find(administration, &image, kind, name) {
+        match ConfigTarget::find(administration, &image, kind, name) {
             // Other errors take precedence, as in Kafka.
             Err(missing) if missing.code == ErrorCode::UnknownTopicOrPartition => {
-                one.plan(administration, &image, Resource::Topic(TopicId::ZERO)).and(Err(missing))
+                one.plan(administration, &image, ConfigTarget::Topic(TopicId::ZERO)).and(Err(missing))
             }
             found => one.plan(administration, &image, found?),
         }
@@ -127,7 +127,7 @@ fn plan_all(
 }
 
 /// Rejects duplicate configs and missing values.
-fn check_settings(settings: &[(&str, bool)]) -> Result<(), Refusal> {
+fn check_settings(settings: &[(&str, bool)]) -> Result<(), ApiError> {
     let mut met = BTreeSet::new();
     let message = match settings.iter().find(|(name, _)| !met.insert(*name)) {
         Some((name, _)) => format!("Error due to duplicate config keys: {name}"),
@@ -140,21 +140,24 @@ fn check_settings(settings: &[(&str, bool)]) -> Result<(), Refusal> {
             format!("Null value not supported for : {}", missing.join(", "))
         }
     };
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
 /// Returns the audit entries for the resources, each with its error.
-pub(super) fn changes(wanted: &[impl Wanted], errors: impl Iterator<Item = i16>) -> Vec<Change> {
+pub(super) fn changes(
+    wanted: &[impl ConfigAlteration],
+    errors: impl Iterator<Item = i16>,
+) -> Vec<AuditEntry> {
     let change = |(one, error): (_, i16)| {
-        let (kind, name) = Wanted::resource(one);
-        let what = Wanted::in_words(one);
+        let (kind, name) = ConfigAlteration::resource(one);
+        let what = ConfigAlteration::in_words(one);
         match kind {
-            TOPIC => Change::new(Operation::AlterConfigs, ResourceKind::Topic, name, error, what),
-            GROUP => Change::new(Operation::AlterConfigs, ResourceKind::Group, name, error, what),
+            TOPIC => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Topic, name, error, what),
+            GROUP => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Group, name, error, what),
             _ if name.is_empty() => {
-                Change::of_cluster(Operation::AlterConfigs, error, format!("all brokers: {what}"))
+                AuditEntry::of_cluster(Operation::AlterConfigs, error, format!("all brokers: {what}"))
             }
-            _ => Change::of_cluster(Operation::AlterConfigs, error, format!("broker {name}: {what}")),
+            _ => AuditEntry::of_cluster(Operation::AlterConfigs, error, format!("broker {name}: {what}")),
         }
     };
     wanted.iter().zip(errors).map(change).collect()
@@ -178,20 +181,20 @@ pub(super) fn may_configure(
     operation: Operation,
     kind: i8,
     name: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let (resource, name, error) = match kind {
         TOPIC => (ResourceKind::Topic, name, ErrorCode::TopicAuthorizationFailed),
         GROUP => (ResourceKind::Group, name, ErrorCode::GroupAuthorizationFailed),
         _ => (ResourceKind::Cluster, CLUSTER_NAME, ErrorCode::ClusterAuthorizationFailed),
     };
-    if asker.may(operation, resource, name) { Ok(()) } else { Err(Refusal::new(error, error.name())) }
+    if asker.may(operation, resource, name) { Ok(()) } else { Err(ApiError::new(error, error.name())) }
 }
 
 /// Commits the plans and returns one outcome per plan, in order. A plan without a command changes nothing.
 async fn commit(
     administration: &Administration,
-    planned: Vec<Result<Option<Command>, Refusal>>,
-) -> Vec<Result<(), Refusal>> {
+    planned: Vec<Result<Option<Command>, ApiError>>,
+) -> Vec<Result<(), ApiError>> {
     let is_settled: Vec<bool> = planned.iter().map(|plan| matches!(plan, Ok(None))).collect();
     let commands = planned.into_iter().filter_map(Result::transpose).collect();
     let mut settled = administration.commit_planned(commands, NO_TIMEOUT).await.into_iter();
@@ -201,7 +204,10 @@ async fn commit(
         .collect()
 }
 
-fn altered(wanted: &[impl Wanted], outcomes: impl Iterator<Item = Result<(), Refusal>>) -> Vec<Altered> {
+fn altered(
+    wanted: &[impl ConfigAlteration],
+    outcomes: impl Iterator<Item = Result<(), ApiError>>,
+) -> Vec<Altered> {
     let all = wanted.iter().zip(outcomes).map(|(one, outcome)| {
         let (resource_type, resource_name) = one.resource();
         let (error_code, error_message) = outcome_of(&outcome);

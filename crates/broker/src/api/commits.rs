@@ -11,7 +11,7 @@ use crate::replicas::Replicas;
 use crate::util::text::arc;
 
 /// A topic of the request.
-pub(super) struct Asked {
+pub(super) struct RequestedTopic {
     /// Empty if the topic is identified by id.
     pub(super) name: Str,
     pub(super) topic_id: TopicId,
@@ -19,14 +19,14 @@ pub(super) struct Asked {
 }
 
 /// A topic of the response in progress. Partitions without an error await the coordinator's result.
-pub(super) struct Answered {
+pub(super) struct PendingTopicResult {
     name: Str,
     topic_id: TopicId,
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
 /// A topic of the response, with an error code for each partition.
-pub(super) struct Answer {
+pub(super) struct TopicCommitResult {
     pub(super) name: Str,
     pub(super) topic_id: TopicId,
     pub(super) partitions: Vec<(i32, ErrorCode)>,
@@ -37,10 +37,10 @@ pub(super) struct Answer {
 pub(super) fn sort(
     asker: RequestContext<'_>,
     replicas: &Replicas,
-    topic: Asked,
+    topic: RequestedTopic,
     by_id: bool,
     refused: Option<ErrorCode>,
-) -> (Option<OffsetCommitTopic>, Answered) {
+) -> (Option<OffsetCommitTopic>, PendingTopicResult) {
     let (found, missing) = if by_id {
         (replicas.topics.by_id(topic.topic_id), ErrorCode::UnknownTopicId)
     } else {
@@ -74,23 +74,23 @@ pub(super) fn sort(
         topic_id: topic.id,
         partitions,
     });
-    (for_coordinator, Answered { name: topic.name, topic_id: topic.topic_id, partitions: answered })
+    (for_coordinator, PendingTopicResult { name: topic.name, topic_id: topic.topic_id, partitions: answered })
 }
 
 /// Merges the coordinator's results, which are in submission order, into request order. Partitions without a result get
 /// `missing`.
 pub(super) fn answer(
-    answered: Vec<Answered>,
+    answered: Vec<PendingTopicResult>,
     coordinators: Vec<TopicErrors>,
     missing: ErrorCode,
-) -> impl Iterator<Item = Answer> {
+) -> impl Iterator<Item = TopicCommitResult> {
     let mut coordinators = coordinators.into_iter().flat_map(|topic| topic.partitions);
     answered.into_iter().map(move |topic| {
         let partitions = topic.partitions.into_iter().map(|(index, error)| {
             let error = error.or_else(|| coordinators.next().map(|(_, error)| error));
             (index, error.unwrap_or(missing))
         });
-        Answer { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
+        TopicCommitResult { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
     })
 }
 
@@ -100,8 +100,11 @@ mod tests {
 
     #[test]
     fn answers_find_their_partitions() {
-        let answered =
-            |name, partitions| Answered { name: Str::from(name), topic_id: TopicId::ZERO, partitions };
+        let answered = |name, partitions| PendingTopicResult {
+            name: Str::from(name),
+            topic_id: TopicId::ZERO,
+            partitions,
+        };
         let unknown = Some(ErrorCode::UnknownTopicOrPartition);
         let answers = answer(
             vec![

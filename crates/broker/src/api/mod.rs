@@ -11,9 +11,8 @@
 
 mod acls;
 mod alter_settings;
-mod ask_groups;
-mod ask_transactions;
 mod commits;
+mod group_requests;
 mod p00_produce;
 mod p01_fetch;
 pub(crate) mod p02_list_offsets;
@@ -75,6 +74,7 @@ mod p80_add_raft_voter;
 mod p81_remove_raft_voter;
 mod recorded;
 mod repeats;
+mod transaction_requests;
 mod voters;
 
 use std::ops::RangeInclusive;
@@ -92,13 +92,13 @@ pub(crate) use p36_sasl_authenticate::bare_message;
 
 /// Decodes the request body and calls its handler with the components that it uses. Everything that determines request
 /// order happens before this returns.
-pub(crate) type Handler = fn(&Parts, &mut Call<'_>, &mut Reader) -> Result<Outcome, DecodeError>;
+pub(crate) type ApiHandler = fn(&Parts, &mut Call<'_>, &mut Reader) -> Result<Outcome, DecodeError>;
 
 /// One row of the table.
-pub(crate) struct Served {
+pub(crate) struct SupportedApi {
     pub(crate) key: ApiKey,
     pub(crate) versions: RangeInclusive<i16>,
-    pub(crate) handler: Handler,
+    pub(crate) handler: ApiHandler,
 }
 
 /// Expands a row's authorization rule:
@@ -146,7 +146,7 @@ macro_rules! serve {
     ($($key:ident $versions:expr, $file:ident($($part:ident),*), $need:ident $($operation:ident)?, $record:ident;)+) => {
         /// The supported APIs in key order. Both ApiVersions and dispatch use this table, so only implemented APIs are
         /// advertised.
-        pub(crate) static TABLE: &[Served] = &[$(Served {
+        pub(crate) static TABLE: &[SupportedApi] = &[$(SupportedApi {
             key: ApiKey::$key,
             versions: $versions,
             handler: |_parts, call, reader| {
@@ -243,7 +243,7 @@ pub fn served_apis() -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
 }
 
 /// Returns the row for an API key.
-pub(crate) fn find(key: ApiKey) -> Option<&'static Served> {
+pub(crate) fn find(key: ApiKey) -> Option<&'static SupportedApi> {
     TABLE.binary_search_by_key(&(key as i16), |row| row.key as i16).ok().and_then(|at| TABLE.get(at))
 }
 

@@ -37,7 +37,7 @@ use chronik_protocol::messages::produce::{
 use chronik_protocol::{ApiKey, Str};
 use chronik_records::{BatchHeader, Compression, RECORD_ISSUES_MAX, RecordError, validate_produce};
 
-use super::ask_transactions::{may_write, producer};
+use super::transaction_requests::{may_write, producer};
 use crate::access::{ConnectionContext, RequestContext};
 use crate::call::{Call, Responder};
 use crate::cluster::Cluster;
@@ -45,10 +45,10 @@ use crate::cluster::{Address, LeaderHints};
 use crate::old_errors::code_in;
 use crate::outcome::{CloseReason, Outcome};
 use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, Replicas, Topic};
-use crate::replicas::{ProduceShare, ProduceWait, Settled};
+use crate::replicas::{ProduceCompletion, ProduceShare, ProduceWait};
 use crate::requests::Requests;
-use crate::schemas::{Checked, Named, Refusals, SchemaChecks};
-use crate::transactions::{Opened, Opening, Transactions};
+use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
+use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
 use crate::util::sync::Hold;
 use crate::util::text::arc;
 
@@ -76,12 +76,12 @@ pub(crate) fn handle(
     {
         return call.ready(&refuse_all(request, error));
     }
-    let topics: Topics = request
+    let topics: ResolvedTopics = request
         .topic_data
         .iter()
         .map(|topic| find_topic(call.asker, replicas, topic, call.version))
         .collect();
-    let producing = Producing {
+    let producing = ProduceContext {
         responder: call.responder,
         began: call.began,
         connection: call.asker.connection(),
@@ -91,17 +91,17 @@ pub(crate) fn handle(
         transactions,
     };
     if !topics.iter().flatten().any(|topic| topic.wants_schemas()) {
-        return producing.append_all(request, acks, topics, Refusals::new());
+        return producing.append_all(request, acks, topics, SchemaRejections::new());
     }
     match schemas.check(named_schemas(&request, &topics)) {
-        Checked::Now(refusals) => producing.append_all(request, acks, topics, refusals),
-        Checked::Later(refusals) => {
+        SchemaValidation::Now(refusals) => producing.append_all(request, acks, topics, refusals),
+        SchemaValidation::Later(refusals) => {
             let (responder, began, connection) = (call.responder, call.began, producing.connection.clone());
             let (requests, replicas, cluster) = (requests.clone(), replicas.clone(), cluster.clone());
             let transactions = transactions.clone();
             Outcome::Later(Box::pin(async move {
                 let refusals = refusals.await;
-                let producing = Producing {
+                let producing = ProduceContext {
                     responder,
                     began,
                     connection: &connection,
@@ -119,10 +119,10 @@ pub(crate) fn handle(
 }
 
 /// The topics of a request, in request order.
-type Topics = Vec<Result<Arc<Topic>, ErrorCode>>;
+type ResolvedTopics = Vec<Result<Arc<Topic>, ErrorCode>>;
 
 /// Returns the schemas referenced by each batch, by batch index, for topics with schema validation.
-fn named_schemas(request: &ProduceRequest, topics: &Topics) -> Vec<(usize, Named)> {
+fn named_schemas(request: &ProduceRequest, topics: &ResolvedTopics) -> Vec<(usize, SchemaReferences)> {
     let mut named = Vec::new();
     let batches = request.topic_data.iter().zip(topics).flat_map(|(of_topic, topic)| {
         of_topic.partition_data.iter().map(move |data| (topic.as_ref().ok(), data))
@@ -139,7 +139,7 @@ fn named_schemas(request: &ProduceRequest, topics: &Topics) -> Vec<(usize, Named
 }
 
 /// The context for appending a request's batches and responding.
-struct Producing<'a> {
+struct ProduceContext<'a> {
     responder: Responder,
     began: Instant,
     connection: &'a Arc<ConnectionContext>,
@@ -156,16 +156,16 @@ struct Handles {
     cluster: Arc<Cluster>,
 }
 
-impl Producing<'_> {
+impl ProduceContext<'_> {
     fn append_all(
         &self,
         request: ProduceRequest,
         acks: Acks,
-        topics: Topics,
-        mut refusals: Refusals,
+        topics: ResolvedTopics,
+        mut refusals: SchemaRejections,
     ) -> Outcome {
         let (version, replicas) = (self.responder.version, self.replicas);
-        let mut transaction = request.transactional_id.as_ref().map(|id| InTransaction {
+        let mut transaction = request.transactional_id.as_ref().map(|id| TransactionalProduce {
             id: arc(id),
             joins: version >= JOINS_FROM,
             transactions: self.transactions,
@@ -242,7 +242,7 @@ impl Producing<'_> {
         mut response: ProduceResponse,
         wait: Arc<ProduceWait>,
         acks: Acks,
-        opened: Vec<(usize, Opened)>,
+        opened: Vec<(usize, AppendResultSlot)>,
     ) -> Outcome {
         let (responder, version, arrived) = (self.responder, self.responder.version, self.began);
         if wait.opened() {
@@ -260,7 +260,7 @@ impl Producing<'_> {
         // Only `acks=all` is timed: waiting for the leader's own write is not an acknowledgement wait.
         let began = (acks == Acks::All).then(Instant::now);
         Outcome::Pending(Box::pin(async move {
-            Settled(wait.clone()).await;
+            ProduceCompletion(wait.clone()).await;
             tell_opened(&mut response, opened);
             settle_errors(&mut response, &wait, version);
             let Some(node) = connection.kept::<Handles>() else { return responder.frame(&response) };
@@ -315,13 +315,13 @@ fn find_topic(
 }
 
 /// The additional state of a request with a transactional id.
-struct InTransaction<'a> {
+struct TransactionalProduce<'a> {
     id: Arc<str>,
     /// Whether this request adds partitions to the transaction.
     joins: bool,
     transactions: &'a Arc<Transactions>,
     /// The outcomes of batches that await verification, by index in the request.
-    opened: Vec<(usize, Opened)>,
+    opened: Vec<(usize, AppendResultSlot)>,
 }
 
 /// The bytes that decompression has added to the batches of one request. `max.decompressed.bytes` bounds a single
@@ -363,7 +363,7 @@ fn append(
     acks: Acks,
     (share, slot): (ProduceShare, usize),
     time: AppendTime,
-    transaction: Option<&mut InTransaction<'_>>,
+    transaction: Option<&mut TransactionalProduce<'_>>,
     refusal: Option<RecordError>,
     expansion: &mut Expansion,
 ) -> PartitionProduceResponse {
@@ -411,9 +411,9 @@ fn append(
             let message = "A transactional batch requires a transactional id in the request.";
             return refused(index, error, Some(message.to_owned()));
         };
-        let opened = Opened::default();
+        let opened = AppendResultSlot::default();
         transaction.opened.push((slot, opened.clone()));
-        transaction.transactions.open(Opening {
+        transaction.transactions.open(TransactionalAppend {
             transactional_id: transaction.id.clone(),
             joins: transaction.joins,
             producer: producer(batch.header.producer_id, batch.header.producer_epoch),
@@ -449,7 +449,7 @@ fn answer(index: i32, appended: Result<Appended, PartitionAppendError>) -> Parti
 
 /// Fills in the results of batches that waited for transaction verification. Batches that were never appended are
 /// reported through their share of the wait.
-fn tell_opened(response: &mut ProduceResponse, opened: Vec<(usize, Opened)>) {
+fn tell_opened(response: &mut ProduceResponse, opened: Vec<(usize, AppendResultSlot)>) {
     if opened.is_empty() {
         return;
     }

@@ -23,31 +23,31 @@ use chronik_base::{ErrorCode, Uuid};
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
 
 use crate::call::{Call, Responder};
-use crate::fetches::{Consumer, Fetch, Fetches, Limits};
-use crate::fetches::{FINAL_EPOCH, INITIAL_EPOCH, PartitionRef, Session, TopicRef, Wanted};
+use crate::fetches::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
+use crate::fetches::{Fetch, FetchClient, FetchLimits, Fetches};
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
-use crate::quotas::Quotas;
-use crate::replicas::{FetchWait, Moved};
+use crate::quotas::QuotaManager;
+use crate::replicas::{FetchWait, WatermarkAdvanced};
 use crate::util::sync::Hold;
 
 pub(crate) fn handle(
     call: &Call<'_>,
     request: FetchRequest,
     fetches: &Arc<Fetches>,
-    quotas: &Arc<Quotas>,
+    quotas: &Arc<QuotaManager>,
 ) -> Outcome {
     let max_bytes = usize::try_from(request.max_bytes.min(fetches.settings.fixed.fetch_max_bytes))
         .unwrap_or(0)
         .min(quotas.fetch_bytes_max(call));
-    let limits = Limits {
+    let limits = FetchLimits {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         read_committed: request.isolation_level == 1,
     };
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let consumer =
-        Consumer { version: call.version, rack: request.rack_id.clone(), asker: call.asker.later() };
+        FetchClient { version: call.version, rack: request.rack_id.clone(), asker: call.asker.later() };
     let fetch = match open(fetches, request, consumer, limits) {
         Ok(fetch) => fetch,
         Err(error) => {
@@ -77,7 +77,7 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
         }
         fetch.ask_for_flush();
         tokio::select! {
-            () = Moved(wait.clone()) => {}
+            () = WatermarkAdvanced(wait.clone()) => {}
             () = &mut timeout => break,
             () = node.closing() => break,
         }
@@ -96,8 +96,8 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
 fn open(
     fetches: &Arc<Fetches>,
     request: FetchRequest,
-    consumer: Consumer,
-    limits: Limits,
+    consumer: FetchClient,
+    limits: FetchLimits,
 ) -> Result<Fetch, ErrorCode> {
     let version = consumer.version;
     let by_id = version >= 13;
@@ -107,7 +107,7 @@ fn open(
         topic.partitions.into_iter().map(move |partition| {
             (
                 PartitionRef { topic: reference.clone(), partition: partition.partition },
-                Wanted {
+                FetchParams {
                     fetch_offset: partition.fetch_offset,
                     max_bytes: partition.partition_max_bytes,
                     current_leader_epoch: partition.current_leader_epoch,
@@ -122,7 +122,7 @@ fn open(
             sessions.close(request.session_id);
         }
         let is_opening = version >= 7 && request.session_epoch == INITIAL_EPOCH;
-        let mut session = if is_opening { Session::lasting() } else { Session::default() };
+        let mut session = if is_opening { FetchSession::lasting() } else { FetchSession::default() };
         session.update(wanted);
         let opened = if is_opening && !session.partitions().is_empty() {
             let fresh = std::mem::take(&mut session);

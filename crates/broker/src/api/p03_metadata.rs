@@ -40,12 +40,12 @@ use chronik_protocol::messages::metadata::{
 
 use crate::access::{Listener, OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
-use crate::call::{Call, Parting};
+use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, is_alive, is_shown, offline_replicas};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::quotas::Quotas;
+use crate::quotas::QuotaManager;
 use crate::topic_names::{OFFSETS_TOPIC, is_internal, is_reserved};
 use crate::transactions::Transactions;
 
@@ -62,7 +62,7 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
     groups: &Arc<Groups>,
     transactions: &Arc<Transactions>,
-    quotas: &Arc<Quotas>,
+    quotas: &Arc<QuotaManager>,
 ) -> Outcome {
     if call.version == 0 && request.topics.as_ref().is_some_and(Vec::is_empty) {
         request.topics = None;
@@ -80,7 +80,7 @@ pub(crate) fn handle(
         let is_free = |name: &Str| is_internal(name) || !is_made(name);
         creation.allowed.retain(|name| is_free(name) || quotas.change_partitions(call, count).is_ok());
     }
-    let asked = Asked {
+    let asked = MetadataQuery {
         asker: call.asker.later(),
         version,
         topic_operations: request.include_topic_authorized_operations,
@@ -150,7 +150,7 @@ fn keep_each_once(topics: &mut Vec<MetadataRequestTopic>) {
 }
 
 /// The requester and the context needed to build the response.
-struct Asked {
+struct MetadataQuery {
     asker: OwnedRequestContext,
     version: i16,
     topic_operations: bool,
@@ -193,7 +193,7 @@ fn missing(administration: &Administration, request: &MetadataRequest, version: 
 }
 
 /// The inputs for building topic entries.
-struct View<'a> {
+struct TopicDescriber<'a> {
     image: &'a Image,
     /// Nodes that the image names as leaders, but that this node knows to be unavailable.
     gone: &'a [NodeId],
@@ -201,10 +201,14 @@ struct View<'a> {
     /// The client's named listener, if any.
     listener: Option<&'a Listener>,
     /// `None` skips authorization.
-    asked: Option<&'a Asked>,
+    asked: Option<&'a MetadataQuery>,
 }
 
-fn answer(cluster: &Cluster, request: &MetadataRequest, asked: &Asked) -> Parting<MetadataResponse> {
+fn answer(
+    cluster: &Cluster,
+    request: &MetadataRequest,
+    asked: &MetadataQuery,
+) -> MaybeLastResponse<MetadataResponse> {
     let image = cluster.image();
     let mut gone = cluster.gone_nodes(&image);
     let asker = asked.asker.now();
@@ -213,7 +217,8 @@ fn answer(cluster: &Cluster, request: &MetadataRequest, asked: &Asked) -> Partin
         gone.push(cluster.own_id());
     }
     let listener = asker.connection().listener();
-    let view = View { image: &image, gone: &gone, version: asked.version, listener, asked: Some(asked) };
+    let view =
+        TopicDescriber { image: &image, gone: &gone, version: asked.version, listener, asked: Some(asked) };
     let topics = match &request.topics {
         None => {
             let seen =
@@ -238,10 +243,10 @@ fn answer(cluster: &Cluster, request: &MetadataRequest, asked: &Asked) -> Partin
         cluster_authorized_operations: asker.cluster_operations(asked.cluster_operations),
         ..MetadataResponse::default()
     };
-    Parting { body, last }
+    MaybeLastResponse { body, last }
 }
 
-impl View<'_> {
+impl TopicDescriber<'_> {
     fn one(&self, wanted: &MetadataRequestTopic) -> MetadataResponseTopic {
         let by_id = !wanted.topic_id.is_zero();
         let topic = match &wanted.name {
@@ -341,7 +346,7 @@ mod tests {
     }
 
     fn partition_without(image: &Image, gone: &[NodeId], version: i16) -> MetadataResponsePartition {
-        View { image, gone, version, listener: None, asked: None }
+        TopicDescriber { image, gone, version, listener: None, asked: None }
             .found(image.topic("t").unwrap())
             .partitions
             .remove(0)

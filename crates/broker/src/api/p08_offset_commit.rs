@@ -19,10 +19,10 @@ use chronik_protocol::messages::offset_commit::{
     OffsetCommitResponseTopic,
 };
 
-use super::ask_groups::ask;
-use super::commits::{self, Answered, Asked};
-use super::recorded::{Changes, by_error};
-use crate::audit::Change;
+use super::commits::{self, PendingTopicResult, RequestedTopic};
+use super::group_requests::ask;
+use super::recorded::{AuditExtractor, by_error};
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -33,7 +33,7 @@ const BY_ID_FROM: i16 = 10;
 
 /// Returns the audit entries for commits from outside the group, as administrators make them. Members' commits are not
 /// audited.
-pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<Changes<OffsetCommitResponse>> {
+pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<AuditExtractor<OffsetCommitResponse>> {
     if !request.member_id.is_empty() || request.generation_id_or_member_epoch >= 0 {
         return None;
     }
@@ -49,7 +49,7 @@ pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<Changes<OffsetCom
         });
         let changes = by_error((Operation::Read, ResourceKind::Group, &group), parts);
         // Consumers with manual partition assignment look the same.
-        changes.into_iter().map(Change::routine).collect()
+        changes.into_iter().map(AuditEntry::routine).collect()
     }))
 }
 
@@ -89,17 +89,20 @@ pub(crate) fn handle(
     })
 }
 
-fn asked(topic: OffsetCommitRequestTopic) -> Asked {
+fn asked(topic: OffsetCommitRequestTopic) -> RequestedTopic {
     let partitions = topic.partitions.into_iter().map(|partition| coordinator::OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().map(arc),
     });
-    Asked { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
+    RequestedTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
 }
 
-fn answer(answered: Vec<Answered>, coordinators: Vec<coordinator::TopicErrors>) -> OffsetCommitResponse {
+fn answer(
+    answered: Vec<PendingTopicResult>,
+    coordinators: Vec<coordinator::TopicErrors>,
+) -> OffsetCommitResponse {
     let topics = commits::answer(answered, coordinators, ErrorCode::UnknownServerError).map(|topic| {
         let partitions = topic.partitions.into_iter().map(|(partition_index, error)| {
             OffsetCommitResponsePartition { partition_index, error_code: error.code() }

@@ -28,7 +28,7 @@ use chronik_protocol::messages::offset_fetch::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 
-use super::ask_groups::ask;
+use super::group_requests::ask;
 use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;

@@ -22,7 +22,7 @@ use chronik_protocol::messages::find_coordinator::{
 };
 
 use crate::access::RequestContext;
-use crate::call::{Call, Parting};
+use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::{Address, Cluster};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -48,8 +48,11 @@ pub(crate) fn handle(
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let version = call.version;
-    let places =
-        Places { cluster: cluster.clone(), groups: groups.clone(), transactions: transactions.clone() };
+    let places = CoordinatorLookup {
+        cluster: cluster.clone(),
+        groups: groups.clone(),
+        transactions: transactions.clone(),
+    };
     let is_there = match request.key_type {
         GROUP => groups.has_topic(),
         TRANSACTION => transactions.has_topic() || !transactions.are_served(),
@@ -70,26 +73,26 @@ pub(crate) fn handle(
 }
 
 /// The state used to look up coordinators.
-struct Places {
+struct CoordinatorLookup {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
     transactions: Arc<Transactions>,
 }
 
 fn answer(
-    places: &Places,
+    places: &CoordinatorLookup,
     asker: RequestContext<'_>,
     request: FindCoordinatorRequest,
     version: i16,
     created: Result<(), ErrorCode>,
-) -> Parting<FindCoordinatorResponse> {
+) -> MaybeLastResponse<FindCoordinatorResponse> {
     let key_type = request.key_type;
     let one = |key| find(places, asker, key, key_type, created);
     let is_missing = |found: &Coordinator| found.error_code == ErrorCode::CoordinatorNotAvailable.code();
     if version >= KEYS_FROM {
         let coordinators: Vec<Coordinator> = request.coordinator_keys.into_iter().map(one).collect();
         let last = coordinators.iter().any(is_missing) && places.cluster.is_cut_off();
-        return Parting {
+        return MaybeLastResponse {
             body: FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() },
             last,
         };
@@ -104,11 +107,11 @@ fn answer(
         port: found.port,
         ..FindCoordinatorResponse::default()
     };
-    Parting { body, last }
+    MaybeLastResponse { body, last }
 }
 
 fn find(
-    places: &Places,
+    places: &CoordinatorLookup,
     asker: RequestContext<'_>,
     key: Str,
     key_type: i8,
@@ -149,7 +152,12 @@ fn find(
 }
 
 /// Returns the address of the leader of the key's partition.
-fn leader(places: &Places, asker: RequestContext<'_>, key_type: i8, name: &str) -> Option<Address> {
+fn leader(
+    places: &CoordinatorLookup,
+    asker: RequestContext<'_>,
+    key_type: i8,
+    name: &str,
+) -> Option<Address> {
     let (topic, partition) = match key_type {
         GROUP => (OFFSETS_TOPIC, places.groups.partition_of(name)?),
         _ => (TRANSACTIONS_TOPIC, places.transactions.partition_of(name)?),

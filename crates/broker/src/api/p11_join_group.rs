@@ -15,7 +15,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
-use super::ask_groups::{ask, client_host};
+use super::group_requests::{ask, client_host};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

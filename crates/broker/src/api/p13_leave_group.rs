@@ -12,7 +12,7 @@ use chronik_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
 
-use super::ask_groups::{ask, shortened};
+use super::group_requests::{ask, shortened};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

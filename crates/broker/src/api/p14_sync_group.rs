@@ -10,7 +10,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::ask_groups::ask;
+use super::group_requests::ask;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

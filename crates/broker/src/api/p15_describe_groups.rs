@@ -14,7 +14,7 @@ use chronik_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 
-use super::ask_groups::{ask, group_error_message};
+use super::group_requests::{ask, group_error_message};
 use super::repeats::Repeats;
 use crate::call::Call;
 use crate::groups::Groups;

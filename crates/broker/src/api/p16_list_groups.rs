@@ -12,7 +12,7 @@ use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
-use super::ask_groups;
+use super::group_requests;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -42,7 +42,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
         ),
         types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
     });
-    ask_groups::answer(call, groups.ask_all(&request), move |responses| {
+    group_requests::answer(call, groups.ask_all(&request), move |responses| {
         let mut answer = answer(responses);
         let asker = asker.now();
         if !asker.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {

@@ -26,15 +26,15 @@ use chronik_protocol::messages::create_topics::{
 };
 
 use super::alter_settings::setting_in_words;
-use super::recorded::{Changes, unless_checked_only};
+use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::quotas::Quotas;
-use crate::refusal::Refusal;
+use crate::quotas::QuotaManager;
+use crate::refusal::ApiError;
 use crate::replicas::Replicas;
 use crate::settings::Dynamic;
 use crate::topic_names::{is_internal, is_reserved};
@@ -45,14 +45,14 @@ use crate::util::random;
 const TOPICS_MAX: usize = 10_000;
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<Changes<CreateTopicsResponse>> {
+pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<AuditExtractor<CreateTopicsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |answer| {
         let wanted: BTreeMap<&str, &CreatableTopic> =
             topics.iter().map(|topic| (&*topic.name, topic)).collect();
         let changes = answer.topics.iter().map(|made| {
             let what = wanted.get(&*made.name).map(|topic| in_words(topic, made)).unwrap_or_default();
-            Change::new(Operation::Create, ResourceKind::Topic, &made.name, made.error_code, what)
+            AuditEntry::new(Operation::Create, ResourceKind::Topic, &made.name, made.error_code, what)
         });
         unless_checked_only(is_checked_only, changes.collect())
     }))
@@ -80,7 +80,7 @@ pub(crate) fn handle(
     request: CreateTopicsRequest,
     administration: &Arc<Administration>,
     replicas: &Arc<Replicas>,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
 ) -> Outcome {
     let (administration, replicas) = (administration.clone(), replicas.clone());
     let asker = call.asker.later();
@@ -107,31 +107,31 @@ pub(crate) fn handle(
 }
 
 /// A validated topic to create.
-struct Plan {
+struct TopicPlan {
     assignments: Assignments,
     configs: Configs,
     /// The configs as the client wrote them, for the response.
     written: BTreeMap<Str, Str>,
 }
 
-impl Plan {
+impl TopicPlan {
     fn command(&self, name: &str, id: TopicId, created: Timestamp) -> Command {
         let (assignments, configs) = (self.assignments.clone(), self.configs.clone());
         Command::CreateTopic { name: name.to_owned(), id, created, assignments, configs }
     }
 }
 
-type Planned = Vec<(Str, Result<Plan, Refusal>)>;
+type PlannedTopics = Vec<(Str, Result<TopicPlan, ApiError>)>;
 
 fn plan_all(
     call: &Call<'_>,
     administration: &Administration,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
     request: &CreateTopicsRequest,
-) -> Planned {
+) -> PlannedTopics {
     if request.topics.len() > TOPICS_MAX {
         let message = format!("A request can create at most {TOPICS_MAX} topics: split it into several.");
-        let refusal = Refusal::new(ErrorCode::PolicyViolation, message);
+        let refusal = ApiError::new(ErrorCode::PolicyViolation, message);
         return request.topics.iter().map(|topic| (topic.name.clone(), Err(refusal.clone()))).collect();
     }
     let asker = call.asker;
@@ -144,13 +144,13 @@ fn plan_all(
     let may_create_all = asker.sees(Operation::Create, ResourceKind::Cluster, CLUSTER_NAME);
     let may_create = |name: &str| may_create_all || asker.may(Operation::Create, ResourceKind::Topic, name);
     let mut promised = 0;
-    let mut planned = Planned::new();
+    let mut planned = PlannedTopics::new();
     for topic in &request.topics {
         let plan = match times.get(&*topic.name) {
             None => continue,
             Some(1) if !may_create(&topic.name) => {
                 let message = "Authorization failed.";
-                Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message))
+                Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(&image, &dynamic, topic, promised).and_then(|plan| {
                 quotas.change_partitions(call, plan.assignments.len())?;
@@ -158,7 +158,7 @@ fn plan_all(
             }),
             Some(_) => {
                 times.remove(&*topic.name);
-                Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
         promised += plan.as_ref().map_or(0, |plan| plan.assignments.len());
@@ -167,13 +167,18 @@ fn plan_all(
     planned
 }
 
-fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usize) -> Result<Plan, Refusal> {
+fn plan(
+    image: &Image,
+    dynamic: &Dynamic,
+    topic: &CreatableTopic,
+    promised: usize,
+) -> Result<TopicPlan, ApiError> {
     if is_reserved(&topic.name) {
         let message = format!("Creation of internal topic {} is prohibited.", topic.name);
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     if let Some(problem) = topic_name_problem(&topic.name) {
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, problem));
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, problem));
     }
     image.check_name(&topic.name)?;
     let (configs, written) = settings(dynamic, topic)?;
@@ -182,7 +187,7 @@ fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usiz
             -1 => dynamic.settings.default_replication_factor(image.brokers().count()),
             replicas => positive(replicas.into()).ok_or_else(|| {
                 let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-                Refusal::new(ErrorCode::InvalidReplicationFactor, message)
+                ApiError::new(ErrorCode::InvalidReplicationFactor, message)
             })?,
         };
         let count = match topic.num_partitions {
@@ -191,7 +196,7 @@ fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usiz
         };
         let count = positive(count.into()).ok_or_else(|| {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            Refusal::new(ErrorCode::InvalidPartitions, message)
+            ApiError::new(ErrorCode::InvalidPartitions, message)
         })?;
         check_room(image, promised, count, dynamic.config.max_partitions_per_node)?;
         automatic_uncordoned(image, 0, count, replicas)?
@@ -202,16 +207,16 @@ fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usiz
         check_room(image, promised, assignments.len(), dynamic.config.max_partitions_per_node)?;
         assignments
     };
-    Ok(Plan { assignments, configs, written })
+    Ok(TopicPlan { assignments, configs, written })
 }
 
 /// Returns the topic's configs in stored form, and as the client wrote them.
-fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTreeMap<Str, Str>), Refusal> {
+fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTreeMap<Str, Str>), ApiError> {
     let missing = topic.configs.iter().filter(|config| config.value.is_none());
     let missing: Vec<&str> = missing.map(|config| &*config.name).collect();
     if !missing.is_empty() {
         let message = format!("Null value not supported for topic configs: {}", missing.join(","));
-        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     let configs = topic.configs.iter();
     let written: BTreeMap<Str, Str> =
@@ -223,7 +228,7 @@ fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTree
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
     }
     validate_topic(&configs, &dynamic.settings)
-        .map_err(|error| Refusal::new(ErrorCode::InvalidConfig, error.to_string()))?;
+        .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     Ok((configs, written))
 }
 
@@ -232,10 +237,10 @@ fn positive(number: i64) -> Option<usize> {
 }
 
 /// Returns the manual assignment, ordered by partition.
-fn manual(topic: &CreatableTopic) -> Result<Assignments, Refusal> {
+fn manual(topic: &CreatableTopic) -> Result<Assignments, ApiError> {
     let refuse = |what: &str| {
         let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
-        Err(Refusal::new(ErrorCode::InvalidRequest, message))
+        Err(ApiError::new(ErrorCode::InvalidRequest, message))
     };
     if topic.replication_factor != -1 {
         return refuse("replication factor");
@@ -248,12 +253,12 @@ fn manual(topic: &CreatableTopic) -> Result<Assignments, Refusal> {
         if by_index.insert(*partition_index, broker_ids).is_some() {
             let message =
                 format!("Found multiple manual partition assignments for partition {partition_index}");
-            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+            return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
     }
     if !by_index.keys().copied().eq(0..i32::try_from(by_index.len()).unwrap_or(0)) {
         let message = "partitions should be a consecutive 0-based integer sequence";
-        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+        return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
     Ok(by_index.into_values().cloned().collect())
 }
@@ -262,7 +267,7 @@ async fn create(
     asker: &OwnedRequestContext,
     administration: &Administration,
     replicas: &Replicas,
-    planned: Planned,
+    planned: PlannedTopics,
     timeout_ms: i32,
 ) -> Vec<CreatableTopicResult> {
     let created = administration.wall_ms();
@@ -290,7 +295,7 @@ async fn create(
                     asker.now(),
                     administration,
                     name,
-                    Err(Refusal::new(ErrorCode::KafkaStorageError, message)),
+                    Err(ApiError::new(ErrorCode::KafkaStorageError, message)),
                     Uuid::ZERO,
                 )
             }
@@ -303,7 +308,7 @@ fn answer(
     asker: RequestContext<'_>,
     administration: &Administration,
     name: Str,
-    plan: Result<Plan, Refusal>,
+    plan: Result<TopicPlan, ApiError>,
     topic_id: Uuid,
 ) -> CreatableTopicResult {
     let plan = match plan {

@@ -23,23 +23,23 @@ use chronik_protocol::messages::delete_topics::{
 };
 use chronik_protocol::{ApiKey, Str};
 
-use super::recorded::Changes;
+use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::quotas::Quotas;
-use crate::refusal::{Refusal, outcome_of};
+use crate::quotas::QuotaManager;
+use crate::refusal::{ApiError, outcome_of};
 use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
-pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<Changes<DeleteTopicsResponse>> {
+pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<AuditExtractor<DeleteTopicsResponse>> {
     Some(Box::new(|answer| {
         let change = |deleted: &DeletableTopicResult| {
             let name =
                 deleted.name.as_ref().map_or_else(|| deleted.topic_id.to_string(), ToString::to_string);
-            Change::new(Operation::Delete, ResourceKind::Topic, &name, deleted.error_code, "")
+            AuditEntry::new(Operation::Delete, ResourceKind::Topic, &name, deleted.error_code, "")
         };
         answer.responses.iter().map(change).collect()
     }))
@@ -49,7 +49,7 @@ pub(crate) fn handle(
     call: &Call<'_>,
     request: DeleteTopicsRequest,
     administration: &Arc<Administration>,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
 ) -> Outcome {
     let timeout_ms = request.timeout_ms;
     let wanted = if call.version >= 6 {
@@ -85,23 +85,23 @@ pub(crate) fn handle(
 }
 
 /// A topic of the request, and its id if it is to be deleted.
-struct Found {
+struct TopicDeletion {
     name: Option<Str>,
     topic_id: TopicId,
-    outcome: Result<TopicId, Refusal>,
+    outcome: Result<TopicId, ApiError>,
 }
 
 fn find_all(
     call: &Call<'_>,
     image: &Image,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
     wanted: &[DeleteTopicState],
     enabled: bool,
-) -> Vec<Found> {
-    let refuse = |wanted: &DeleteTopicState, code: ErrorCode, message: &str| Found {
+) -> Vec<TopicDeletion> {
+    let refuse = |wanted: &DeleteTopicState, code: ErrorCode, message: &str| TopicDeletion {
         name: wanted.name.clone(),
         topic_id: wanted.topic_id,
-        outcome: Err(Refusal::new(code, message)),
+        outcome: Err(ApiError::new(code, message)),
     };
     if !enabled {
         let message = "Topic deletion is disabled (delete.topic.enable).";
@@ -130,11 +130,11 @@ fn find_all(
             && !(is_seen && topic.is_err())
             && !(is_seen && asker.may(Operation::Delete, ResourceKind::Topic, name))
         {
-            return Some(Found {
+            return Some(TopicDeletion {
                 // A name that was not in the request is revealed only to clients that may describe the topic.
                 name: wanted.name.clone().or_else(|| is_seen.then(|| Str::from(name))),
                 topic_id: wanted.topic_id,
-                outcome: Err(Refusal::new(
+                outcome: Err(ApiError::new(
                     ErrorCode::TopicAuthorizationFailed,
                     "Topic authorization failed.",
                 )),
@@ -144,18 +144,18 @@ fn find_all(
             Err(refusal) => Err(refusal.clone()),
             Ok(topic) if is_internal(&topic.name) => {
                 let message = format!("{} is an internal topic and cannot be deleted.", topic.name);
-                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+                Err(ApiError::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) if named_both_ways.contains(&topic.id) => {
                 // The entry with the topic's name carries the error.
                 wanted.name.as_ref()?;
                 let message = "The provided topic name maps to an ID that was already supplied.";
-                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+                Err(ApiError::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) => quotas.change_partitions(call, topic.partitions.len()).map(|()| topic.id),
         };
         let topic = topic.ok();
-        Some(Found {
+        Some(TopicDeletion {
             name: topic.map(|topic| Str::from(&*topic.name)).or_else(|| wanted.name.clone()),
             topic_id: topic.map_or(wanted.topic_id, |topic| topic.id),
             outcome,
@@ -178,17 +178,17 @@ fn find_all(
 }
 
 /// Looks up a topic by name or id.
-fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, Refusal> {
+fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, ApiError> {
     let found = match &wanted.name {
-        Some(name) => image.topic(name).ok_or_else(Refusal::unknown_topic),
+        Some(name) => image.topic(name).ok_or_else(ApiError::unknown_topic),
         None => image.topic_by_id(&wanted.topic_id).ok_or_else(|| {
-            Refusal::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
+            ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
         }),
     };
     found.map(|topic| &**topic)
 }
 
-fn answer(found: Vec<Found>, version: i16) -> DeleteTopicsResponse {
+fn answer(found: Vec<TopicDeletion>, version: i16) -> DeleteTopicsResponse {
     let responses = found.into_iter().map(|found| {
         let (error_code, error_message) = outcome_of(&found.outcome);
         let error_code = code_in(ApiKey::DeleteTopics, version, error_code);

@@ -25,7 +25,7 @@ use chronik_protocol::messages::delete_records::{
     DeleteRecordsTopic, DeleteRecordsTopicResult,
 };
 
-use super::recorded::{Changes, by_error};
+use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::replicas::Partition;
@@ -43,7 +43,7 @@ const FLUSH_WAIT_MAX: Duration = Duration::from_secs(30);
 const REPARTITION: &str = "-repartition";
 
 /// Returns the audit entries. Only the first few purges by Kafka Streams are audited.
-pub(crate) fn changes(request: &DeleteRecordsRequest) -> Option<Changes<DeleteRecordsResponse>> {
+pub(crate) fn changes(request: &DeleteRecordsRequest) -> Option<AuditExtractor<DeleteRecordsResponse>> {
     let topics = each_once(request.topics.clone());
     Some(Box::new(move |answer| {
         let changes = topics.iter().zip(&answer.topics).flat_map(|(topic, answered)| {

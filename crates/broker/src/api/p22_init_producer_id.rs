@@ -17,18 +17,18 @@ use chronik_coordinator::transactions::{InitRequest, TransactionRequest, Transac
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
-use super::ask_transactions::{ask, may_write, producer};
+use super::transaction_requests::{ask, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::producers::Producers;
+use crate::producers::ProducerIdAllocator;
 use crate::transactions::{Transactions, for_clients};
 use crate::util::text::arc;
 
 pub(crate) fn handle(
     call: &Call<'_>,
     request: InitProducerIdRequest,
-    producers: &Arc<Producers>,
+    producers: &Arc<ProducerIdAllocator>,
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let version = call.version;

@@ -19,10 +19,10 @@ use chronik_protocol::messages::add_partitions_to_txn::{
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
 
-use super::ask_groups::answer;
-use super::ask_transactions::{ask, may_write, producer};
+use super::group_requests::answer;
+use super::transaction_requests::{ask, may_write, producer};
 use crate::call::Call;
-use crate::coordinators::Answers;
+use crate::coordinators::CoordinatorResponses;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
@@ -106,8 +106,8 @@ pub(crate) fn answer_node(
     let answers = transactions.ask(request.transactions.iter().map(to_coordinator).collect());
     Box::pin(async move {
         let responses = match answers {
-            Answers::Ready(responses) => responses,
-            Answers::Later(responses) => responses.await.ok_or("the node is shutting down")?,
+            CoordinatorResponses::Ready(responses) => responses,
+            CoordinatorResponses::Later(responses) => responses.await.ok_or("the node is shutting down")?,
         };
         Ok(encode_payload(&results(&request.transactions, responses), version))
     })

@@ -9,7 +9,7 @@ use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::ask_transactions::{may_write, producer};
+use super::transaction_requests::{may_write, producer};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::old_errors::code_in;

@@ -11,7 +11,7 @@ use chronik_coordinator::transactions::{EndRequest, TransactionRequest, Transact
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
-use super::ask_transactions::{ask, may_write, producer};
+use super::transaction_requests::{ask, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;

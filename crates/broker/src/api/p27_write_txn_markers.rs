@@ -16,7 +16,7 @@ use chronik_protocol::messages::write_txn_markers::{
 };
 use chronik_protocol::{decode_payload, encode_payload};
 
-use super::recorded::{Changes, by_error};
+use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -25,7 +25,7 @@ use crate::transactions::write_markers;
 use crate::util::text::arc;
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<Changes<WriteTxnMarkersResponse>> {
+pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<AuditExtractor<WriteTxnMarkersResponse>> {
     let ends: Vec<_> = request
         .markers
         .iter()

@@ -19,8 +19,8 @@ use chronik_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
-use super::ask_transactions::{may_write, producer};
-use super::commits::{self, Answered, Asked};
+use super::commits::{self, PendingTopicResult, RequestedTopic};
+use super::transaction_requests::{may_write, producer};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::old_errors::code_in;
@@ -121,18 +121,18 @@ async fn commit_offsets(
     }
 }
 
-fn asked(topic: TxnOffsetCommitRequestTopic) -> Asked {
+fn asked(topic: TxnOffsetCommitRequestTopic) -> RequestedTopic {
     let partitions = topic.partitions.into_iter().map(|partition| coordinator::OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().map(arc),
     });
-    Asked { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
+    RequestedTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
 }
 
 fn answer(
-    answered: Vec<Answered>,
+    answered: Vec<PendingTopicResult>,
     committed: Result<Vec<coordinator::TopicErrors>, ErrorCode>,
     version: i16,
 ) -> TxnOffsetCommitResponse {

@@ -15,7 +15,7 @@ use super::acls::WireFilter;
 use crate::administration::Administration;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeAclsRequest, error: ErrorCode) -> DescribeAclsResponse {
@@ -29,7 +29,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     let found = match call.asker.has_acls() {
         true => find(administration, &request),
-        false => Err(Refusal::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")),
+        false => Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")),
     };
     call.ready(&match found {
         Ok(resources) => DescribeAclsResponse { resources, ..DescribeAclsResponse::default() },
@@ -44,7 +44,7 @@ pub(crate) fn handle(
 fn find(
     administration: &Administration,
     request: &DescribeAclsRequest,
-) -> Result<Vec<DescribeAclsResource>, Refusal> {
+) -> Result<Vec<DescribeAclsResource>, ApiError> {
     let filter = WireFilter {
         kind: request.resource_type_filter,
         name: request.resource_name_filter.as_ref(),

@@ -14,25 +14,25 @@ use chronik_protocol::messages::create_acls::{
 };
 
 use super::acls::{NO_AUTHORIZER, WireAcl};
-use super::recorded::Changes;
+use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &CreateAclsRequest, error: ErrorCode) -> CreateAclsResponse {
-    answer(vec![Err(Refusal::new(error, error.name())); request.creations.len()])
+    answer(vec![Err(ApiError::new(error, error.name())); request.creations.len()])
 }
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &CreateAclsRequest) -> Option<Changes<CreateAclsResponse>> {
+pub(crate) fn changes(request: &CreateAclsRequest) -> Option<AuditExtractor<CreateAclsResponse>> {
     let creations = request.creations.clone();
     Some(Box::new(move |answer| {
         let pairs = creations.iter().zip(&answer.results);
         let change = |(creation, result): (&AclCreation, &AclCreationResult)| {
-            Change::of_cluster(Operation::Alter, result.error_code, wire(creation).in_words())
+            AuditEntry::of_cluster(Operation::Alter, result.error_code, wire(creation).in_words())
         };
         pairs.map(change).collect()
     }))
@@ -57,7 +57,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     let planned = request.creations.iter().map(|creation| {
         if !call.asker.has_acls() {
-            return Err(Refusal::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
+            return Err(ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
         }
         wire(creation).read().map(|acl| Command::CreateAcls { acls: vec![acl] })
     });
@@ -69,7 +69,7 @@ pub(crate) fn handle(
     call.spawn(async move { answer(administration.commit_security_changes(planned).await) })
 }
 
-fn answer(outcomes: Vec<Result<(), Refusal>>) -> CreateAclsResponse {
+fn answer(outcomes: Vec<Result<(), ApiError>>) -> CreateAclsResponse {
     let results = outcomes.iter().map(|outcome| {
         let (error_code, error_message) = outcome_of(outcome);
         AclCreationResult { error_code, error_message }

@@ -17,12 +17,12 @@ use chronik_protocol::messages::delete_acls::{
 };
 
 use super::acls::{NO_AUTHORIZER, WireAcl, WireFilter};
-use super::recorded::Changes;
+use super::recorded::AuditExtractor;
 use crate::administration::{Administration, NO_TIMEOUT};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// The most comparisons of a filter with an ACL in one request. A filter with an exact name is compared only
 /// with the ACLs of that name.
@@ -32,15 +32,16 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &DeleteAclsRequest, error: ErrorCode) -> DeleteAclsResponse {
-    answer(vec![Err(Refusal::new(error, error.name())); request.filters.len()])
+    answer(vec![Err(ApiError::new(error, error.name())); request.filters.len()])
 }
 
 /// Returns the audit entries: one per deleted ACL, and one per rejected filter.
-pub(crate) fn changes(request: &DeleteAclsRequest) -> Option<Changes<DeleteAclsResponse>> {
+pub(crate) fn changes(request: &DeleteAclsRequest) -> Option<AuditExtractor<DeleteAclsResponse>> {
     let filters = request.filters.clone();
     Some(Box::new(move |answer| {
-        let change =
-            |error_code, acl: WireAcl<'_>| Change::of_cluster(Operation::Alter, error_code, acl.in_words());
+        let change = |error_code, acl: WireAcl<'_>| {
+            AuditEntry::of_cluster(Operation::Alter, error_code, acl.in_words())
+        };
         let changes = filters.iter().zip(&answer.filter_results).flat_map(|(filter, result)| {
             let refused = (result.error_code != 0).then(|| change(result.error_code, wire_of_filter(filter)));
             let gone = result.matching_acls.iter().map(|acl| change(acl.error_code, wire(acl)));
@@ -82,7 +83,7 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     if !call.asker.has_acls() {
-        let refusal = Refusal::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER);
+        let refusal = ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER);
         return call.ready(&answer(vec![Err(refusal); request.filters.len()]));
     }
     let administration = administration.clone();
@@ -97,7 +98,8 @@ pub(crate) fn handle(
         if found.iter().flatten().all(Vec::is_empty) {
             return answer(found);
         }
-        let plan = |found: &Result<Vec<Acl>, Refusal>| found.clone().map(|acls| Command::DeleteAcls { acls });
+        let plan =
+            |found: &Result<Vec<Acl>, ApiError>| found.clone().map(|acls| Command::DeleteAcls { acls });
         let outcomes = administration.commit_planned(found.iter().map(plan).collect(), NO_TIMEOUT).await;
         let settled = found.into_iter().zip(outcomes);
         answer(settled.map(|(found, outcome)| outcome.and(found)).collect())
@@ -105,7 +107,10 @@ pub(crate) fn handle(
 }
 
 /// Returns the ACLs of `all` that each filter matches, or the error that rejects the whole request.
-fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<Vec<Acl>, Refusal>>, Refusal> {
+fn find_all(
+    all: Vec<&Acl>,
+    filters: &[DeleteAclsFilter],
+) -> Result<Vec<Result<Vec<Acl>, ApiError>>, ApiError> {
     let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
     all.iter().for_each(|acl| by_name.entry(acl.pattern.name()).or_default().push(acl));
     let candidates = |filter: &AclFilter| match &filter.name {
@@ -119,7 +124,7 @@ fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<V
     if comparisons > COMPARISONS_MAX {
         let message =
             format!("The filters require over {COMPARISONS_MAX} comparisons with ACLs: send fewer filters.");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     let (mut found, mut matched, mut repeated_bytes) = (Vec::new(), HashSet::new(), 0);
     for filter in filters {
@@ -135,7 +140,7 @@ fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<V
         if repeated_bytes > REPEATED_BYTES_MAX {
             let message =
                 "The filters match over 4 MiB of ACLs more than once: send filters that overlap less.";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         found.push(filter.map(|_| acls.into_iter().cloned().collect()));
     }
@@ -143,7 +148,7 @@ fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<V
 }
 
 /// Parses a filter. Returns `None` if it cannot match anything.
-fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, Refusal> {
+fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, ApiError> {
     let filter = WireFilter {
         kind: filter.resource_type_filter,
         name: filter.resource_name_filter.as_ref(),
@@ -156,7 +161,7 @@ fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, Refusal> {
     filter.read()
 }
 
-fn answer(found: Vec<Result<Vec<Acl>, Refusal>>) -> DeleteAclsResponse {
+fn answer(found: Vec<Result<Vec<Acl>, ApiError>>) -> DeleteAclsResponse {
     let filter_results = found.into_iter().map(|found| match found {
         Ok(acls) => DeleteAclsFilterResult {
             matching_acls: acls.iter().map(matching).collect(),

@@ -27,10 +27,10 @@ use super::alter_settings::may_configure;
 use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::administration::Administration;
-use crate::administration::{BROKER, Resource};
+use crate::administration::{BROKER, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -88,14 +88,14 @@ fn describe(
     administration: &Administration,
     image: &Image,
     wanted: &DescribeConfigsResource,
-) -> Result<Vec<Described>, Refusal> {
+) -> Result<Vec<Described>, ApiError> {
     may_configure(asker, Operation::DescribeConfigs, wanted.resource_type, &wanted.resource_name)?;
-    let resource = Resource::find(administration, image, wanted.resource_type, &wanted.resource_name)?;
+    let resource = ConfigTarget::find(administration, image, wanted.resource_type, &wanted.resource_name)?;
     let current = resource.current(image);
     let settings = &administration.settings().settings;
     Ok(match resource {
-        Resource::Topic(_) => describe_topic(&current, settings),
-        Resource::Node(id) if id == administration.node_id() => {
+        ConfigTarget::Topic(_) => describe_topic(&current, settings),
+        ConfigTarget::Node(id) if id == administration.node_id() => {
             let mut described = describe_node(settings);
             // ksqlDB reads this to learn the replication factor of topics that it has yet to create.
             for replicas in described.iter_mut().filter(|one| one.name == "default.replication.factor") {
@@ -104,13 +104,13 @@ fn describe(
             }
             described
         }
-        Resource::Node(id) => {
+        ConfigTarget::Node(id) => {
             let own = administration.node_id();
             let message = format!("Unexpected broker id, expected {own} or empty string, but received {id}");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
-        Resource::AllNodes => describe_cluster_defaults(&current),
-        Resource::Group | Resource::ClientMetrics => Vec::new(),
+        ConfigTarget::AllNodes => describe_cluster_defaults(&current),
+        ConfigTarget::Group | ConfigTarget::ClientMetrics => Vec::new(),
     })
 }
 

@@ -16,15 +16,15 @@ use chronik_protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::alter_settings::{self, Altered, Wanted, alter, setting_in_words};
-use super::recorded::{Changes, unless_checked_only};
-use crate::administration::{Administration, Resource};
+use super::alter_settings::{self, Altered, ConfigAlteration, alter, setting_in_words};
+use super::recorded::{AuditExtractor, unless_checked_only};
+use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<Changes<AlterConfigsResponse>> {
+pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<AuditExtractor<AlterConfigsResponse>> {
     let (resources, is_checked_only) = (request.resources.clone(), request.validate_only);
     Some(Box::new(move |answer| {
         let errors = answer.responses.iter().map(|response| response.error_code);
@@ -46,7 +46,7 @@ pub(crate) fn handle(
     })
 }
 
-impl Wanted for AlterConfigsResource {
+impl ConfigAlteration for AlterConfigsResource {
     fn resource(&self) -> (i8, &Str) {
         (self.resource_type, &self.resource_name)
     }
@@ -66,8 +66,8 @@ impl Wanted for AlterConfigsResource {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: Resource,
-    ) -> Result<Option<Command>, Refusal> {
+        resource: ConfigTarget,
+    ) -> Result<Option<Command>, ApiError> {
         let mut changes: BTreeMap<String, Option<String>> =
             resource.current(image).keys().map(|name| (name.clone(), None)).collect();
         let wanted = self.configs.iter();

@@ -21,25 +21,25 @@ use chronik_protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
 
-use super::recorded::{Changes, unless_checked_only};
+use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::Administration;
 use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::quotas::Quotas;
-use crate::refusal::{Refusal, outcome_of};
+use crate::quotas::QuotaManager;
+use crate::refusal::{ApiError, outcome_of};
 use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<Changes<CreatePartitionsResponse>> {
+pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |answer| {
         let counts: BTreeMap<&str, i32> = topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
         let changes = answer.results.iter().map(|result| {
             let what = counts.get(&*result.name).map(|count| format!("partitions={count}"));
             let (name, error) = (&result.name, result.error_code);
-            Change::new(Operation::Alter, ResourceKind::Topic, name, error, what.unwrap_or_default())
+            AuditEntry::new(Operation::Alter, ResourceKind::Topic, name, error, what.unwrap_or_default())
         });
         unless_checked_only(is_checked_only, changes.collect())
     }))
@@ -49,12 +49,12 @@ pub(crate) fn handle(
     call: &Call<'_>,
     request: CreatePartitionsRequest,
     administration: &Arc<Administration>,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
 ) -> Outcome {
     let (administration, image) = (administration.clone(), administration.image());
     let limit = administration.settings().config.max_partitions_per_node;
     let planned = plan_all(call, &image, quotas, &request, limit);
-    let (names, plans): (Vec<Str>, Vec<Result<Command, Refusal>>) = planned.into_iter().unzip();
+    let (names, plans): (Vec<Str>, Vec<Result<Command, ApiError>>) = planned.into_iter().unzip();
     let timeout_ms = request.timeout_ms;
     if request.validate_only || plans.iter().all(Result::is_err) {
         let checked = plans.into_iter().map(|plan| plan.and_then(|command| Ok(image.check(&command)?)));
@@ -66,27 +66,27 @@ pub(crate) fn handle(
     })
 }
 
-type Planned = Vec<(Str, Result<Command, Refusal>)>;
+type PlannedPartitions = Vec<(Str, Result<Command, ApiError>)>;
 
 fn plan_all(
     call: &Call<'_>,
     image: &Image,
-    quotas: &Quotas,
+    quotas: &QuotaManager,
     request: &CreatePartitionsRequest,
     limit: usize,
-) -> Planned {
+) -> PlannedPartitions {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(&topic.name).or_default() += 1;
     }
     let mut promised = 0;
-    let mut planned = Planned::new();
+    let mut planned = PlannedPartitions::new();
     for topic in &request.topics {
         let plan = match times.get(&*topic.name) {
             None => continue,
             Some(1) if !call.asker.may(Operation::Alter, ResourceKind::Topic, &topic.name) => {
                 let message = "The topic authorization is failed.";
-                Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message))
+                Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(image, topic, promised, limit).and_then(|(plan, additional)| {
                 quotas.change_partitions(call, additional)?;
@@ -94,7 +94,7 @@ fn plan_all(
             }),
             Some(_) => {
                 times.remove(&*topic.name);
-                Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
         if let Ok(Command::CreatePartitions { assignments, .. }) = &plan {
@@ -110,15 +110,15 @@ fn plan(
     wanted: &CreatePartitionsTopic,
     promised: usize,
     limit: usize,
-) -> Result<(Command, usize), Refusal> {
-    let topic = image.topic(&wanted.name).ok_or_else(Refusal::unknown_topic)?;
+) -> Result<(Command, usize), ApiError> {
+    let topic = image.topic(&wanted.name).ok_or_else(ApiError::unknown_topic)?;
     if is_internal(&topic.name) {
         let message =
             format!("Cannot change the partition count of {}: it maps groups to coordinators.", topic.name);
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     let current = topic.partitions.len();
-    let refuse = |message| Err(Refusal::new(ErrorCode::InvalidPartitions, message));
+    let refuse = |message| Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     let count = match usize::try_from(wanted.count) {
         Ok(count) if count > current => count,
         Ok(count) if count == current => return refuse(format!("Topic already has {current} partition(s).")),
@@ -138,7 +138,7 @@ fn plan(
         Some(lists) => {
             let lists: Vec<Vec<i32>> = lists.iter().map(|list| list.broker_ids.clone()).collect();
             if lists.len() != additional {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidReplicaAssignment,
                     format!(
                         "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
@@ -155,7 +155,7 @@ fn plan(
     Ok((Command::CreatePartitions { topic: topic.id, first, assignments }, additional))
 }
 
-fn answer(names: Vec<Str>, outcomes: Vec<Result<(), Refusal>>) -> CreatePartitionsResponse {
+fn answer(names: Vec<Str>, outcomes: Vec<Result<(), ApiError>>) -> CreatePartitionsResponse {
     let results = names.into_iter().zip(outcomes).map(|(name, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         CreatePartitionsTopicResult { name, error_code, error_message }

@@ -14,20 +14,20 @@ use chronik_protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
 
-use super::recorded::Changes;
-use crate::audit::Change;
+use super::recorded::AuditExtractor;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::tokens::{Tokens, Wanted};
+use crate::tokens::{TokenRequest, Tokens};
 
 /// Returns the audit entry: the token's owner and id.
 pub(crate) fn changes(
     _request: &CreateDelegationTokenRequest,
-) -> Option<Changes<CreateDelegationTokenResponse>> {
+) -> Option<AuditExtractor<CreateDelegationTokenResponse>> {
     Some(Box::new(|answer| {
         let owner = format!("{}:{}", answer.principal_type, answer.principal_name);
         let what = format!("delegation token {}", answer.token_id);
-        vec![Change::new(Operation::CreateTokens, ResourceKind::User, &owner, answer.error_code, what)]
+        vec![AuditEntry::new(Operation::CreateTokens, ResourceKind::User, &owner, answer.error_code, what)]
     }))
 }
 
@@ -67,7 +67,8 @@ pub(crate) fn handle(
     };
     let (tokens, max_lifetime_ms) = (tokens.clone(), request.max_lifetime_ms);
     call.spawn(async move {
-        let wanted = Wanted { owner: owner.clone(), requester: requester.clone(), renewers, max_lifetime_ms };
+        let wanted =
+            TokenRequest { owner: owner.clone(), requester: requester.clone(), renewers, max_lifetime_ms };
         match tokens.create(wanted).await {
             Ok((token, hmac)) => CreateDelegationTokenResponse {
                 issue_timestamp_ms: token.issued_ms,

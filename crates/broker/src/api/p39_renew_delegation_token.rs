@@ -9,8 +9,8 @@ use chronik_protocol::messages::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 
-use super::recorded::Changes;
-use crate::audit::Change;
+use super::recorded::AuditExtractor;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::tokens::Tokens;
@@ -18,10 +18,10 @@ use crate::tokens::Tokens;
 /// Returns the audit entry. It omits the token, which the request identifies by its secret.
 pub(crate) fn changes(
     _request: &RenewDelegationTokenRequest,
-) -> Option<Changes<RenewDelegationTokenResponse>> {
+) -> Option<AuditExtractor<RenewDelegationTokenResponse>> {
     Some(Box::new(|answer| {
         let what = format!("delegation token renewed until {} ms since 1970", answer.expiry_timestamp_ms);
-        vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]
+        vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]
     }))
 }
 

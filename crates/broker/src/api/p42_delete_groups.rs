@@ -14,19 +14,19 @@ use chronik_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
 
-use super::ask_groups::{ask, group_error_message};
-use super::recorded::Changes;
-use crate::audit::Change;
+use super::group_requests::{ask, group_error_message};
+use super::recorded::AuditExtractor;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::util::text::{arc, text};
 
 /// Returns the audit entries.
-pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<Changes<DeleteGroupsResponse>> {
+pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<AuditExtractor<DeleteGroupsResponse>> {
     Some(Box::new(|answer| {
         let change = |deleted: &DeletableGroupResult| {
-            Change::new(Operation::Delete, ResourceKind::Group, &deleted.group_id, deleted.error_code, "")
+            AuditEntry::new(Operation::Delete, ResourceKind::Group, &deleted.group_id, deleted.error_code, "")
         };
         answer.results.iter().map(change).collect()
     }))

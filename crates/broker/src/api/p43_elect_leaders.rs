@@ -21,12 +21,12 @@ use chronik_protocol::messages::elect_leaders::{
 };
 use chronik_quorum::is_in_maintenance;
 
-use super::recorded::{CLUSTER, Changes, by_error};
+use super::recorded::{AuditExtractor, CLUSTER, by_error};
 use crate::administration::{Administration, check_named};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -50,11 +50,15 @@ pub(crate) fn refused(request: &ElectLeadersRequest, error: ErrorCode) -> ElectL
 }
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &ElectLeadersRequest) -> Option<Changes<ElectLeadersResponse>> {
+pub(crate) fn changes(request: &ElectLeadersRequest) -> Option<AuditExtractor<ElectLeadersResponse>> {
     let kind = if request.election_type == UNCLEAN { "unclean" } else { "preferred" };
     Some(Box::new(move |answer| {
         if answer.replica_election_results.is_empty() && answer.error_code != 0 {
-            return vec![Change::of_cluster(Operation::Alter, answer.error_code, format!("{kind} leaders"))];
+            return vec![AuditEntry::of_cluster(
+                Operation::Alter,
+                answer.error_code,
+                format!("{kind} leaders"),
+            )];
         }
         let changes = answer.replica_election_results.iter().flat_map(|topic| {
             let name = &topic.topic;
@@ -101,10 +105,10 @@ pub(crate) fn handle(
 }
 
 /// The partitions of the request, each with its command or error.
-type Planned = Vec<((Str, i32), Result<Command, Refusal>)>;
+type PlannedElections = Vec<((Str, i32), Result<Command, ApiError>)>;
 
-fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> Planned {
-    let mut planned = Planned::new();
+fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> PlannedElections {
+    let mut planned = PlannedElections::new();
     for topic in wanted {
         for index in &topic.partitions {
             planned.push(((topic.topic.clone(), *index), plan(image, &topic.topic, *index, unclean)));
@@ -113,27 +117,27 @@ fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> Planned {
     planned
 }
 
-fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command, Refusal> {
-    let topic = image.topic(name).ok_or_else(Refusal::unknown_topic)?;
-    let partition = topic.partitions.get(index).ok_or_else(Refusal::unknown_topic)?;
+fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command, ApiError> {
+    let topic = image.topic(name).ok_or_else(ApiError::unknown_topic)?;
+    let partition = topic.partitions.get(index).ok_or_else(ApiError::unknown_topic)?;
     if let Some(&preferred) = partition.replicas.first()
         && !unclean
         && ![preferred, -1].contains(&partition.leader)
         && is_in_maintenance(image, preferred)
     {
         let message = format!("The preferred leader, broker {preferred}, is in maintenance mode.");
-        return Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message));
+        return Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, message));
     }
     Ok(Command::ElectLeader { topic: topic.id, partition: index, unclean })
 }
 
 /// Plans every partition that needs an election according to this node's image.
-fn all(image: &Image, unclean: bool) -> Planned {
-    let mut planned = Planned::new();
+fn all(image: &Image, unclean: bool) -> PlannedElections {
+    let mut planned = PlannedElections::new();
     for topic in image.topics() {
         let name = Str::from(&*topic.name);
         for (index, _) in topic.partitions.iter() {
-            let check = |command| image.check(&command).map(|()| command).map_err(Refusal::from);
+            let check = |command| image.check(&command).map(|()| command).map_err(ApiError::from);
             match plan(image, &name, index, unclean).and_then(check) {
                 Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded => {}
                 plan => planned.push(((name.clone(), index), plan)),
@@ -143,7 +147,7 @@ fn all(image: &Image, unclean: bool) -> Planned {
     planned
 }
 
-fn answer(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), Refusal>>) -> ElectLeadersResponse {
+fn answer(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), ApiError>>) -> ElectLeadersResponse {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for ((topic, partition_id), outcome) in places.into_iter().zip(outcomes) {
         let (error_code, error_message) = outcome_of(&outcome);

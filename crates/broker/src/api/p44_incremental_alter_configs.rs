@@ -20,17 +20,17 @@ use chronik_protocol::messages::incremental_alter_configs::{
 };
 use chronik_protocol::{CONFIG_VALUE_MAX, Str};
 
-use super::alter_settings::{self, Altered, Wanted, alter, setting_in_words};
-use super::recorded::{Changes, unless_checked_only};
-use crate::administration::{Administration, Resource};
+use super::alter_settings::{self, Altered, ConfigAlteration, alter, setting_in_words};
+use super::recorded::{AuditExtractor, unless_checked_only};
+use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// Returns the audit entries.
 pub(crate) fn changes(
     request: &IncrementalAlterConfigsRequest,
-) -> Option<Changes<IncrementalAlterConfigsResponse>> {
+) -> Option<AuditExtractor<IncrementalAlterConfigsResponse>> {
     let (resources, is_checked_only) = (request.resources.clone(), request.validate_only);
     Some(Box::new(move |answer| {
         let errors = answer.responses.iter().map(|response| response.error_code);
@@ -52,7 +52,7 @@ pub(crate) fn handle(
     })
 }
 
-impl Wanted for AlterConfigsResource {
+impl ConfigAlteration for AlterConfigsResource {
     fn resource(&self) -> (i8, &Str) {
         (self.resource_type, &self.resource_name)
     }
@@ -80,8 +80,8 @@ impl Wanted for AlterConfigsResource {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: Resource,
-    ) -> Result<Option<Command>, Refusal> {
+        resource: ConfigTarget,
+    ) -> Result<Option<Command>, ApiError> {
         let current = resource.current(image);
         let settings = &administration.settings().settings;
         let mut changes = Vec::with_capacity(self.configs.len());
@@ -89,18 +89,18 @@ impl Wanted for AlterConfigsResource {
             let name = &config.name;
             let Some(op) = AlterOp::from_code(config.config_operation) else {
                 let message = format!("Unknown operation type {} for {name}", config.config_operation);
-                return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, message));
             };
             let value = config.value.as_deref().unwrap_or_default();
             let change = altered_setting(resource.scope(), name, op, value, &current, settings)
-                .map_err(|error| Refusal::new(ErrorCode::InvalidConfig, error.to_string()))?;
+                .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
             let length = change.1.as_ref().map_or(0, String::len);
             if op == AlterOp::Append && length > CONFIG_VALUE_MAX {
                 let message = format!(
                     "{name} would be {length} bytes long, which exceeds the limit of \
                      {CONFIG_VALUE_MAX}: remove entries first."
                 );
-                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+                return Err(ApiError::new(ErrorCode::InvalidConfig, message));
             }
             changes.push(change);
         }

@@ -18,13 +18,13 @@ use chronik_protocol::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 
-use super::recorded::{CLUSTER, Changes, by_error};
+use super::recorded::{AuditExtractor, CLUSTER, by_error};
 use crate::administration::Administration;
 use crate::administration::{check_cordons, check_manual, check_named};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
@@ -50,11 +50,11 @@ pub(crate) fn refused(
 /// Returns the audit entries.
 pub(crate) fn changes(
     request: &AlterPartitionReassignmentsRequest,
-) -> Option<Changes<AlterPartitionReassignmentsResponse>> {
+) -> Option<AuditExtractor<AlterPartitionReassignmentsResponse>> {
     let topics = request.topics.clone();
     Some(Box::new(move |answer| {
         if answer.responses.is_empty() && answer.error_code != 0 {
-            return vec![Change::of_cluster(Operation::Alter, answer.error_code, "reassignments")];
+            return vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, "reassignments")];
         }
         let changes = topics.iter().zip(&answer.responses).flat_map(|(topic, answered)| {
             let parts = topic.partitions.iter().zip(&answered.partitions).map(|(wanted, answered)| {
@@ -90,7 +90,7 @@ pub(crate) fn handle(
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|wanted| plan(&image, &topic.name, wanted, may_resize))
     });
-    let plans: Vec<Result<Command, Refusal>> = partitions.collect();
+    let plans: Vec<Result<Command, ApiError>> = partitions.collect();
     if plans.iter().all(Result::is_err) {
         let outcomes = plans.into_iter().map(|plan| plan.map(|_| ()));
         return call.ready(&answer(&request, outcomes));
@@ -107,17 +107,17 @@ fn plan(
     name: &str,
     wanted: &ReassignablePartition,
     may_resize: bool,
-) -> Result<Command, Refusal> {
+) -> Result<Command, ApiError> {
     let index = wanted.partition_index;
-    let topic = image.topic(name).ok_or_else(Refusal::unknown_topic)?;
-    let partition = topic.partitions.get(index).ok_or_else(Refusal::unknown_topic)?;
+    let topic = image.topic(name).ok_or_else(ApiError::unknown_topic)?;
+    let partition = topic.partitions.get(index).ok_or_else(ApiError::unknown_topic)?;
     if let Some(replicas) = &wanted.replicas {
         check_manual(image, std::slice::from_ref(replicas), None)?;
         check_cordons(image, replicas.iter().filter(|id| !partition.replicas.contains(id)))?;
         let (before, after) = (size(partition), replicas.len());
         if !may_resize && before != after {
             let message = format!("The replication factor is changed from {before} to {after}");
-            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
         }
     }
     // The quorum decides whether there is a reassignment to cancel, since this node's image may be behind.
@@ -131,7 +131,7 @@ fn size(partition: &Partition) -> usize {
 
 fn answer(
     request: &AlterPartitionReassignmentsRequest,
-    mut outcomes: impl Iterator<Item = Result<(), Refusal>>,
+    mut outcomes: impl Iterator<Item = Result<(), ApiError>>,
 ) -> AlterPartitionReassignmentsResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut outcomes).map(|(wanted, outcome)| {
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::metadata::tests::image;
 
-    fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, Refusal> {
+    fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, ApiError> {
         let wanted = ReassignablePartition { partition_index: 0, replicas };
         plan(image, "t", &wanted, may_resize)
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn moves_are_checked_and_taken_back() {
         let mut image = image(3, &[]);
-        let code = |outcome: Result<Command, Refusal>| outcome.unwrap_err().code;
+        let code = |outcome: Result<Command, ApiError>| outcome.unwrap_err().code;
         let nothing = image.check(&to(&image, None, true).unwrap()).unwrap_err();
         assert_eq!(nothing.code(), ErrorCode::NoReassignmentInProgress);
         assert_eq!(code(to(&image, Some(vec![7]), true)), ErrorCode::InvalidReplicaAssignment);

@@ -15,8 +15,8 @@ use chronik_protocol::messages::offset_delete::{
     OffsetDeleteResponseTopic,
 };
 
-use super::ask_groups::ask;
-use super::recorded::{Changes, by_error};
+use super::group_requests::ask;
+use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -24,7 +24,7 @@ use crate::replicas::Replicas;
 use crate::util::text::arc;
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<Changes<OffsetDeleteResponse>> {
+pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<AuditExtractor<OffsetDeleteResponse>> {
     let group = request.group_id.clone();
     Some(Box::new(move |answer| {
         let resource = (Operation::Delete, ResourceKind::Group, &*group);

@@ -16,18 +16,18 @@ use chronik_protocol::messages::describe_client_quotas::{
 use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &DescribeClientQuotasRequest,
     error: ErrorCode,
 ) -> DescribeClientQuotasResponse {
-    failed(&Refusal::new(error, error.name()))
+    failed(&ApiError::new(error, error.name()))
 }
 
 /// Builds an error response. Its list is null, as in Kafka.
-fn failed(refusal: &Refusal) -> DescribeClientQuotasResponse {
+fn failed(refusal: &ApiError) -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse {
         error_code: refusal.code.code(),
         error_message: refusal.text(),
@@ -55,19 +55,19 @@ pub(crate) fn handle(
 }
 
 /// The match condition for one entity type.
-enum Wanted<'a> {
+enum EntityMatch<'a> {
     This(Option<&'a str>),
     Any,
 }
 
 struct Filter<'a> {
-    components: BTreeMap<EntityKind, Wanted<'a>>,
+    components: BTreeMap<EntityKind, EntityMatch<'a>>,
     is_strict: bool,
 }
 
 impl<'a> Filter<'a> {
-    fn new(request: &'a DescribeClientQuotasRequest) -> Result<Self, Refusal> {
-        let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
+    fn new(request: &'a DescribeClientQuotasRequest) -> Result<Self, ApiError> {
+        let invalid = |message: String| ApiError::new(ErrorCode::InvalidRequest, message);
         let mut components = BTreeMap::new();
         for QuotaComponent { entity_type, match_type, match_name } in &request.components {
             if entity_type.is_empty() {
@@ -75,19 +75,19 @@ impl<'a> Filter<'a> {
             }
             let kind = EntityKind::from_name(entity_type).ok_or_else(|| {
                 let message = format!("Unsupported entity type {entity_type}");
-                Refusal::new(ErrorCode::UnsupportedVersion, message)
+                ApiError::new(ErrorCode::UnsupportedVersion, message)
             })?;
             let also =
                 |name: &str| invalid(format!("Request specified {name}, but also specified a match string."));
             let wanted = match (match_type, match_name) {
-                (0, Some(name)) => Wanted::This(Some(name)),
+                (0, Some(name)) => EntityMatch::This(Some(name)),
                 (0, None) => {
                     let message = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
                     return Err(invalid(message.to_owned()));
                 }
-                (1, None) => Wanted::This(None),
+                (1, None) => EntityMatch::This(None),
                 (1, Some(_)) => return Err(also("MATCH_TYPE_DEFAULT")),
-                (2, None) => Wanted::Any,
+                (2, None) => EntityMatch::Any,
                 (2, Some(_)) => return Err(also("MATCH_TYPE_SPECIFIED")),
                 (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
             };
@@ -105,9 +105,9 @@ impl<'a> Filter<'a> {
     }
 
     fn fits(&self, entity: &QuotaEntity) -> bool {
-        let is_wanted = |(kind, wanted): (&EntityKind, &Wanted<'_>)| match (entity.get(kind), wanted) {
-            (Some(name), Wanted::This(wanted)) => name.as_deref() == *wanted,
-            (Some(_), Wanted::Any) => true,
+        let is_wanted = |(kind, wanted): (&EntityKind, &EntityMatch<'_>)| match (entity.get(kind), wanted) {
+            (Some(name), EntityMatch::This(wanted)) => name.as_deref() == *wanted,
+            (Some(_), EntityMatch::Any) => true,
             (None, _) => false,
         };
         (!self.is_strict || entity.len() == self.components.len()) && self.components.iter().all(is_wanted)

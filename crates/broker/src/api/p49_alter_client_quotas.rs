@@ -18,31 +18,33 @@ use chronik_protocol::messages::alter_client_quotas::{
     QuotasChanged,
 };
 
-use super::recorded::{Changes, unless_checked_only};
+use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::Administration;
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Kafka's limits for integer quotas.
 const LONG_MAX: f64 = i64::MAX as f64;
 const INT_MAX: f64 = i32::MAX as f64;
 
 /// An entity as the request names it, in canonical order.
-type Named = BTreeMap<Str, Option<Str>>;
+type EntityComponents = BTreeMap<Str, Option<Str>>;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterClientQuotasRequest, error: ErrorCode) -> AlterClientQuotasResponse {
-    let refusal = || Err(Refusal::new(error, error.name()));
+    let refusal = || Err(ApiError::new(error, error.name()));
     answer(request.entries.iter().map(|entry| (named(&entry.entity), refusal())))
 }
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &AlterClientQuotasRequest) -> Option<Changes<AlterClientQuotasResponse>> {
+pub(crate) fn changes(
+    request: &AlterClientQuotasRequest,
+) -> Option<AuditExtractor<AlterClientQuotasResponse>> {
     let (entries, is_checked_only) = (request.entries.clone(), request.validate_only);
     Some(Box::new(move |answer| {
-        let wanted: BTreeMap<Named, &QuotaChanges> =
+        let wanted: BTreeMap<EntityComponents, &QuotaChanges> =
             entries.iter().map(|entry| (named(&entry.entity), entry)).collect();
         let changes = answer.entries.iter().map(|changed| {
             let entity = named(&changed.entity);
@@ -56,7 +58,7 @@ pub(crate) fn changes(request: &AlterClientQuotasRequest) -> Option<Changes<Alte
                 .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("(default)")));
             let (who, limits): (Vec<_>, Vec<_>) = (who.collect(), limits.collect());
             let what = format!("{}: {}", who.join(", "), limits.join(", "));
-            Change::of_cluster(Operation::AlterConfigs, changed.error_code, what)
+            AuditEntry::of_cluster(Operation::AlterConfigs, changed.error_code, what)
         });
         unless_checked_only(is_checked_only, changes.collect())
     }))
@@ -67,7 +69,7 @@ pub(crate) fn handle(
     request: AlterClientQuotasRequest,
     administration: &Arc<Administration>,
 ) -> Outcome {
-    let mut planned: BTreeMap<Named, Result<Command, Refusal>> = BTreeMap::new();
+    let mut planned: BTreeMap<EntityComponents, Result<Command, ApiError>> = BTreeMap::new();
     for entry in &request.entries {
         let named = named(&entry.entity);
         let plan = match planned.contains_key(&named) || has_duplicates(&entry.ops) {
@@ -87,7 +89,7 @@ pub(crate) fn handle(
     })
 }
 
-fn named(entity: &[wire::QuotaEntity]) -> Named {
+fn named(entity: &[wire::QuotaEntity]) -> EntityComponents {
     entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
 }
 
@@ -97,22 +99,22 @@ fn has_duplicates(changes: &[QuotaChange]) -> bool {
 }
 
 /// Formats an entity as Kafka's messages do.
-fn in_words(named: &Named) -> String {
+fn in_words(named: &EntityComponents) -> String {
     let part = |(kind, name): (&Str, &Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
     format!("ClientQuotaEntity(entries={{{}}})", named.iter().map(part).collect::<Vec<_>>().join(", "))
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
-fn plan(named: &Named, changes: &[QuotaChange]) -> Result<Command, Refusal> {
+fn plan(named: &EntityComponents, changes: &[QuotaChange]) -> Result<Command, ApiError> {
     let entity = entity(named)?;
     let changes = changes.iter().map(|one| change(&entity, one)).collect::<Result<_, _>>()?;
     Ok(Command::AlterQuotas { entity, changes })
 }
 
-fn entity(named: &Named) -> Result<QuotaEntity, Refusal> {
+fn entity(named: &EntityComponents) -> Result<QuotaEntity, ApiError> {
     let mut entity = QuotaEntity::new();
     for (kind, name) in named {
         let known = EntityKind::from_name(kind)
@@ -135,7 +137,7 @@ fn entity(named: &Named) -> Result<QuotaEntity, Refusal> {
     }
 }
 
-fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Option<Limit>), Refusal> {
+fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Option<Limit>), ApiError> {
     let QuotaChange { key: name, value, remove } = change;
     let is_of_address = |key: &QuotaKey| *key == QuotaKey::ConnectionCreationRate;
     let key = QuotaKey::from_name(name)
@@ -163,7 +165,9 @@ fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Optio
     Ok((key, Some(Limit::from(*value))))
 }
 
-fn answer(outcomes: impl Iterator<Item = (Named, Result<(), Refusal>)>) -> AlterClientQuotasResponse {
+fn answer(
+    outcomes: impl Iterator<Item = (EntityComponents, Result<(), ApiError>)>,
+) -> AlterClientQuotasResponse {
     let entries = outcomes.map(|(named, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         let part = |(entity_type, entity_name)| wire::QuotaEntity { entity_type, entity_name };

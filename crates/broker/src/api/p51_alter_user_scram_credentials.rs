@@ -17,13 +17,13 @@ use chronik_protocol::messages::alter_user_scram_credentials::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 
-use super::recorded::Changes;
+use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
@@ -32,7 +32,7 @@ pub(crate) fn refused(
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let users = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    let refusal = || Err(Refusal::new(error, error.name()));
+    let refusal = || Err(ApiError::new(error, error.name()));
     let outcomes: BTreeMap<Str, _> = users.map(|user| (user.clone(), refusal())).collect();
     answer(outcomes.into_iter())
 }
@@ -40,7 +40,7 @@ pub(crate) fn refused(
 /// Returns the audit entries. They name the user, and contain no part of the credential.
 pub(crate) fn changes(
     request: &AlterUserScramCredentialsRequest,
-) -> Option<Changes<AlterUserScramCredentialsResponse>> {
+) -> Option<AuditExtractor<AlterUserScramCredentialsResponse>> {
     let in_words = |user: &Str, mechanism, done| {
         let mechanism = ScramMechanism::from_code(mechanism).map_or("unknown", ScramMechanism::name);
         (user.clone(), format!("password of user {user} for {mechanism} {done}"))
@@ -51,7 +51,7 @@ pub(crate) fn changes(
     Some(Box::new(move |answer| {
         let change = |result: &ScramAlteration| {
             let what = users.get(&result.user).cloned().unwrap_or_default();
-            Change::of_cluster(Operation::Alter, result.error_code, what)
+            AuditEntry::of_cluster(Operation::Alter, result.error_code, what)
         };
         answer.results.iter().map(change).collect()
     }))
@@ -64,14 +64,14 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let image = metadata.image();
-    let mut planned: BTreeMap<Str, Result<Command, Refusal>> = BTreeMap::new();
+    let mut planned: BTreeMap<Str, Result<Command, ApiError>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|one| (&one.name, deletion(one, &image)));
     let upsertions = request.upsertions.iter().map(|one| (&one.name, upsertion(call, one)));
     for (user, plan) in deletions.chain(upsertions) {
         let twice = "A user credential cannot be altered twice in the same request";
         let plan = match planned.get(user) {
             None => plan,
-            Some(Ok(_)) => Err(Refusal::new(ErrorCode::DuplicateResource, twice)),
+            Some(Ok(_)) => Err(ApiError::new(ErrorCode::DuplicateResource, twice)),
             // The first error wins, as in Kafka.
             Some(Err(_)) => continue,
         };
@@ -85,16 +85,16 @@ pub(crate) fn handle(
     })
 }
 
-fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command, Refusal> {
+fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command, ApiError> {
     let mechanism = checked(&deletion.name, deletion.mechanism)?;
     if image.security().credential(&deletion.name, mechanism).is_none() {
         let missing = "Attempt to delete a user credential that does not exist";
-        return Err(Refusal::new(ErrorCode::ResourceNotFound, missing));
+        return Err(ApiError::new(ErrorCode::ResourceNotFound, missing));
     }
     Ok(Command::DeleteCredential { user: deletion.name.to_string(), mechanism })
 }
 
-fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, Refusal> {
+fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, ApiError> {
     let mechanism = checked(&upsertion.name, upsertion.mechanism)?;
     // The salt is stored, and sent to any client that starts to authenticate as this user.
     const SALT_MAX: usize = 1024;
@@ -103,30 +103,30 @@ fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Co
             "The salt is {} bytes long, which exceeds the limit of {SALT_MAX}.",
             upsertion.salt.len()
         );
-        return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
+        return Err(ApiError::new(ErrorCode::UnacceptableCredential, message));
     }
     if call.asker.has_password_file(&upsertion.name) {
         let overridden = "The password of admin comes from admin.password.file: change that file on every node and \
                           restart the nodes, or create a user with another name";
-        return Err(Refusal::new(ErrorCode::UnacceptableCredential, overridden));
+        return Err(ApiError::new(ErrorCode::UnacceptableCredential, overridden));
     }
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let made = credential_of_salted(&upsertion.salted_password, mechanism, iterations, &upsertion.salt);
     let unacceptable =
-        |problem: PasswordProblem| Refusal::new(ErrorCode::UnacceptableCredential, problem.to_string());
+        |problem: PasswordProblem| ApiError::new(ErrorCode::UnacceptableCredential, problem.to_string());
     let credential = made.map_err(unacceptable)?;
     Ok(Command::PutCredential { user: upsertion.name.to_string(), mechanism, credential })
 }
 
-fn checked(user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
+fn checked(user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
     if user.is_empty() {
-        return Err(Refusal::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
+        return Err(ApiError::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
     }
-    let unknown = || Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     ScramMechanism::from_code(mechanism).ok_or_else(unknown)
 }
 
-fn answer(outcomes: impl Iterator<Item = (Str, Result<(), Refusal>)>) -> AlterUserScramCredentialsResponse {
+fn answer(outcomes: impl Iterator<Item = (Str, Result<(), ApiError>)>) -> AlterUserScramCredentialsResponse {
     let results = outcomes.map(|(user, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         ScramAlteration { user, error_code, error_message }

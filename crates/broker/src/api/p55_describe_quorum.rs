@@ -30,7 +30,7 @@ use crate::metadata::{INTERNAL_LISTENER, Metadata};
 use crate::node::Node;
 use crate::node_calls::ASK_QUORUM;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 
 /// The name of Kafka's metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -114,7 +114,7 @@ fn answer(node: &Node, metadata: &Metadata, request: &DescribeQuorumRequest) -> 
             if *topic.topic_name == *METADATA_TOPIC && index == 0 {
                 return describe(&status, &image, node.wall_ms());
             }
-            let refusal = Refusal::unknown_topic();
+            let refusal = ApiError::unknown_topic();
             PartitionDataResponse {
                 partition_index: index,
                 error_code: refusal.code.code(),

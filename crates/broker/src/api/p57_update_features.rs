@@ -11,12 +11,12 @@ use chronik_protocol::messages::update_features::{
     FeatureUpdate, UpdateFeaturesRequest, UpdateFeaturesResponse, UpdatedFeature,
 };
 
-use super::recorded::{Changes, unless_checked_only};
-use crate::administration::{Administration, Direction, Wish, plan_features};
-use crate::audit::Change;
+use super::recorded::{AuditExtractor, unless_checked_only};
+use crate::administration::{Administration, Direction, FeatureLevelUpdate, plan_features};
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UpdateFeaturesRequest, error: ErrorCode) -> UpdateFeaturesResponse {
@@ -24,12 +24,12 @@ pub(crate) fn refused(_request: &UpdateFeaturesRequest, error: ErrorCode) -> Upd
 }
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &UpdateFeaturesRequest) -> Option<Changes<UpdateFeaturesResponse>> {
+pub(crate) fn changes(request: &UpdateFeaturesRequest) -> Option<AuditExtractor<UpdateFeaturesResponse>> {
     let level = |update: &FeatureUpdate| format!("{} to level {}", update.feature, update.max_version_level);
     let what = request.feature_updates.iter().map(level).collect::<Vec<_>>().join(", ");
     let is_checked_only = request.validate_only;
     Some(Box::new(move |answer| {
-        let change = Change::of_cluster(Operation::Alter, answer.error_code, what);
+        let change = AuditEntry::of_cluster(Operation::Alter, answer.error_code, what);
         unless_checked_only(is_checked_only, vec![change])
     }))
 }
@@ -40,7 +40,8 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let version = call.version;
-    let wishes: Vec<Wish> = request.feature_updates.iter().map(|update| wish(update, version)).collect();
+    let wishes: Vec<FeatureLevelUpdate> =
+        request.feature_updates.iter().map(|update| wish(update, version)).collect();
     let planned = plan_features(&wishes, &administration.image());
     let command = match planned {
         Ok(Some(command)) if !request.validate_only => command,
@@ -54,7 +55,7 @@ pub(crate) fn handle(
     })
 }
 
-fn wish(update: &FeatureUpdate, version: i16) -> Wish {
+fn wish(update: &FeatureUpdate, version: i16) -> FeatureLevelUpdate {
     let direction = match (version, update.upgrade_type) {
         (0, _) if update.allow_downgrade => Some(Direction::SafelyDown),
         (0, _) | (_, 1) => Some(Direction::Up),
@@ -62,10 +63,10 @@ fn wish(update: &FeatureUpdate, version: i16) -> Wish {
         (_, 3) => Some(Direction::Down),
         _ => None,
     };
-    Wish { feature: update.feature.to_string(), level: update.max_version_level, direction }
+    FeatureLevelUpdate { feature: update.feature.to_string(), level: update.max_version_level, direction }
 }
 
-fn answer(request: &UpdateFeaturesRequest, outcome: &Result<(), Refusal>) -> UpdateFeaturesResponse {
+fn answer(request: &UpdateFeaturesRequest, outcome: &Result<(), ApiError>) -> UpdateFeaturesResponse {
     let (error_code, error_message) = outcome_of(outcome);
     let all = "The update failed for all features since the following feature had an error: ";
     let error_message = error_message.map(|message| Str::from(format!("{all}{message}").as_str()));

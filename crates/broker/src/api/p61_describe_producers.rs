@@ -19,7 +19,7 @@ use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 use crate::replicas::Replicas;
 
 pub(crate) fn handle(
@@ -68,9 +68,9 @@ fn one(replicas: &Replicas, topic: &str, index: i32) -> PartitionResponse {
         Err(error) => {
             let refusal = match error {
                 ErrorCode::NotLeaderOrFollower => {
-                    Refusal::new(error, "This node has no replica of the partition.")
+                    ApiError::new(error, "This node has no replica of the partition.")
                 }
-                _ => Refusal::unknown_topic(),
+                _ => ApiError::unknown_topic(),
             };
             return PartitionResponse {
                 partition_index: index,

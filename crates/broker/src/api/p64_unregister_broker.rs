@@ -12,12 +12,12 @@ use chronik_base::ErrorCode;
 use chronik_meta::{Command, MetaError};
 use chronik_protocol::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::recorded::Changes;
+use super::recorded::AuditExtractor;
 use crate::administration::{Administration, NO_TIMEOUT};
-use crate::audit::Change;
+use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{Refusal, outcome_of};
+use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UnregisterBrokerRequest, error: ErrorCode) -> UnregisterBrokerResponse {
@@ -25,9 +25,9 @@ pub(crate) fn refused(_request: &UnregisterBrokerRequest, error: ErrorCode) -> U
 }
 
 /// Returns the audit entries.
-pub(crate) fn changes(request: &UnregisterBrokerRequest) -> Option<Changes<UnregisterBrokerResponse>> {
+pub(crate) fn changes(request: &UnregisterBrokerRequest) -> Option<AuditExtractor<UnregisterBrokerResponse>> {
     let what = format!("broker {}", request.broker_id);
-    Some(Box::new(|answer| vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]))
+    Some(Box::new(|answer| vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]))
 }
 
 pub(crate) fn handle(
@@ -46,9 +46,9 @@ pub(crate) fn handle(
     })
 }
 
-fn refusal(error: MetaError) -> Refusal {
+fn refusal(error: MetaError) -> ApiError {
     match error {
-        MetaError::UnknownBroker(id) => Refusal::new(
+        MetaError::UnknownBroker(id) => ApiError::new(
             ErrorCode::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered."),
         ),

@@ -16,7 +16,7 @@ use chronik_protocol::messages::describe_transactions::{
     DescribedTransactionTopic,
 };
 
-use super::ask_groups::answer;
+use super::group_requests::answer;
 use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;

@@ -17,7 +17,7 @@ use chronik_protocol::messages::list_transactions::{
 };
 use regex::Regex;
 
-use super::ask_groups::answer;
+use super::group_requests::answer;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;

@@ -58,7 +58,7 @@ fn answer(
         Some(cursor) => (&*cursor.topic_name, cursor.partition_index),
         None => ("", 0),
     };
-    let mut piece = Piece {
+    let mut piece = ResponsePage {
         image,
         from,
         from_partition,
@@ -79,7 +79,7 @@ fn answer(
 }
 
 /// A response page under construction.
-struct Piece<'a> {
+struct ResponsePage<'a> {
     image: &'a Image,
     from: &'a str,
     from_partition: i32,
@@ -91,7 +91,7 @@ struct Piece<'a> {
     asker: Option<RequestContext<'a>>,
 }
 
-impl Piece<'_> {
+impl ResponsePage<'_> {
     /// Adds as much of a topic as fits. Returns the next page's cursor if the topic did not fit.
     fn add(&mut self, name: &str, topic: Option<&Topic>) -> Option<Cursor> {
         let cursor = |partition_index| Some(Cursor { topic_name: Str::from(name), partition_index });

@@ -10,18 +10,18 @@ use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{Chunk, ErrorCode};
 use chronik_protocol::{ApiKey, Decode, Reader, ResponseHeader};
 
-use crate::audit::{Audit, Change};
+use crate::audit::{Audit, AuditEntry};
 use crate::call::Call;
 use crate::outcome::{Outcome, Response};
 
 /// Derives the applied and rejected changes from the response.
-pub(super) type Changes<A> = Box<dyn FnOnce(&A) -> Vec<Change> + Send>;
+pub(super) type AuditExtractor<A> = Box<dyn FnOnce(&A) -> Vec<AuditEntry> + Send>;
 
 /// Audits a request's changes once its response is ready, even if the client has disconnected.
 pub(super) fn record<A: Decode + 'static>(
     audit: &Arc<Audit>,
     call: &Call<'_>,
-    changes: Option<Changes<A>>,
+    changes: Option<AuditExtractor<A>>,
     outcome: Outcome,
 ) -> Outcome {
     let Some(changes) = changes else { return outcome };
@@ -44,12 +44,17 @@ pub(super) fn record<A: Decode + 'static>(
     }
 }
 
-fn read<A: Decode>(response: &Response, key: ApiKey, version: i16, changes: Changes<A>) -> Vec<Change> {
+fn read<A: Decode>(
+    response: &Response,
+    key: ApiKey,
+    version: i16,
+    changes: AuditExtractor<A>,
+) -> Vec<AuditEntry> {
     match answer(response, key, version) {
         Some(answer) => changes(&answer),
         None => {
             let (error, what) = (ErrorCode::UnknownServerError, "outcome unknown: see the log");
-            vec![Change::of_cluster(Operation::Alter, error.code(), what)]
+            vec![AuditEntry::of_cluster(Operation::Alter, error.code(), what)]
         }
     }
 }
@@ -68,7 +73,7 @@ fn answer<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A
 }
 
 /// Keeps only the denials if the request is validate-only.
-pub(super) fn unless_checked_only(is_checked_only: bool, mut changes: Vec<Change>) -> Vec<Change> {
+pub(super) fn unless_checked_only(is_checked_only: bool, mut changes: Vec<AuditEntry>) -> Vec<AuditEntry> {
     changes.retain(|change| !is_checked_only || change.is_denied());
     changes
 }
@@ -77,12 +82,12 @@ pub(super) fn unless_checked_only(is_checked_only: bool, mut changes: Vec<Change
 pub(super) fn by_error(
     (operation, kind, name): (Operation, ResourceKind, &str),
     parts: impl Iterator<Item = (i16, String)>,
-) -> Vec<Change> {
+) -> Vec<AuditEntry> {
     let mut groups: Vec<(i16, String)> = Vec::new();
     for (error, part) in parts {
         match groups.iter_mut().find(|(other, _)| *other == error) {
             // Longer text would be truncated anyway.
-            Some((_, parts)) if parts.len() < Change::TEXT_MAX => {
+            Some((_, parts)) if parts.len() < AuditEntry::TEXT_MAX => {
                 parts.push_str(", ");
                 parts.push_str(&part);
             }
@@ -90,7 +95,7 @@ pub(super) fn by_error(
             None => groups.push((error, part)),
         }
     }
-    groups.into_iter().map(|(error, parts)| Change::new(operation, kind, name, error, parts)).collect()
+    groups.into_iter().map(|(error, parts)| AuditEntry::new(operation, kind, name, error, parts)).collect()
 }
 
 /// The operation and resource of changes to the cluster itself.

@@ -5,7 +5,7 @@ use chronik_base::ErrorCode;
 
 /// A requested change and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct AuditEntry {
     /// The ACL operation that the change requires.
     pub(crate) operation: Operation,
     /// The resource type.
@@ -19,7 +19,7 @@ pub(crate) struct Change {
     pub(super) is_routine: bool,
 }
 
-impl Change {
+impl AuditEntry {
     /// The maximum length of client-supplied text, in characters. Valid names are shorter.
     pub(crate) const TEXT_MAX: usize = 1_000;
 
@@ -81,7 +81,7 @@ impl Change {
 }
 
 pub(super) fn shortened(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(Change::TEXT_MAX) {
+    if let Some((end, _)) = text.char_indices().nth(AuditEntry::TEXT_MAX) {
         text.truncate(end);
         text.push('…');
     }
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn outcomes_in_a_word() {
-        let outcome = |error: ErrorCode| Change::of_cluster(Operation::Alter, error.code(), "").outcome();
+        let outcome = |error: ErrorCode| AuditEntry::of_cluster(Operation::Alter, error.code(), "").outcome();
         assert_eq!(outcome(ErrorCode::None), "done");
         assert_eq!(outcome(ErrorCode::ClusterAuthorizationFailed), "denied");
         assert_eq!(outcome(ErrorCode::RequestTimedOut), "undecided");
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn long_texts_are_cut_between_characters() {
-        let change = Change::of_cluster(Operation::Alter, 0, "ä".repeat(5_000));
-        assert_eq!(change.what().unwrap().chars().count(), Change::TEXT_MAX + 1);
+        let change = AuditEntry::of_cluster(Operation::Alter, 0, "ä".repeat(5_000));
+        assert_eq!(change.what().unwrap().chars().count(), AuditEntry::TEXT_MAX + 1);
     }
 }

@@ -1,6 +1,6 @@
 //! The audit log: each change or denied request, with its principal, origin and outcome.
 //!
-//! Every mutation passes its [`Change`]s to [`Audit::record`]: Kafka requests through their row in the API table, and
+//! Every mutation passes its [`AuditEntry`]s to [`Audit::record`]: Kafka requests through their row in the API table, and
 //! HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record in that topic
 //! (`audit_topic`). Requests wait for neither.
 
@@ -20,9 +20,9 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::util::rate_limit::BurstLimit;
 use crate::util::sync::Hold;
-pub(crate) use change::Change;
-pub(crate) use outbox::{Outbox, Packed};
-use record::Record;
+pub(crate) use change::AuditEntry;
+pub(crate) use outbox::{EncodedAuditRecord, Outbox};
+use record::AuditRecord;
 use routine::Routine;
 
 /// The log target of audit lines.
@@ -57,7 +57,7 @@ pub struct HttpChange {
 
 /// The origin of an audited request.
 #[derive(Clone, Debug)]
-pub(crate) struct By {
+pub(crate) struct AuditOrigin {
     /// For example `User:alice`.
     principal: String,
     /// The address, in the form that ACLs use.
@@ -68,7 +68,7 @@ pub(crate) struct By {
     api: &'static str,
 }
 
-impl By {
+impl AuditOrigin {
     pub(crate) fn new(
         principal: &Principal,
         peer: IpAddr,
@@ -93,13 +93,13 @@ impl Audit {
     }
 
     /// Returns this node as the origin, for changes that it makes itself.
-    pub(crate) fn by_node(&self) -> By {
+    pub(crate) fn by_node(&self) -> AuditOrigin {
         let host = self.node.address.ip().to_canonical().to_string();
-        By { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
+        AuditOrigin { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
     }
 
     /// Records the applied and rejected changes of one request.
-    pub(crate) fn record(&self, by: &By, changes: impl IntoIterator<Item = Change>) {
+    pub(crate) fn record(&self, by: &AuditOrigin, changes: impl IntoIterator<Item = AuditEntry>) {
         for change in changes {
             let now_ms = self.node.now_ms();
             let is_news = !change.is_routine || self.routine.hold().is_news(by, &change, now_ms);
@@ -109,20 +109,25 @@ impl Audit {
             }
             if let Some(outbox) = self.outbox.as_ref().filter(|_| is_news) {
                 let time = self.node.wall_ms();
-                outbox.put(&Record::new(self.node.id, time, by, &change), time, now_ms, change.error.is_ok());
+                outbox.put(
+                    &AuditRecord::new(self.node.id, time, by, &change),
+                    time,
+                    now_ms,
+                    change.error.is_ok(),
+                );
             }
         }
     }
 
     /// Records that `operation` on a resource was denied.
-    pub(crate) fn deny(&self, by: &By, operation: Operation, kind: ResourceKind, name: &str) {
+    pub(crate) fn deny(&self, by: &AuditOrigin, operation: Operation, kind: ResourceKind, name: &str) {
         let error = match kind {
             ResourceKind::Topic => ErrorCode::TopicAuthorizationFailed,
             ResourceKind::Group => ErrorCode::GroupAuthorizationFailed,
             ResourceKind::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
             _ => ErrorCode::ClusterAuthorizationFailed,
         };
-        self.record(by, [Change::new(operation, kind, name, error.code(), "").routine()]);
+        self.record(by, [AuditEntry::new(operation, kind, name, error.code(), "").routine()]);
     }
 
     /// Records a change requested over HTTP.
@@ -136,8 +141,8 @@ impl Audit {
             }
             return;
         };
-        let by = By::new(&principal, peer, None, path);
-        self.record(&by, [Change::of_cluster(Operation::Alter, error.code(), what)]);
+        let by = AuditOrigin::new(&principal, peer, None, path);
+        self.record(&by, [AuditEntry::of_cluster(Operation::Alter, error.code(), what)]);
     }
 
     /// Returns the queue of records for the audit topic, if there is one.
@@ -152,10 +157,10 @@ impl Audit {
         page.lines(&families::AUDIT_RECORDS, outcomes.map(|(outcome, count)| ([outcome], count as f64)));
     }
 
-    fn log(&self, by: &By, change: &Change, now_ms: u64) {
+    fn log(&self, by: &AuditOrigin, change: &AuditEntry, now_ms: u64) {
         let suppressed = if change.error.is_ok() { Some(0) } else { self.refused.allow(now_ms) };
         let Some(suppressed) = suppressed else { return };
-        let Change { operation, kind, .. } = change;
+        let AuditEntry { operation, kind, .. } = change;
         let api = by.api;
         // Clients control the names. As field values they are quoted, which prevents log injection.
         macro_rules! line {

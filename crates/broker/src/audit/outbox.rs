@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::Timestamp;
 use tokio::sync::Notify;
 
-use super::record::Record;
+use super::record::AuditRecord;
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
@@ -23,14 +23,14 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// A serialized audit record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Packed {
+pub(crate) struct EncodedAuditRecord {
     pub(crate) time: Timestamp,
     pub(crate) json: Bytes,
     /// When the record was enqueued, on the monotonic clock.
     since_ms: u64,
 }
 
-impl Packed {
+impl EncodedAuditRecord {
     /// Returns how long the record has been queued.
     pub(crate) fn waited_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.since_ms)
@@ -40,7 +40,7 @@ impl Packed {
 /// The queue of records for the audit topic.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    queue: Mutex<Queue>,
+    queue: Mutex<OutboxQueue>,
     changed: Notify,
     is_closed: AtomicBool,
     written: AtomicU64,
@@ -50,14 +50,14 @@ pub(crate) struct Outbox {
 
 /// The queued records, oldest first.
 #[derive(Debug, Default)]
-struct Queue {
-    waiting: VecDeque<Packed>,
+struct OutboxQueue {
+    waiting: VecDeque<EncodedAuditRecord>,
     bytes: usize,
 }
 
-impl Queue {
+impl OutboxQueue {
     /// Enqueues a record. Returns whether there was room.
-    fn put(&mut self, record: Packed, is_refused: bool) -> bool {
+    fn put(&mut self, record: EncodedAuditRecord, is_refused: bool) -> bool {
         let limit = if is_refused { REFUSED_BYTES_MAX } else { BYTES_MAX };
         let bytes = self.bytes + record.json.len();
         if bytes > limit {
@@ -76,16 +76,16 @@ impl Queue {
 
     /// Removes expired records and returns their count.
     fn expire(&mut self, now_ms: u64) -> usize {
-        let is_old = |record: &&Packed| record.waited_ms(now_ms) >= WAIT_MAX_MS;
+        let is_old = |record: &&EncodedAuditRecord| record.waited_ms(now_ms) >= WAIT_MAX_MS;
         let count = self.waiting.iter().take_while(is_old).count();
         self.remove(count);
         count
     }
 
     /// Returns the oldest records, up to one batch, without removing them.
-    fn next(&self) -> Vec<Packed> {
+    fn next(&self) -> Vec<EncodedAuditRecord> {
         let mut bytes = 0;
-        let fits = |record: &&Packed| {
+        let fits = |record: &&EncodedAuditRecord| {
             let is_first = bytes == 0;
             bytes += record.json.len();
             is_first || bytes <= BATCH_BYTES
@@ -95,9 +95,9 @@ impl Queue {
 }
 
 impl Outbox {
-    pub(super) fn put(&self, record: &Record<'_>, time: Timestamp, now_ms: u64, is_done: bool) {
+    pub(super) fn put(&self, record: &AuditRecord<'_>, time: Timestamp, now_ms: u64, is_done: bool) {
         let Ok(json) = serde_json::to_vec(record) else { return };
-        let record = Packed { time, json: json.into(), since_ms: now_ms };
+        let record = EncodedAuditRecord { time, json: json.into(), since_ms: now_ms };
         if self.queue.hold().put(record, !is_done) {
             self.changed.notify_one();
         } else {
@@ -107,7 +107,7 @@ impl Outbox {
 
     /// Waits for records to write. They stay queued until [`Outbox::on_written`]. Returns `None` once the outbox is
     /// closed and empty.
-    pub(crate) async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<Packed>> {
+    pub(crate) async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<EncodedAuditRecord>> {
         loop {
             let (next, expired) = {
                 let mut queue = self.queue.hold();
@@ -167,13 +167,13 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    fn record(size: usize, since_ms: u64) -> Packed {
-        Packed { time: 0, json: vec![b'x'; size].into(), since_ms }
+    fn record(size: usize, since_ms: u64) -> EncodedAuditRecord {
+        EncodedAuditRecord { time: 0, json: vec![b'x'; size].into(), since_ms }
     }
 
     #[test]
     fn refused_requests_leave_room_for_changes() {
-        let mut queue = Queue::default();
+        let mut queue = OutboxQueue::default();
         let mut count =
             |is_refused| (0..100).take_while(|_| queue.put(record(1 << 20, 0), is_refused)).count();
         assert_eq!((count(true), count(false)), (4, 4));
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn what_waits_for_too_long_goes_first() {
-        let mut queue = Queue::default();
+        let mut queue = OutboxQueue::default();
         for since_ms in [0, 5, 10] {
             assert!(queue.put(record(1, since_ms), false));
         }
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_bounded() {
-        let mut queue = Queue::default();
+        let mut queue = OutboxQueue::default();
         for _ in 0..5 {
             assert!(queue.put(record(100 << 10, 0), false));
         }

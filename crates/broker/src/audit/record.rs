@@ -5,11 +5,11 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{By, Change};
+use super::{AuditEntry, AuditOrigin};
 use crate::util::random;
 
 #[derive(Debug, Serialize)]
-pub(crate) struct Record<'a> {
+pub(crate) struct AuditRecord<'a> {
     /// Identical in both copies of a record that was written twice.
     id: String,
     time: String,
@@ -27,8 +27,8 @@ pub(crate) struct Record<'a> {
     change: Option<&'a str>,
 }
 
-impl<'a> Record<'a> {
-    pub(super) fn new(node: NodeId, time: Timestamp, by: &'a By, change: &'a Change) -> Self {
+impl<'a> AuditRecord<'a> {
+    pub(super) fn new(node: NodeId, time: Timestamp, by: &'a AuditOrigin, change: &'a AuditEntry) -> Self {
         Self {
             id: random::uuid().to_string(),
             time: iso(time),
@@ -59,14 +59,15 @@ mod tests {
 
     #[test]
     fn the_fields_are_those_of_the_documentation() {
-        let by = By {
+        let by = AuditOrigin {
             principal: "User:alice".to_owned(),
             host: "10.0.0.7".to_owned(),
             connection: Some(1),
             api: "CreateTopics",
         };
-        let change = Change::new(Operation::Create, ResourceKind::Topic, "orders", 0, "partitions=6");
-        let record = Record { id: "x".to_owned(), ..Record::new(1, 1_768_903_200_250, &by, &change) };
+        let change = AuditEntry::new(Operation::Create, ResourceKind::Topic, "orders", 0, "partitions=6");
+        let record =
+            AuditRecord { id: "x".to_owned(), ..AuditRecord::new(1, 1_768_903_200_250, &by, &change) };
         assert_eq!(
             serde_json::to_string(&record).unwrap(),
             r#"{"id":"x","time":"2026-01-20T10:00:00.25Z","node":1,"principal":"User:alice","host":"10.0.0.7","api":"CreateTopics","operation":"Create","resource_type":"Topic","resource":"orders","outcome":"done","change":"partitions=6"}"#

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use super::{By, Change};
+use super::{AuditEntry, AuditOrigin};
 
 /// How many consecutive occurrences are audited.
 const FIRST: u32 = 5;
@@ -22,9 +22,9 @@ pub(super) struct Routine {
 
 impl Routine {
     /// Returns whether this occurrence should be audited.
-    pub(super) fn is_news(&mut self, by: &By, change: &Change, now_ms: u64) -> bool {
-        let By { principal, host, connection: Some(connection), api } = by else { return true };
-        let Change { operation, kind, resource, .. } = change;
+    pub(super) fn is_news(&mut self, by: &AuditOrigin, change: &AuditEntry, now_ms: u64) -> bool {
+        let AuditOrigin { principal, host, connection: Some(connection), api } = by else { return true };
+        let AuditEntry { operation, kind, resource, .. } = change;
         let outcome = change.outcome();
         // Groups often have the same name as the topic that they consume.
         let who_and_what =
@@ -50,13 +50,18 @@ mod tests {
 
     use super::*;
 
-    fn client(connection: u64) -> By {
+    fn client(connection: u64) -> AuditOrigin {
         let connection = Some(connection);
-        By { principal: "User:a".to_owned(), host: "::1".to_owned(), connection, api: "OffsetCommit" }
+        AuditOrigin {
+            principal: "User:a".to_owned(),
+            host: "::1".to_owned(),
+            connection,
+            api: "OffsetCommit",
+        }
     }
 
-    fn reading(kind: ResourceKind) -> Change {
-        Change::new(Operation::Read, kind, "g", 0, "")
+    fn reading(kind: ResourceKind) -> AuditEntry {
+        AuditEntry::new(Operation::Read, kind, "g", 0, "")
     }
 
     #[test]
@@ -82,19 +87,19 @@ mod tests {
     fn only_identical_requests_of_one_connection_are_deduplicated() {
         let (mut routine, read) = (Routine::default(), reading(ResourceKind::Topic));
         assert_eq!((0..10).filter(|_| routine.is_news(&client(1), &read, 0)).count(), 5);
-        assert!(routine.is_news(&By { api: "Fetch", ..client(1) }, &read, 0));
+        assert!(routine.is_news(&AuditOrigin { api: "Fetch", ..client(1) }, &read, 0));
         assert!(routine.is_news(
             &client(1),
-            &Change::new(Operation::Write, ResourceKind::Topic, "g", 0, ""),
+            &AuditEntry::new(Operation::Write, ResourceKind::Topic, "g", 0, ""),
             0
         ));
         let denied = chronik_base::ErrorCode::TopicAuthorizationFailed.code();
         assert!(routine.is_news(
             &client(1),
-            &Change::new(Operation::Read, ResourceKind::Topic, "g", denied, ""),
+            &AuditEntry::new(Operation::Read, ResourceKind::Topic, "g", denied, ""),
             0
         ));
-        let http = By { connection: None, ..client(1) };
+        let http = AuditOrigin { connection: None, ..client(1) };
         assert!((0..10).all(|_| routine.is_news(&http, &read, 0)));
     }
 

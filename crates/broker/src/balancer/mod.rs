@@ -71,17 +71,17 @@ pub(crate) struct Balancer {
 /// The metadata leader's call to each node, as JSON. Fields may only be added.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Request {
+struct BalancerRequest {
     /// The balancer's reassignments that are in progress or about to start.
     moves: Vec<OwnMove>,
     /// Set to request the node's usage: `balancer.interval.ms` of the caller.
     interval_ms: Option<u64>,
 }
 
-/// The response to a [`Request`].
+/// The response to a [`BalancerRequest`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Response {
+struct BalancerResponse {
     /// The balancer's reassignments that the node knows of. A new metadata leader adopts them.
     moves: Vec<OwnMove>,
     usage: NodeUsage,
@@ -198,12 +198,12 @@ impl Balancer {
         response.map(Bytes::from).map_err(|error| format!("invalid balancer request: {error}"))
     }
 
-    fn respond(&self, request: Request) -> Response {
+    fn respond(&self, request: BalancerRequest) -> BalancerResponse {
         let BalancerParts { node, metadata, replicas, .. } = &self.parts;
         let moves = self.adopt(&metadata.image(), request.moves);
         let usage =
             request.interval_ms.map(|interval_ms| self.meters.hold().read(node, replicas, interval_ms));
-        Response { moves, usage: usage.unwrap_or_default() }
+        BalancerResponse { moves, usage: usage.unwrap_or_default() }
     }
 
     /// Returns the outcome of the last round, if this node runs the balancer.

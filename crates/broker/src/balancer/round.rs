@@ -17,8 +17,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::moves::OwnMove;
 use super::snapshot::{Observed, policy, snapshot};
 use super::usage::WINDOW_INTERVALS;
-use super::{Balancer, BalancerParts, Request, Response};
-use crate::audit::Change;
+use super::{Balancer, BalancerParts, BalancerRequest, BalancerResponse};
+use crate::audit::AuditEntry;
 use crate::node_calls::BALANCE;
 use crate::settings::Dynamic;
 use crate::util::sync::Hold;
@@ -56,10 +56,12 @@ impl Balancer {
         let caught_up = metadata.quorum().catch_up().await;
         caught_up.map_err(|error| vec![format!("cannot confirm that the metadata is current: {error}")])?;
         let image = metadata.image();
-        let request =
-            Request { moves: self.adopt(&image, Vec::new()), interval_ms: Some(config.balancer_interval_ms) };
+        let request = BalancerRequest {
+            moves: self.adopt(&image, Vec::new()),
+            interval_ms: Some(config.balancer_interval_ms),
+        };
         let mut observed = Observed::default();
-        for (id, Response { moves, usage }) in self.call_all(&image, request).await? {
+        for (id, BalancerResponse { moves, usage }) in self.call_all(&image, request).await? {
             observed.usages.insert(id, usage);
             self.adopt(&image, moves);
         }
@@ -101,7 +103,7 @@ impl Balancer {
         // Announce the moves first, so that the nodes throttle from the first byte and know that the balancer owns
         // them.
         let moves = own_moves.into_iter().chain(starts.iter().map(|(_, one)| one.clone())).collect();
-        self.call_all(&image, Request { moves, interval_ms: None }).await?;
+        self.call_all(&image, BalancerRequest { moves, interval_ms: None }).await?;
         let latest = metadata.image();
         let is_current = metadata.quorum().is_leader()
             && Arc::ptr_eq(settings, &self.parts.settings.now())
@@ -124,8 +126,8 @@ impl Balancer {
     async fn call_all(
         self: &Arc<Self>,
         image: &Image,
-        request: Request,
-    ) -> Result<BTreeMap<NodeId, Response>, Reasons> {
+        request: BalancerRequest,
+    ) -> Result<BTreeMap<NodeId, BalancerResponse>, Reasons> {
         let payload = Bytes::from(serde_json::to_vec(&request).map_err(|error| vec![error.to_string()])?);
         let mut calls = JoinSet::new();
         for id in image.brokers().filter(|broker| broker.may_lead()).map(|broker| broker.id) {
@@ -145,7 +147,7 @@ impl Balancer {
         if reasons.is_empty() { Ok(responses) } else { Err(reasons) }
     }
 
-    async fn call(self: Arc<Self>, id: NodeId, payload: Bytes) -> Result<Response, String> {
+    async fn call(self: Arc<Self>, id: NodeId, payload: Bytes) -> Result<BalancerResponse, String> {
         let response = if id == self.parts.node.id {
             self.respond_to_node(payload).await?
         } else {
@@ -208,7 +210,7 @@ impl Balancer {
         let what = format!("balancer ({kind}): {topic}-{partition} from {from:?} to {to:?}: {reason}");
         self.parts
             .audit
-            .record(&self.parts.audit.by_node(), [Change::of_cluster(Operation::Alter, code, what)]);
+            .record(&self.parts.audit.by_node(), [AuditEntry::of_cluster(Operation::Alter, code, what)]);
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Observed {
 
 /// One partition, over the reports of its replicas.
 #[derive(Clone, Copy, Default)]
-struct Totals {
+struct PartitionUsage {
     /// The largest replica.
     bytes: u64,
     /// The lowest rate: a replica that caught up has appended more than was produced.
@@ -46,7 +46,7 @@ pub(super) fn policy(config: &NodeConfig) -> Policy {
 }
 
 pub(super) fn snapshot(image: &Image, observed: &Observed) -> Snapshot {
-    let mut totals: HashMap<PartitionKey, Totals> = HashMap::new();
+    let mut totals: HashMap<PartitionKey, PartitionUsage> = HashMap::new();
     for (topic_id, replicas) in observed.usages.values().flat_map(|usage| &usage.topics) {
         for &(partition, bytes, rates) in replicas {
             let totals = totals.entry(PartitionKey { topic_id: Uuid(*topic_id), partition }).or_default();

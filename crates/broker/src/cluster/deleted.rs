@@ -16,12 +16,12 @@ const MOST: usize = 1_000;
 /// (`auto.create.topics.enable`). Apache Kafka lists no partitions in that first response, which clients interpret as
 /// "deleted". This broker does the same for the topics listed here.
 #[derive(Default)]
-pub(crate) struct Deleted {
+pub(crate) struct RecentDeletions {
     /// The deletion time by topic name.
     topics: Mutex<HashMap<Str, u64>>,
 }
 
-impl Deleted {
+impl RecentDeletions {
     pub(crate) fn note(&self, topic: &str, now_ms: u64) {
         let mut topics = self.topics.hold();
         topics.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < REMEMBERED_FOR_MS);
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn a_deletion_is_told_once_and_only_for_a_moment() {
-        let (deleted, names) = (Deleted::default(), [Str::from("a"), Str::from("b")]);
+        let (deleted, names) = (RecentDeletions::default(), [Str::from("a"), Str::from("b")]);
         deleted.note("a", 100);
         assert_eq!(deleted.take(&names, 200), [Str::from("a")]);
         assert_eq!(deleted.take(&names, 200), [""; 0].map(Str::from));

@@ -20,14 +20,14 @@ const BELIEVED_FOR_MS: u64 = 2_000;
 /// clients retry soon. Given the old leader, librdkafka would consider the partition healthy and refresh only once per
 /// second.
 #[derive(Default)]
-pub(crate) struct Gone {
+pub(crate) struct ExitedNodes {
     /// Each node's broker epoch, and when a connection to it was refused.
     nodes: Mutex<HashMap<NodeId, (i64, u64)>>,
     /// When brokers were fenced.
     fenced: Mutex<HashMap<NodeId, u64>>,
 }
 
-impl Gone {
+impl ExitedNodes {
     /// Records that a connection to the node was refused.
     pub(crate) fn note(&self, node: NodeId, image: &Image, now_ms: u64) {
         let Some(registered) = image.broker(node) else { return };
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_node_is_gone_until_it_is_back_or_the_quorum_has_had_its_time() {
-        let (gone, cluster) = (Gone::default(), image(3, &[]));
+        let (gone, cluster) = (ExitedNodes::default(), image(3, &[]));
         assert_eq!(gone.nodes(&cluster, 0), [0; 0]);
         gone.note(2, &cluster, 100);
         gone.note(2, &cluster, 1_500);
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_broker_is_shown_for_a_while_after_it_was_fenced() {
-        let (gone, whole, less) = (Gone::default(), image(3, &[]), image(3, &[2]));
+        let (gone, whole, less) = (ExitedNodes::default(), image(3, &[]), image(3, &[2]));
         gone.on_image(&Image::default(), &less, 0);
         assert!(!gone.is_newly_fenced(2, 0), "it was fenced when this node first heard of it");
         gone.on_image(&whole, &less, 100);

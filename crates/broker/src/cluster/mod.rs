@@ -18,8 +18,8 @@ use chronik_protocol::Str;
 use crate::access::{ConnectionContext, Listener, endpoint_by, is_reached_by};
 use crate::metadata::{INTERNAL_LISTENER, Metadata};
 use crate::node::Node;
-use deleted::Deleted;
-use gone::Gone;
+use deleted::RecentDeletions;
+use gone::ExitedNodes;
 pub(crate) use view::{Address, LeaderHints, is_alive, is_shown, offline_replicas};
 
 /// This node's view of the cluster.
@@ -36,9 +36,9 @@ pub(crate) struct Cluster {
     /// Whether the cluster id has been announced to other nodes.
     is_told: AtomicBool,
     /// Nodes whose process has just exited.
-    gone: Gone,
+    gone: ExitedNodes,
     /// Recently deleted topics.
-    deleted: Deleted,
+    deleted: RecentDeletions,
     started_ms: u64,
 }
 
@@ -66,8 +66,8 @@ impl Cluster {
             first_peers: options.first_peers,
             is_bound: options.is_bound,
             is_told: AtomicBool::new(false),
-            gone: Gone::default(),
-            deleted: Deleted::default(),
+            gone: ExitedNodes::default(),
+            deleted: RecentDeletions::default(),
         });
         let image = cluster.metadata.image();
         cluster.tell_id(&image);

@@ -21,7 +21,7 @@ pub(crate) struct InternalTopic {
 }
 
 /// An action to execute for a coordinator.
-pub(crate) enum Todo<K: Kind> {
+pub(crate) enum ShardAction<K: CoordinatorKind> {
     Reply(RequestId, K::Response),
     /// Writes records. `is_awaited` is set if a request waits for their durability, and `transaction` if they belong to
     /// one.
@@ -37,13 +37,13 @@ pub(crate) enum Todo<K: Kind> {
 
 /// The author of a record: the coordinator itself, or a producer within a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Writer {
+pub(crate) enum RecordOrigin {
     Plain,
     Transaction(ProducerIdAndEpoch),
 }
 
 /// A type of coordinator.
-pub(crate) trait Kind: Send + Sync + Sized + 'static {
+pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
     /// The state machine of one partition.
     type Machine: Send;
     type Event;
@@ -69,14 +69,14 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn persisted(token: WriteToken, result: Result<(), ErrorCode>) -> Self::Event;
     fn tick() -> Self::Event;
     fn handle(machine: &mut Self::Machine, now: Now, event: Self::Event) -> Vec<Self::Action>;
-    fn todo(action: Self::Action) -> Todo<Self>;
+    fn todo(action: Self::Action) -> ShardAction<Self>;
     /// Returns whether these records are written only as a coordinator epoch check.
     fn is_proof_of_office(_records: &[Self::Record]) -> bool {
         false
     }
 
     /// Replays one record of the log during loading.
-    fn load(machine: &mut Self::Machine, writer: Writer, record: Self::Record);
+    fn load(machine: &mut Self::Machine, writer: RecordOrigin, record: Self::Record);
     /// Replays a transaction marker during loading.
     fn load_end(_machine: &mut Self::Machine, _producer_id: i64, _is_committed: bool) {}
     fn loaded(machine: &mut Self::Machine, now: Now) -> Vec<Self::Action>;

@@ -12,7 +12,7 @@ use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_log::ReadError;
 use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
 
-use super::{Coordinators, Kind, Shard, Writer};
+use super::{CoordinatorKind, Coordinators, RecordOrigin, Shard};
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -24,7 +24,7 @@ const COMMIT_WAIT: Duration = Duration::from_millis(500);
 
 /// A failure to load a partition.
 #[derive(Debug, thiserror::Error)]
-enum LoadError {
+enum ShardLoadError {
     #[error(transparent)]
     Log(#[from] ReadError),
     #[error("failed to read a segment file: {0}")]
@@ -36,7 +36,7 @@ enum LoadError {
 }
 
 /// Starts loading a shard. An empty partition is loaded by the time this returns.
-pub(super) fn start<K: Kind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinators<K>>) {
+pub(super) fn start<K: CoordinatorKind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinators<K>>) {
     let log = &shard.partition.log;
     if log.log_start_offset() == log.log_end_offset() && shard.partition.latest().is_ok() {
         return shard.finish_loading(coordinators);
@@ -45,7 +45,7 @@ pub(super) fn start<K: Kind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinat
     coordinators.runtime.spawn(load(shard.clone(), weak));
 }
 
-async fn load<K: Kind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
+async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
     // Records that the previous leader had not committed may still be truncated. The committed prefix is known once the
     // high watermark reaches the log end offset from when this node became leader.
     while let Some(strong) = coordinators.upgrade()
@@ -68,7 +68,7 @@ async fn load<K: Kind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>
 
 /// Loads the partition into its coordinator, retrying until it succeeds. Returns false if the load became obsolete:
 /// `is_wanted` returns false, or this node no longer leads the partition in the coordinator's epoch.
-async fn read_patiently<K: Kind>(
+async fn read_patiently<K: CoordinatorKind>(
     shard: &Arc<Shard<K>>,
     max_decompressed: usize,
     is_wanted: impl Fn() -> bool,
@@ -103,7 +103,7 @@ async fn read_patiently<K: Kind>(
 }
 
 /// Replays every record into the coordinator. Returns the number of unreadable records.
-fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, LoadError> {
+fn read<K: CoordinatorKind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, ShardLoadError> {
     let log = &shard.partition.log;
     let end = log.written_offset();
     let mut offset = log.log_start_offset();
@@ -130,11 +130,11 @@ fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, Loa
                 }
             }
             let writer = match header.attributes.is_transactional() {
-                true => Writer::Transaction(ProducerIdAndEpoch {
+                true => RecordOrigin::Transaction(ProducerIdAndEpoch {
                     id: header.producer_id,
                     epoch: header.producer_epoch,
                 }),
-                false => Writer::Plain,
+                false => RecordOrigin::Plain,
             };
             shard.load_records(writer, records);
         }
@@ -148,7 +148,7 @@ fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, Loa
 }
 
 /// Decodes a record. The outer `None` means that it is corrupt, and the inner one that its type is unknown.
-fn decode<K: Kind>(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Option<K::Record>> {
+fn decode<K: CoordinatorKind>(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Option<K::Record>> {
     K::decode(Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice)).ok()
 }
 

@@ -7,17 +7,17 @@
 //!   records.
 //! - One task runs the timers of all shards.
 //!
-//! The parts that differ between coordinator types are in [`Kind`].
+//! The parts that differ between coordinator types are in [`CoordinatorKind`].
 
-mod ask;
 mod kind;
 mod load;
 mod shard;
+mod submit;
 mod timers;
 
-pub(crate) use ask::Answers;
-pub(crate) use kind::{InternalTopic, Kind, Todo, Writer};
+pub(crate) use kind::{CoordinatorKind, InternalTopic, RecordOrigin, ShardAction};
 pub(crate) use shard::Shard;
+pub(crate) use submit::CoordinatorResponses;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
@@ -28,20 +28,20 @@ use chronik_meta::Command;
 use chronik_protocol::Str;
 
 use crate::administration::automatic;
-use crate::audit::{Audit, Change};
+use crate::audit::{Audit, AuditEntry};
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::replicas::{Replicas, TopicWatcher};
 use crate::settings::NodeSettings;
 use crate::util::random;
-use crate::util::sync::Share;
-use timers::Timers;
+use crate::util::sync::RwLockExt;
+use timers::ShardTimers;
 
 /// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.
 const VOTERS_WAIT_MS: u64 = 30_000;
 
 /// All coordinators of one type on this node.
-pub(crate) struct Coordinators<K: Kind> {
+pub(crate) struct Coordinators<K: CoordinatorKind> {
     pub(crate) kind: K,
     pub(crate) node: Arc<Node>,
     audit: Arc<Audit>,
@@ -53,22 +53,22 @@ pub(crate) struct Coordinators<K: Kind> {
     shards: RwLock<Shards<K>>,
     /// Serializes the creation of the topic.
     creating: tokio::sync::Mutex<()>,
-    timers: Timers,
+    timers: ShardTimers,
 }
 
 /// The shards by partition, or `None` for partitions that another node leads.
-struct Shards<K: Kind> {
+struct Shards<K: CoordinatorKind> {
     topic: TopicId,
     by_partition: Arc<[Option<Arc<Shard<K>>>]>,
 }
 
-impl<K: Kind> Default for Shards<K> {
+impl<K: CoordinatorKind> Default for Shards<K> {
     fn default() -> Self {
         Self { topic: TopicId::ZERO, by_partition: Arc::new([]) }
     }
 }
 
-impl<K: Kind> Coordinators<K> {
+impl<K: CoordinatorKind> Coordinators<K> {
     /// Creates an empty set of coordinators. Must be called within a tokio runtime.
     pub(crate) fn new(
         kind: K,
@@ -88,7 +88,7 @@ impl<K: Kind> Coordinators<K> {
             replicas,
             shards: RwLock::default(),
             creating: tokio::sync::Mutex::default(),
-            timers: Timers::default(),
+            timers: ShardTimers::default(),
         })
     }
 
@@ -161,7 +161,7 @@ impl<K: Kind> Coordinators<K> {
         let results = self.metadata.commit(vec![command]).await;
         if results.iter().all(Result::is_ok) {
             let what = format!("partitions={count}, replicas={replicas}");
-            let made = Change::new(Operation::Create, ResourceKind::Topic, K::TOPIC, 0, what);
+            let made = AuditEntry::new(Operation::Create, ResourceKind::Topic, K::TOPIC, 0, what);
             self.audit.record(&self.audit.by_node(), [made]);
         }
         // Another node may have created it first.
@@ -270,7 +270,7 @@ impl<K: Kind> Coordinators<K> {
     }
 }
 
-impl<K: Kind> TopicWatcher for Coordinators<K> {
+impl<K: CoordinatorKind> TopicWatcher for Coordinators<K> {
     fn internal_topic_changed(self: Arc<Self>) {
         self.refresh();
     }

@@ -11,8 +11,8 @@ use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
 use tokio::sync::oneshot;
 
-use super::{Coordinators, Kind, Todo, Writer};
-use crate::replicas::{Acks, Partition, ProduceWait, Settled};
+use super::{CoordinatorKind, Coordinators, RecordOrigin, ShardAction};
+use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait};
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
@@ -32,18 +32,18 @@ const RECORD_OVERHEAD: usize = 64;
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// The coordinator of one partition of its topic.
-pub(crate) struct Shard<K: Kind> {
+pub(crate) struct Shard<K: CoordinatorKind> {
     pub(crate) partition: Arc<Partition>,
     /// The leader epoch of the partition. The coordinator must not write in any other epoch.
     pub(crate) epoch: i32,
-    state: Mutex<State<K>>,
+    state: Mutex<ShardState<K>>,
     /// When the next tick is due, on the monotonic clock.
     deadline: AtomicU64,
     loaded: AtomicBool,
     log_line: RateLimit,
 }
 
-struct State<K: Kind> {
+struct ShardState<K: CoordinatorKind> {
     machine: K::Machine,
     waiting: HashMap<RequestId, oneshot::Sender<K::Response>>,
     next_request: u64,
@@ -53,7 +53,7 @@ struct State<K: Kind> {
     closing: bool,
 }
 
-impl<K: Kind> State<K> {
+impl<K: CoordinatorKind> ShardState<K> {
     /// Allocates the next request id and the channel for its response.
     fn expect_answer(&mut self) -> (RequestId, oneshot::Receiver<K::Response>) {
         let (answer, answered) = oneshot::channel();
@@ -74,19 +74,19 @@ enum UnfitRecords {
 }
 
 /// The result of starting a write.
-enum Begun {
+enum WriteStart {
     /// The write has already completed.
     Ended(Result<(), ErrorCode>),
     /// The write is in flight, and its completion is reported later.
     UnderWay,
 }
 
-impl<K: Kind> Shard<K> {
+impl<K: CoordinatorKind> Shard<K> {
     pub(super) fn new(partition: Arc<Partition>, epoch: i32, machine: K::Machine) -> Arc<Self> {
         Arc::new(Self {
             partition,
             epoch,
-            state: Mutex::new(State {
+            state: Mutex::new(ShardState {
                 machine,
                 waiting: HashMap::new(),
                 next_request: 0,
@@ -145,7 +145,7 @@ impl<K: Kind> Shard<K> {
         }
     }
 
-    /// Delivers an event. Must not be called from [`Kind::carry_out`].
+    /// Delivers an event. Must not be called from [`CoordinatorKind::carry_out`].
     pub(crate) fn tell(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, event: K::Event) {
         self.event(coordinators, &mut self.state.hold(), event);
     }
@@ -183,7 +183,7 @@ impl<K: Kind> Shard<K> {
         self.loaded.load(Ordering::Acquire)
     }
 
-    pub(super) fn load_records(&self, writer: Writer, records: impl IntoIterator<Item = K::Record>) {
+    pub(super) fn load_records(&self, writer: RecordOrigin, records: impl IntoIterator<Item = K::Record>) {
         let mut state = self.state.hold();
         records.into_iter().for_each(|record| K::load(&mut state.machine, writer, record));
     }
@@ -218,7 +218,12 @@ impl<K: Kind> Shard<K> {
 
     // Executing actions.
 
-    fn event(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, state: &mut State<K>, event: K::Event) {
+    fn event(
+        self: &Arc<Self>,
+        coordinators: &Arc<Coordinators<K>>,
+        state: &mut ShardState<K>,
+        event: K::Event,
+    ) {
         let actions = K::handle(&mut state.machine, now(coordinators), event);
         self.carry_out(coordinators, state, actions);
     }
@@ -226,16 +231,16 @@ impl<K: Kind> Shard<K> {
     fn carry_out(
         self: &Arc<Self>,
         coordinators: &Arc<Coordinators<K>>,
-        state: &mut State<K>,
+        state: &mut ShardState<K>,
         actions: Vec<K::Action>,
     ) {
         let mut todo = VecDeque::from(actions);
         let (mut wrote, mut awaited) = (false, false);
         while let Some(action) = todo.pop_front() {
             match K::todo(action) {
-                Todo::Reply(request, response) => answer(state, request, response),
-                Todo::Other(other) => K::carry_out(coordinators, self, other),
-                Todo::Persist { token, records, .. }
+                ShardAction::Reply(request, response) => answer(state, request, response),
+                ShardAction::Other(other) => K::carry_out(coordinators, self, other),
+                ShardAction::Persist { token, records, .. }
                     if K::is_proof_of_office(&records) && coordinators.is_only_node() =>
                 {
                     todo.extend(K::handle(
@@ -244,10 +249,11 @@ impl<K: Kind> Shard<K> {
                         K::persisted(token, Ok(())),
                     ));
                 }
-                Todo::Persist { token, records, is_awaited, transaction } => {
+                ShardAction::Persist { token, records, is_awaited, transaction } => {
                     wrote = true;
                     awaited |= is_awaited;
-                    if let Begun::Ended(result) = self.write(coordinators, token, &records, transaction) {
+                    if let WriteStart::Ended(result) = self.write(coordinators, token, &records, transaction)
+                    {
                         let ended = K::persisted(token, result);
                         todo.extend(K::handle(&mut state.machine, now(coordinators), ended));
                     }
@@ -266,7 +272,7 @@ impl<K: Kind> Shard<K> {
         coordinators.timers.wake_before(deadline);
     }
 
-    fn resign_if_idle(&self, state: &mut State<K>) {
+    fn resign_if_idle(&self, state: &mut ShardState<K>) {
         if state.closing && !K::has_writes(&state.machine) {
             let answers = K::resign(&mut state.machine);
             deliver(state, answers);
@@ -283,13 +289,13 @@ impl<K: Kind> Shard<K> {
         token: WriteToken,
         records: &[K::Record],
         transaction: Option<InTransaction>,
-    ) -> Begun {
+    ) -> WriteStart {
         let time = coordinators.replicas.append_time(WRITE_TIMEOUT_MS);
         let batches = match batches::<K>(records, transaction, time.wall_ms) {
             Ok(batches) => batches,
             Err(error) => {
                 self.complain(coordinators, &error);
-                return Begun::Ended(Err(ErrorCode::RecordListTooLarge));
+                return WriteStart::Ended(Err(ErrorCode::RecordListTooLarge));
             }
         };
         let count = batches.len();
@@ -310,17 +316,17 @@ impl<K: Kind> Shard<K> {
             }
         }
         if wait.opened() {
-            return Begun::Ended(outcome(&wait, count));
+            return WriteStart::Ended(outcome(&wait, count));
         }
         let (shard, weak) = (self.clone(), Arc::downgrade(coordinators));
         coordinators.runtime.spawn(async move {
-            Settled(wait.clone()).await;
+            ProduceCompletion(wait.clone()).await;
             let result = outcome(&wait, count);
             if let Some(coordinators) = weak.upgrade() {
                 shard.tell(&coordinators, K::persisted(token, result));
             }
         });
-        Begun::UnderWay
+        WriteStart::UnderWay
     }
 
     fn complain(&self, coordinators: &Coordinators<K>, error: &dyn std::error::Error) {
@@ -330,11 +336,11 @@ impl<K: Kind> Shard<K> {
     }
 }
 
-fn now<K: Kind>(coordinators: &Coordinators<K>) -> Now {
+fn now<K: CoordinatorKind>(coordinators: &Coordinators<K>) -> Now {
     Now { monotonic_ms: coordinators.node.now_ms(), wall_ms: coordinators.node.wall_ms() }
 }
 
-fn answer<K: Kind>(state: &mut State<K>, request: RequestId, response: K::Response) {
+fn answer<K: CoordinatorKind>(state: &mut ShardState<K>, request: RequestId, response: K::Response) {
     if let Some(waiting) = state.waiting.remove(&request) {
         // The requester may have disconnected.
         let _ = waiting.send(response);
@@ -342,9 +348,9 @@ fn answer<K: Kind>(state: &mut State<K>, request: RequestId, response: K::Respon
 }
 
 /// Delivers the responses of a coordinator that has resigned.
-fn deliver<K: Kind>(state: &mut State<K>, actions: Vec<K::Action>) {
+fn deliver<K: CoordinatorKind>(state: &mut ShardState<K>, actions: Vec<K::Action>) {
     for action in actions {
-        if let Todo::Reply(request, response) = K::todo(action) {
+        if let ShardAction::Reply(request, response) = K::todo(action) {
             answer(state, request, response);
         }
     }
@@ -359,7 +365,7 @@ fn outcome(wait: &ProduceWait, count: usize) -> Result<(), ErrorCode> {
 }
 
 /// Encodes the records as batches, each with its record count.
-fn batches<K: Kind>(
+fn batches<K: CoordinatorKind>(
     records: &[K::Record],
     transaction: Option<InTransaction>,
     wall_ms: i64,

@@ -7,22 +7,22 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::shard::NEVER;
-use super::{Coordinators, Kind};
+use super::{CoordinatorKind, Coordinators};
 
 /// Wakes the timer task when a deadline is earlier than the one it sleeps for.
-pub(super) struct Timers {
+pub(super) struct ShardTimers {
     /// When the task will next wake, on the monotonic clock.
     armed: AtomicU64,
     changed: Notify,
 }
 
-impl Default for Timers {
+impl Default for ShardTimers {
     fn default() -> Self {
         Self { armed: AtomicU64::new(NEVER), changed: Notify::new() }
     }
 }
 
-impl Timers {
+impl ShardTimers {
     /// Ensures that the task wakes by `deadline`.
     pub(super) fn wake_before(&self, deadline: u64) {
         if deadline < self.armed.load(Ordering::SeqCst) {
@@ -36,7 +36,7 @@ impl Timers {
 }
 
 /// Ticks every coordinator. Runs for the lifetime of the broker.
-pub(super) async fn run<K: Kind>(coordinators: Weak<Coordinators<K>>) {
+pub(super) async fn run<K: CoordinatorKind>(coordinators: Weak<Coordinators<K>>) {
     loop {
         let Some(strong) = coordinators.upgrade() else { return };
         let shards = strong.shards();

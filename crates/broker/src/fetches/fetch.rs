@@ -17,7 +17,7 @@ use chronik_protocol::{ApiKey, Str};
 use chronik_replica::{FollowerLag, MemberState};
 
 use super::Fetches;
-use super::session::{PartitionRef, Session, Told, TopicRef, Wanted};
+use super::session::{FetchParams, FetchSession, PartitionRef, SentPartitionState, TopicRef};
 use crate::access::{Listener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
@@ -26,7 +26,7 @@ use crate::util::sync::Hold;
 
 /// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct FetchLimits {
     /// The bytes needed to respond before the wait expires. With 0 there is no wait.
     pub(crate) min_bytes: usize,
     /// The maximum record bytes in the response. The first batch may exceed it.
@@ -41,7 +41,7 @@ const FOLLOWERS_FROM: i16 = 11;
 const LEADERS_FROM: i16 = 16;
 
 /// The client of a fetch.
-pub(crate) struct Consumer {
+pub(crate) struct FetchClient {
     /// The request version.
     pub(crate) version: i16,
     /// The client's rack (`client.rack`), possibly empty.
@@ -53,18 +53,18 @@ pub(crate) struct Consumer {
 /// A fetch in progress.
 pub(crate) struct Fetch {
     shared: Arc<Fetches>,
-    consumer: Consumer,
-    session: Arc<Mutex<Session>>,
+    consumer: FetchClient,
+    session: Arc<Mutex<FetchSession>>,
     session_id: i32,
     incremental: bool,
-    limits: Limits,
+    limits: FetchLimits,
     /// Partitions that lack the requested offset, with their leader epoch. The value is whether this node still leads
     /// the partition, once that has been checked.
     beyond: Mutex<BTreeMap<(PartitionKey, i32), Option<bool>>>,
 }
 
 /// The result of reading one partition.
-struct Found {
+struct PartitionRead {
     data: PartitionData,
     /// The size of the records.
     bytes: usize,
@@ -76,7 +76,7 @@ struct Found {
     is_drained: bool,
 }
 
-impl From<PartitionData> for Found {
+impl From<PartitionData> for PartitionRead {
     /// Creates a result without records.
     fn from(data: PartitionData) -> Self {
         Self { data, bytes: 0, more: false, is_open: false, is_drained: false }
@@ -84,7 +84,7 @@ impl From<PartitionData> for Found {
 }
 
 /// One partition's part of the response.
-struct Part {
+struct FetchedPartition {
     reference: PartitionRef,
     data: PartitionData,
     bytes: usize,
@@ -96,11 +96,11 @@ impl Fetch {
     /// Creates a fetch of every partition in `session`. An incremental fetch omits unchanged partitions.
     pub(crate) fn new(
         shared: &Arc<Fetches>,
-        consumer: Consumer,
-        session: Arc<Mutex<Session>>,
+        consumer: FetchClient,
+        session: Arc<Mutex<FetchSession>>,
         session_id: i32,
         incremental: bool,
-        limits: Limits,
+        limits: FetchLimits,
     ) -> Self {
         let beyond = Mutex::default();
         Self { shared: shared.clone(), consumer, session, session_id, incremental, limits, beyond }
@@ -175,7 +175,13 @@ impl Fetch {
                 && data.diverging_epoch.epoch < 0
                 && !elsewhere
                 && known.told == Some(now);
-            parts.push(Part { reference: known.partition.clone(), data, bytes: size, unchanged, is_drained });
+            parts.push(FetchedPartition {
+                reference: known.partition.clone(),
+                data,
+                bytes: size,
+                unchanged,
+                is_drained,
+            });
         }
         if is_open {
             return None;
@@ -201,7 +207,7 @@ impl Fetch {
 
     /// Counts the bytes of a response for the balancer.
     #[inline(never)]
-    fn count_by_partition(&self, parts: &[Part]) {
+    fn count_by_partition(&self, parts: &[FetchedPartition]) {
         for part in parts.iter().filter(|part| part.bytes > 0) {
             if let Ok(partition) = self.find(&part.reference) {
                 partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
@@ -212,7 +218,7 @@ impl Fetch {
     /// Makes a caught-up consumer refresh its metadata while this node is isolated from the quorum. Otherwise it would
     /// wait here while a new leader receives the records.
     #[cold]
-    fn disclaim_leadership(&self, parts: &mut [Part]) {
+    fn disclaim_leadership(&self, parts: &mut [FetchedPartition]) {
         let now_ms = self.shared.node.now_ms();
         for part in parts.iter_mut().filter(|part| part.is_drained) {
             if self.find(&part.reference).is_ok_and(|found| found.is_leader() && found.is_stalled(now_ms)) {
@@ -222,7 +228,7 @@ impl Fetch {
         }
     }
 
-    fn respond(&self, mut parts: Vec<Part>) -> FetchResponse {
+    fn respond(&self, mut parts: Vec<FetchedPartition>) -> FetchResponse {
         let node_endpoints = self.name_leaders(&mut parts);
         for part in &mut parts {
             part.data.error_code = code_in(ApiKey::Fetch, self.consumer.version, part.data.error_code);
@@ -249,8 +255,8 @@ impl Fetch {
 
     /// Adds the current leader for each partition that this node does not lead in the consumer's epoch. Returns the
     /// leaders' addresses.
-    fn name_leaders(&self, parts: &mut [Part]) -> Vec<NodeEndpoint> {
-        let misled = |part: &&mut Part| {
+    fn name_leaders(&self, parts: &mut [FetchedPartition]) -> Vec<NodeEndpoint> {
+        let misled = |part: &&mut FetchedPartition| {
             let code = part.data.error_code;
             code == ErrorCode::NotLeaderOrFollower.code() || code == ErrorCode::FencedLeaderEpoch.code()
         };
@@ -329,7 +335,13 @@ impl Fetch {
     }
 
     /// Reads one partition.
-    fn read(&self, reference: &PartitionRef, wanted: &Wanted, room: usize, first: bool) -> Found {
+    fn read(
+        &self,
+        reference: &PartitionRef,
+        wanted: &FetchParams,
+        room: usize,
+        first: bool,
+    ) -> PartitionRead {
         let index = reference.partition;
         let partition = match self.find(reference) {
             Ok(partition) => partition,
@@ -370,7 +382,7 @@ impl Fetch {
             return match self.beyond.hold().entry(about).or_default() {
                 Some(true) => failed(index, ErrorCode::OffsetOutOfRange).into(),
                 Some(false) => failed(index, ErrorCode::NotLeaderOrFollower).into(),
-                None => Found { is_open: true, ..data.into() },
+                None => PartitionRead { is_open: true, ..data.into() },
             };
         }
         if let Some(replica) = self.preferred_replica(&partition, wanted.fetch_offset) {
@@ -386,7 +398,7 @@ impl Fetch {
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }
         if wanted.fetch_offset >= bound || (room == 0 && !first) {
-            return Found { is_drained: wanted.fetch_offset >= bound, ..data.into() };
+            return PartitionRead { is_drained: wanted.fetch_offset >= bound, ..data.into() };
         }
         let most = usize::try_from(wanted.max_bytes).unwrap_or(0).min(room);
         let read = match self.limits.read_committed {
@@ -410,7 +422,7 @@ impl Fetch {
                 } else if !aborted.is_empty() {
                     data.aborted_transactions = Some(aborted.into_iter().map(named).collect());
                 }
-                Found { data, bytes, more, is_open: false, is_drained: false }
+                PartitionRead { data, bytes, more, is_open: false, is_drained: false }
             }
             Err(error) => {
                 if let ReadError::Log(error) = &error
@@ -457,7 +469,7 @@ fn furthest(lag: &[FollowerLag], near: &[NodeId], fetch_offset: i64) -> Option<N
 }
 
 /// Returns the divergence point, if the consumer's last record (of `last_fetched_epoch`) is not in this log.
-fn diverging(partition: &Partition, wanted: &Wanted) -> Option<EpochEndOffset> {
+fn diverging(partition: &Partition, wanted: &FetchParams) -> Option<EpochEndOffset> {
     let last_epoch = wanted.last_fetched_epoch;
     let (epoch, end_offset) = if last_epoch == partition.leader_epoch() {
         // A follower's log records an epoch only with its first record. Some clients send the leader's epoch regardless
@@ -469,8 +481,8 @@ fn diverging(partition: &Partition, wanted: &Wanted) -> Option<EpochEndOffset> {
     (epoch < last_epoch || end_offset < wanted.fetch_offset).then_some(EpochEndOffset { epoch, end_offset })
 }
 
-fn told(data: &PartitionData) -> Told {
-    Told { high_watermark: data.high_watermark, log_start_offset: data.log_start_offset }
+fn told(data: &PartitionData) -> SentPartitionState {
+    SentPartitionState { high_watermark: data.high_watermark, log_start_offset: data.log_start_offset }
 }
 
 /// Converts an aborted transaction, whose records the consumer skips, for the response.

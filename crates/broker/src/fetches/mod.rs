@@ -14,9 +14,9 @@ use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
 use crate::util::random;
 use crate::util::rate_limit::RateLimit;
-pub(crate) use fetch::{Consumer, Fetch, Limits};
+pub(crate) use fetch::{Fetch, FetchClient, FetchLimits};
 use session::SessionCache;
-pub(crate) use session::{FINAL_EPOCH, INITIAL_EPOCH, PartitionRef, Session, TopicRef, Wanted};
+pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
 
 /// The state shared by all fetches.
 pub(crate) struct Fetches {

@@ -35,7 +35,7 @@ pub(crate) struct PartitionRef {
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchParams {
     pub(crate) fetch_offset: i64,
     pub(crate) max_bytes: i32,
     pub(crate) current_leader_epoch: i32,
@@ -46,28 +46,28 @@ pub(crate) struct Wanted {
 #[derive(Clone, Debug)]
 pub(crate) struct SessionPartition {
     pub(crate) partition: PartitionRef,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: FetchParams,
     /// The state last sent to the client. Only changes are sent again.
-    pub(crate) told: Option<Told>,
+    pub(crate) told: Option<SentPartitionState>,
 }
 
 /// The fields of a partition's response that are resent only when they change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Told {
+pub(crate) struct SentPartitionState {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
 }
 
 /// The partitions of one session, in serving order.
 #[derive(Debug, Default)]
-pub(crate) struct Session {
+pub(crate) struct FetchSession {
     partitions: Vec<SessionPartition>,
     positions: HashMap<PartitionRef, usize>,
     /// Whether the session outlives the request that created it.
     is_lasting: bool,
 }
 
-impl Session {
+impl FetchSession {
     /// Creates a session that spans requests.
     pub(crate) fn lasting() -> Self {
         Self { is_lasting: true, ..Self::default() }
@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// Adds partitions or updates their fetch parameters.
-    pub(crate) fn update(&mut self, wanted: impl IntoIterator<Item = (PartitionRef, Wanted)>) {
+    pub(crate) fn update(&mut self, wanted: impl IntoIterator<Item = (PartitionRef, FetchParams)>) {
         for (partition, wanted) in wanted {
             match self.positions.get(&partition).and_then(|&at| self.partitions.get_mut(at)) {
                 Some(known) => known.wanted = wanted,
@@ -128,7 +128,10 @@ impl Session {
 
     /// Records the state sent to the client. Partitions that returned data move to the end, so that a busy partition
     /// does not starve the others.
-    pub(crate) fn answered(&mut self, told: impl IntoIterator<Item = (PartitionRef, Told, bool)>) {
+    pub(crate) fn answered(
+        &mut self,
+        told: impl IntoIterator<Item = (PartitionRef, SentPartitionState, bool)>,
+    ) {
         let mut served = Vec::new();
         for (partition, now, with_data) in told {
             if let Some(&at) = self.positions.get(&partition)
@@ -161,12 +164,12 @@ impl Session {
 }
 
 #[derive(Debug)]
-struct Slot {
-    session: Arc<Mutex<Session>>,
+struct SessionSlot {
+    session: Arc<Mutex<FetchSession>>,
     next_epoch: i32,
     last_used_ms: u64,
     by_id: bool,
-    /// [`Session::bytes`] when its partitions last changed.
+    /// [`FetchSession::bytes`] when its partitions last changed.
     bytes: usize,
 }
 
@@ -179,14 +182,14 @@ pub(crate) struct SessionCache {
 
 #[derive(Debug, Default)]
 struct OpenSessions {
-    sessions: HashMap<i32, Slot>,
+    sessions: HashMap<i32, SessionSlot>,
     seed: u64,
     /// The sum of the slots' bytes.
     bytes: usize,
 }
 
 impl OpenSessions {
-    fn remove(&mut self, id: i32) -> Option<Slot> {
+    fn remove(&mut self, id: i32) -> Option<SessionSlot> {
         self.sessions.remove(&id).inspect(|slot| self.bytes -= slot.bytes)
     }
 
@@ -213,10 +216,10 @@ impl SessionCache {
     /// proceeds without one.
     pub(crate) fn open(
         &self,
-        session: Session,
+        session: FetchSession,
         by_id: bool,
         now_ms: u64,
-    ) -> Result<(i32, Arc<Mutex<Session>>), Session> {
+    ) -> Result<(i32, Arc<Mutex<FetchSession>>), FetchSession> {
         let bytes = session.bytes();
         let mut open = self.open.hold();
         if !open.make_room(self.slots, bytes, now_ms) {
@@ -235,8 +238,10 @@ impl SessionCache {
         };
         let session = Arc::new(Mutex::new(session));
         open.bytes += bytes;
-        open.sessions
-            .insert(id, Slot { session: session.clone(), next_epoch: 1, last_used_ms: now_ms, by_id, bytes });
+        open.sessions.insert(
+            id,
+            SessionSlot { session: session.clone(), next_epoch: 1, last_used_ms: now_ms, by_id, bytes },
+        );
         Ok((id, session))
     }
 
@@ -247,7 +252,7 @@ impl SessionCache {
         epoch: i32,
         by_id: bool,
         now_ms: u64,
-    ) -> Result<Arc<Mutex<Session>>, ErrorCode> {
+    ) -> Result<Arc<Mutex<FetchSession>>, ErrorCode> {
         let mut open = self.open.hold();
         let slot = open.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if slot.next_epoch != epoch {
@@ -263,13 +268,13 @@ impl SessionCache {
 
     /// Accounts for a session whose partitions have changed. One that no longer fits is evicted, and its client
     /// falls back to full fetches.
-    pub(crate) fn resize(&self, id: i32, session: &Session, now_ms: u64) -> Result<(), ErrorCode> {
+    pub(crate) fn resize(&self, id: i32, session: &FetchSession, now_ms: u64) -> Result<(), ErrorCode> {
         let bytes = session.bytes();
         let mut open = self.open.hold();
         match open.remove(id) {
             Some(slot) if open.make_room(self.slots, bytes, now_ms) => {
                 open.bytes += bytes;
-                open.sessions.insert(id, Slot { bytes, ..slot });
+                open.sessions.insert(id, SessionSlot { bytes, ..slot });
                 Ok(())
             }
             _ => Err(ErrorCode::FetchSessionIdNotFound),
@@ -295,23 +300,23 @@ mod tests {
         PartitionRef { topic: TopicRef::Name(Str::from(name)), partition }
     }
 
-    const WANTED: Wanted =
-        Wanted { fetch_offset: 0, max_bytes: 100, current_leader_epoch: -1, last_fetched_epoch: -1 };
+    const WANTED: FetchParams =
+        FetchParams { fetch_offset: 0, max_bytes: 100, current_leader_epoch: -1, last_fetched_epoch: -1 };
 
-    fn order(session: &Session) -> Vec<i32> {
+    fn order(session: &FetchSession) -> Vec<i32> {
         session.partitions().iter().map(|known| known.partition.partition).collect()
     }
 
     #[test]
     fn partitions_that_got_data_go_to_the_end() {
-        let mut session = Session::default();
+        let mut session = FetchSession::default();
         session.update((0..4).map(|p| (reference("t", p), WANTED)));
-        let told = Told { high_watermark: 1, log_start_offset: 0 };
+        let told = SentPartitionState { high_watermark: 1, log_start_offset: 0 };
         session.answered([(reference("t", 0), told, true), (reference("t", 2), told, false)]);
         assert_eq!(order(&session), [1, 2, 3, 0]);
         session.forget([reference("t", 2)]);
         assert_eq!(order(&session), [1, 3, 0]);
-        session.update([(reference("t", 0), Wanted { fetch_offset: 7, ..WANTED })]);
+        session.update([(reference("t", 0), FetchParams { fetch_offset: 7, ..WANTED })]);
         assert_eq!(session.partitions()[2].wanted.fetch_offset, 7);
         assert_eq!(session.partitions()[2].told, Some(told));
     }
@@ -320,7 +325,7 @@ mod tests {
     fn a_session_does_not_keep_the_requests_that_named_its_topics() {
         let (a, b) = (Str::from("a"), Str::from("b"));
         let named = |name: &Str, partition| PartitionRef { topic: TopicRef::Name(name.clone()), partition };
-        let mut session = Session::lasting();
+        let mut session = FetchSession::lasting();
         session.update([(named(&a, 0), WANTED), (named(&a, 1), WANTED)]);
         session.update([(named(&b, 0), WANTED), (named(&a, 0), WANTED)]);
         let kept = session.partitions().iter().map(|known| &known.partition);
@@ -337,7 +342,7 @@ mod tests {
     #[test]
     fn epochs_follow_one_another() {
         let cache = SessionCache::new(2, 42);
-        let (id, _) = cache.open(Session::default(), true, 0).unwrap();
+        let (id, _) = cache.open(FetchSession::default(), true, 0).unwrap();
         assert!(cache.resume(id, 1, true, 0).is_ok());
         assert_eq!(cache.resume(id, 1, true, 0).unwrap_err(), ErrorCode::InvalidFetchSessionEpoch);
         assert_eq!(cache.resume(id, 2, false, 0).unwrap_err(), ErrorCode::FetchSessionTopicIdError);
@@ -356,7 +361,7 @@ mod tests {
                 wanted: WANTED,
                 told: None,
             };
-            Session { partitions: (0..count).map(partition).collect(), ..Session::default() }
+            FetchSession { partitions: (0..count).map(partition).collect(), ..FetchSession::default() }
         };
         let cache = SessionCache::new(10, 42);
         let (first, _) = cache.open(of(2), false, 0).unwrap();
@@ -374,9 +379,9 @@ mod tests {
     #[test]
     fn a_full_cache_evicts_only_what_is_unused() {
         let cache = SessionCache::new(1, 42);
-        let (first, _) = cache.open(Session::default(), true, 0).unwrap();
-        assert!(cache.open(Session::default(), true, EVICTION_MS - 1).is_err());
-        let (second, _) = cache.open(Session::default(), true, EVICTION_MS).unwrap();
+        let (first, _) = cache.open(FetchSession::default(), true, 0).unwrap();
+        assert!(cache.open(FetchSession::default(), true, EVICTION_MS - 1).is_err());
+        let (second, _) = cache.open(FetchSession::default(), true, EVICTION_MS).unwrap();
         assert_ne!(first, second);
         assert_eq!(cache.len(), 1);
     }

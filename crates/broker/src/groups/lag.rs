@@ -29,7 +29,7 @@ const VERSION: i16 = 11;
 const LATEST: i64 = -1;
 
 /// A map keyed by topic and partition.
-type Partitions<T> = BTreeMap<(Arc<str>, i32), T>;
+type ByPartition<T> = BTreeMap<(Arc<str>, i32), T>;
 
 impl Groups {
     /// Writes the metrics. It blocks while waiting for other nodes, so do not call it from an async task.
@@ -67,10 +67,10 @@ impl Groups {
     }
 
     /// Returns the high watermarks of these partitions that are known locally or that their leaders report in time.
-    pub(super) fn ends<'a>(&self, places: impl Iterator<Item = &'a (Arc<str>, i32)>) -> Partitions<i64> {
+    pub(super) fn ends<'a>(&self, places: impl Iterator<Item = &'a (Arc<str>, i32)>) -> ByPartition<i64> {
         let image = self.metadata.image();
-        let mut ends = Partitions::new();
-        let mut elsewhere: BTreeMap<NodeId, Partitions<()>> = BTreeMap::new();
+        let mut ends = ByPartition::new();
+        let mut elsewhere: BTreeMap<NodeId, ByPartition<()>> = BTreeMap::new();
         for place in places {
             if let Some(partition) = self.replicas.topics.partition(&place.0, place.1) {
                 ends.insert(place.clone(), partition.high_watermark());
@@ -107,7 +107,7 @@ impl Groups {
     }
 }
 
-fn question(places: &Partitions<()>) -> Bytes {
+fn question(places: &ByPartition<()>) -> Bytes {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
     for (topic, partition) in places.keys() {
         let wanted = ListOffsetsPartition {

@@ -9,14 +9,14 @@ use crate::metric_families as families;
 use crate::util::rate_limit::RateLimit;
 
 /// How a resource appears to operators.
-struct Names {
+struct ResourceLabels {
     label: &'static str,
     setting: &'static str,
     /// How to free some of it.
     remedy: &'static str,
 }
 
-fn names(resource: Resource) -> Names {
+fn names(resource: Resource) -> ResourceLabels {
     let unused_groups = "delete unused groups, or lower offsets.retention.minutes";
     let (label, setting, remedy) = match resource {
         Resource::Groups => ("groups", "max.groups.per.node", unused_groups),
@@ -36,7 +36,7 @@ fn names(resource: Resource) -> Names {
             "abort long-running transactions",
         ),
     };
-    Names { label, setting, remedy }
+    ResourceLabels { label, setting, remedy }
 }
 
 /// The limits of this node, and the requests that they rejected.
@@ -67,7 +67,7 @@ impl CoordinatorLimits {
         let Some((count, line)) = self.rejections.get(exceeded.resource as usize) else { return };
         count.inc();
         if let Some(suppressed) = line.allow(now_ms) {
-            let Names { setting, remedy, .. } = names(exceeded.resource);
+            let ResourceLabels { setting, remedy, .. } = names(exceeded.resource);
             // The client controls the id. Truncate and quote it to prevent log injection.
             let id: String = exceeded.name.chars().take(256).collect();
             tracing::warn!(

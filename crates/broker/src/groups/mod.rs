@@ -18,7 +18,7 @@ use chronik_coordinator::{
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 
-use crate::coordinators::{Coordinators, InternalTopic, Kind, Shard, Todo, Writer};
+use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
 use crate::settings::NodeSettings;
 use crate::topic_names::OFFSETS_TOPIC;
 use departures::Departures;
@@ -52,7 +52,7 @@ impl ConsumerGroups {
     }
 }
 
-impl Kind for ConsumerGroups {
+impl CoordinatorKind for ConsumerGroups {
     type Machine = GroupCoordinator;
     type Event = Event;
     type Action = Action;
@@ -99,23 +99,23 @@ impl Kind for ConsumerGroups {
         machine.handle(now, event)
     }
 
-    fn todo(action: Action) -> Todo<Self> {
+    fn todo(action: Action) -> ShardAction<Self> {
         match action {
-            Action::Reply { request, response } => Todo::Reply(request, response),
+            Action::Reply { request, response } => ShardAction::Reply(request, response),
             Action::Persist { token, records } => {
-                Todo::Persist { token, records, is_awaited: true, transaction: None }
+                ShardAction::Persist { token, records, is_awaited: true, transaction: None }
             }
             Action::PersistInTransaction { token, transaction, records } => {
-                Todo::Persist { token, records, is_awaited: true, transaction: Some(transaction) }
+                ShardAction::Persist { token, records, is_awaited: true, transaction: Some(transaction) }
             }
-            other => Todo::Other(other),
+            other => ShardAction::Other(other),
         }
     }
 
-    fn load(machine: &mut GroupCoordinator, writer: Writer, record: Record) {
+    fn load(machine: &mut GroupCoordinator, writer: RecordOrigin, record: Record) {
         match writer {
-            Writer::Plain => machine.load_record(record),
-            Writer::Transaction(producer) => machine.load_record_in_transaction(producer, record),
+            RecordOrigin::Plain => machine.load_record(record),
+            RecordOrigin::Transaction(producer) => machine.load_record_in_transaction(producer, record),
         }
     }
 

@@ -52,18 +52,18 @@ pub(crate) type Follow = Box<dyn Fn(&Image, &Arc<Image>) + Send + Sync>;
 /// The cluster metadata, read by all components and changed through [`Metadata::commit`].
 pub(crate) struct Metadata {
     quorum: Quorum,
-    followed: Arc<Followed>,
+    followed: Arc<AppliedImage>,
 }
 
 /// The latest image that the node has applied.
 #[derive(Default)]
-struct Followed {
+struct AppliedImage {
     /// Set once the components exist.
     follow: OnceLock<Follow>,
     image: Mutex<Arc<Image>>,
 }
 
-impl Followed {
+impl AppliedImage {
     /// Applies the image that `after` returns, unless the node is already past it and `is_other` is false. `after` is
     /// called while no other image can be applied.
     fn bring_to(&self, after: impl FnOnce() -> Arc<Image>, is_other: bool) {
@@ -94,7 +94,7 @@ pub(crate) struct MetadataOptions {
 impl Metadata {
     /// Recovers the metadata from the data directory and joins the quorum.
     pub(crate) async fn open(options: MetadataOptions) -> Result<Self, QuorumError> {
-        let followed: Arc<Followed> = Arc::default();
+        let followed: Arc<AppliedImage> = Arc::default();
         let follower = followed.clone();
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
@@ -228,7 +228,7 @@ pub(crate) mod tests {
 
     #[test]
     fn an_image_of_another_voter_is_not_replaced_by_the_one_before() {
-        let followed = Followed::default();
+        let followed = AppliedImage::default();
         assert!(followed.follow.set(Box::new(|_, _| {})).is_ok());
         let (own, others) = (Arc::new(image(3, &[1])), Arc::new(image(2, &[])));
         assert!(own.offset() > others.offset());

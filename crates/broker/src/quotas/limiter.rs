@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use chronik_access::{QuotaEntity, QuotaKey, Quotas};
 
-use super::limits::{Client, Limits, Owner};
+use super::limits::{QuotaClient, QuotaOwner, QuotaTable};
 
 /// No allowance is evicted while there are fewer than this.
 const KEPT: usize = 1_024;
@@ -51,20 +51,20 @@ impl Allowance {
 /// The token buckets of all quota owners.
 pub(super) struct Limiter {
     windows: Windows,
-    limits: Limits,
-    allowances: HashMap<Owner<'static>, Cell<Allowance>>,
+    limits: QuotaTable,
+    allowances: HashMap<QuotaOwner<'static>, Cell<Allowance>>,
     /// At this many allowances, the full ones are evicted.
     sweep_at: usize,
 }
 
 impl Limiter {
     pub(super) fn new(windows: Windows) -> Self {
-        Self { windows, limits: Limits::default(), allowances: HashMap::new(), sweep_at: KEPT }
+        Self { windows, limits: QuotaTable::default(), allowances: HashMap::new(), sweep_at: KEPT }
     }
 
     /// Replaces the quotas. Earlier usage still counts. Returns whether there are any.
     pub(super) fn set(&mut self, quotas: &BTreeMap<QuotaEntity, Quotas>) -> bool {
-        self.limits = Limits::new(quotas);
+        self.limits = QuotaTable::new(quotas);
         if self.limits.is_empty() {
             self.allowances = HashMap::new();
         }
@@ -72,7 +72,7 @@ impl Limiter {
     }
 
     /// Charges `amount` to the client. Returns the throttle time in milliseconds.
-    pub(super) fn charge(&mut self, now_ms: u64, key: QuotaKey, client: Client<'_>, amount: f64) -> u64 {
+    pub(super) fn charge(&mut self, now_ms: u64, key: QuotaKey, client: QuotaClient<'_>, amount: f64) -> u64 {
         self.change(now_ms, key, client, |allowance| {
             allowance.left -= amount;
             allowance.wait_ms()
@@ -87,7 +87,7 @@ impl Limiter {
         &mut self,
         now_ms: u64,
         key: QuotaKey,
-        client: Client<'_>,
+        client: QuotaClient<'_>,
         amount: f64,
     ) -> Result<(), u64> {
         let wait_ms = self.change(now_ms, key, client, |allowance| {
@@ -101,7 +101,7 @@ impl Limiter {
     }
 
     /// Returns the client's maximum burst, if it has a quota.
-    pub(super) fn most(&self, key: QuotaKey, client: Client<'_>) -> Option<f64> {
+    pub(super) fn most(&self, key: QuotaKey, client: QuotaClient<'_>) -> Option<f64> {
         self.limits.find(key, client).map(|(rate, _)| rate * self.window_s(key))
     }
 
@@ -117,7 +117,7 @@ impl Limiter {
         &mut self,
         now_ms: u64,
         key: QuotaKey,
-        client: Client<'_>,
+        client: QuotaClient<'_>,
         change: impl FnOnce(&mut Allowance) -> u64,
     ) -> u64 {
         let Some((rate, owner)) = self.limits.find(key, client) else { return 0 };
@@ -143,8 +143,8 @@ impl Limiter {
 
 /// Looks up a key whose names have a shorter lifetime than the table's.
 fn get<'m, 'a>(
-    allowances: &'m HashMap<Owner<'a>, Cell<Allowance>>,
-    owner: &Owner<'a>,
+    allowances: &'m HashMap<QuotaOwner<'a>, Cell<Allowance>>,
+    owner: &QuotaOwner<'a>,
 ) -> Option<&'m Cell<Allowance>> {
     allowances.get(owner)
 }
@@ -157,8 +157,8 @@ mod tests {
     use super::*;
 
     const KEY: QuotaKey = QuotaKey::ProducerByteRate;
-    const ALICE: Client<'_> = Client { user: "alice", client_id: "app" };
-    const BOB: Client<'_> = Client { user: "bob", client_id: "app" };
+    const ALICE: QuotaClient<'_> = QuotaClient { user: "alice", client_id: "app" };
+    const BOB: QuotaClient<'_> = QuotaClient { user: "bob", client_id: "app" };
 
     fn of_alice(rate: f64) -> BTreeMap<QuotaEntity, Quotas> {
         let entity = QuotaEntity::from([(EntityKind::User, Some("alice".to_owned()))]);
@@ -204,7 +204,7 @@ mod tests {
         limiter.set(&[(entity, Quotas::from([(KEY, 10.0.into())]))].into());
         for number in 0..10 * KEPT as u64 {
             let client_id = format!("client-{number}");
-            limiter.charge(number * 100, KEY, Client { user: "alice", client_id: &client_id }, 10.0);
+            limiter.charge(number * 100, KEY, QuotaClient { user: "alice", client_id: &client_id }, 10.0);
         }
         assert!(limiter.allowances.len() <= KEPT, "{}", limiter.allowances.len());
     }

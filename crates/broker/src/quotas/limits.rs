@@ -10,14 +10,14 @@ use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 /// The identity that quotas are resolved for. An empty client id counts as none. For connection quotas, the user is an
 /// IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Client<'a> {
+pub(super) struct QuotaClient<'a> {
     pub(super) user: &'a str,
     pub(super) client_id: &'a str,
 }
 
 /// One component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Part<'a> {
+enum EntityPart<'a> {
     /// The component is not part of the entity.
     Any,
     Default,
@@ -26,36 +26,36 @@ enum Part<'a> {
 
 /// The clients that share one allowance. Under the default user quota, each user still has its own.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Owner<'a> {
+pub(super) struct QuotaOwner<'a> {
     key: QuotaKey,
     user: Option<Cow<'a, str>>,
     client_id: Option<Cow<'a, str>>,
 }
 
-impl Owner<'_> {
-    pub(super) fn into_owned(self) -> Owner<'static> {
+impl QuotaOwner<'_> {
+    pub(super) fn into_owned(self) -> QuotaOwner<'static> {
         let own = |name: Option<Cow<'_, str>>| name.map(|name| Cow::Owned(name.into_owned()));
-        Owner { key: self.key, user: own(self.user), client_id: own(self.client_id) }
+        QuotaOwner { key: self.key, user: own(self.user), client_id: own(self.client_id) }
     }
 }
 
 /// The quotas in the metadata, indexed for lookup by client. Each is positive and finite.
 #[derive(Debug, Default)]
-pub(super) struct Limits(HashMap<(QuotaKey, Part<'static>, Part<'static>), f64>);
+pub(super) struct QuotaTable(HashMap<(QuotaKey, EntityPart<'static>, EntityPart<'static>), f64>);
 
-impl Limits {
+impl QuotaTable {
     pub(super) fn new(quotas: &BTreeMap<QuotaEntity, Quotas>) -> Self {
         let mut limits = HashMap::new();
         for (entity, quotas) in quotas {
             let part = |kind| match entity.get(&kind) {
-                None => Part::Any,
-                Some(None) => Part::Default,
-                Some(Some(name)) => Part::Named(Cow::Owned(name.clone())),
+                None => EntityPart::Any,
+                Some(None) => EntityPart::Default,
+                Some(Some(name)) => EntityPart::Named(Cow::Owned(name.clone())),
             };
             let user = match part(EntityKind::Ip) {
-                Part::Any => part(EntityKind::User),
-                Part::Named(address) => Part::Named(Cow::Owned(canonical(&address))),
-                Part::Default => Part::Default,
+                EntityPart::Any => part(EntityKind::User),
+                EntityPart::Named(address) => EntityPart::Named(Cow::Owned(canonical(&address))),
+                EntityPart::Default => EntityPart::Default,
             };
             for (key, limit) in quotas {
                 let limit = f64::from(*limit);
@@ -72,31 +72,32 @@ impl Limits {
     }
 
     /// Returns a client's limit and the owner of its allowance, or `None` if it has no quota.
-    pub(super) fn find<'a>(&self, key: QuotaKey, client: Client<'a>) -> Option<(f64, Owner<'a>)> {
+    pub(super) fn find<'a>(&self, key: QuotaKey, client: QuotaClient<'a>) -> Option<(f64, QuotaOwner<'a>)> {
         // Shorten the keys' lifetime, to allow lookups with borrowed names.
-        let limits: &HashMap<(QuotaKey, Part<'a>, Part<'a>), f64> = &self.0;
-        let user = || Part::Named(Cow::Borrowed(client.user));
-        let client_id = || Part::Named(Cow::Borrowed(client.client_id));
+        let limits: &HashMap<(QuotaKey, EntityPart<'a>, EntityPart<'a>), f64> = &self.0;
+        let user = || EntityPart::Named(Cow::Borrowed(client.user));
+        let client_id = || EntityPart::Named(Cow::Borrowed(client.client_id));
         let by_both = [
             (user(), client_id()),
-            (user(), Part::Default),
-            (user(), Part::Any),
-            (Part::Default, client_id()),
-            (Part::Default, Part::Default),
-            (Part::Default, Part::Any),
-            (Part::Any, client_id()),
-            (Part::Any, Part::Default),
+            (user(), EntityPart::Default),
+            (user(), EntityPart::Any),
+            (EntityPart::Default, client_id()),
+            (EntityPart::Default, EntityPart::Default),
+            (EntityPart::Default, EntityPart::Any),
+            (EntityPart::Any, client_id()),
+            (EntityPart::Any, EntityPart::Default),
         ];
-        by_both.into_iter().filter(|(_, by_id)| !client.client_id.is_empty() || *by_id == Part::Any).find_map(
-            |(by_user, by_id)| {
-                let owner = Owner {
+        by_both
+            .into_iter()
+            .filter(|(_, by_id)| !client.client_id.is_empty() || *by_id == EntityPart::Any)
+            .find_map(|(by_user, by_id)| {
+                let owner = QuotaOwner {
                     key,
-                    user: (by_user != Part::Any).then_some(Cow::Borrowed(client.user)),
-                    client_id: (by_id != Part::Any).then_some(Cow::Borrowed(client.client_id)),
+                    user: (by_user != EntityPart::Any).then_some(Cow::Borrowed(client.user)),
+                    client_id: (by_id != EntityPart::Any).then_some(Cow::Borrowed(client.client_id)),
                 };
                 limits.get(&(key, by_user, by_id)).map(|limit| (*limit, owner))
-            },
-        )
+            })
     }
 }
 
@@ -129,15 +130,15 @@ mod tests {
         [part(EntityKind::User, user), part(EntityKind::ClientId, client_id)].into_iter().flatten().collect()
     }
 
-    fn limits(of: &[(&str, &str)]) -> Limits {
+    fn limits(of: &[(&str, &str)]) -> QuotaTable {
         let place = |names| ORDER.iter().position(|one| one == names).unwrap() as f64 + 1.0;
         let quotas = of.iter().map(|names| (entity(*names), Quotas::from([(KEY, place(names).into())])));
-        Limits::new(&quotas.collect())
+        QuotaTable::new(&quotas.collect())
     }
 
     #[test]
     fn the_nearest_quota_holds() {
-        let alice = Client { user: "alice", client_id: "app" };
+        let alice = QuotaClient { user: "alice", client_id: "app" };
         for first in 0..ORDER.len() {
             let (limit, owner) = limits(&ORDER[first..]).find(KEY, alice).unwrap();
             assert_eq!(limit, first as f64 + 1.0);
@@ -150,19 +151,19 @@ mod tests {
             all.find(QuotaKey::ConsumerByteRate, alice).is_none(),
             "each kind of quota has its own order"
         );
-        let limit = |user, client_id| all.find(KEY, Client { user, client_id }).map(|found| found.0);
+        let limit = |user, client_id| all.find(KEY, QuotaClient { user, client_id }).map(|found| found.0);
         assert_eq!(limit("bob", "app"), Some(4.0));
         assert_eq!(limit("bob", "other"), Some(5.0));
         assert_eq!(limit("alice", ""), Some(3.0), "who has no client id is not under a quota of client ids");
-        assert!(limits(&ORDER[6..]).find(KEY, Client { user: "alice", client_id: "" }).is_none());
+        assert!(limits(&ORDER[6..]).find(KEY, QuotaClient { user: "alice", client_id: "" }).is_none());
     }
 
     #[test]
     fn addresses_are_found_in_any_form() {
         let key = QuotaKey::ConnectionCreationRate;
         let entity = QuotaEntity::from([(EntityKind::Ip, Some("::ffff:10.0.0.7".to_owned()))]);
-        let limits = Limits::new(&[(entity, Quotas::from([(key, 5.0.into())]))].into());
-        assert!(limits.find(key, Client { user: "10.0.0.7", client_id: "" }).is_some());
-        assert!(limits.find(key, Client { user: "10.0.0.8", client_id: "" }).is_none());
+        let limits = QuotaTable::new(&[(entity, Quotas::from([(key, 5.0.into())]))].into());
+        assert!(limits.find(key, QuotaClient { user: "10.0.0.7", client_id: "" }).is_some());
+        assert!(limits.find(key, QuotaClient { user: "10.0.0.8", client_id: "" }).is_none());
     }
 }

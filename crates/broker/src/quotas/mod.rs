@@ -28,13 +28,13 @@ use crate::call::{Call, Responder};
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
-use crate::refusal::Refusal;
+use crate::refusal::ApiError;
 use crate::util::sync::Hold;
 use limiter::{Limiter, Windows};
-use limits::Client;
+use limits::QuotaClient;
 
 /// The node's quota manager.
-pub(crate) struct Quotas {
+pub(crate) struct QuotaManager {
     node: Arc<Node>,
     /// Whether the metadata has any quotas. If not, all other state is bypassed.
     are_any: AtomicBool,
@@ -46,7 +46,7 @@ pub(crate) struct Quotas {
     held_back_ms: Counter,
 }
 
-impl Quotas {
+impl QuotaManager {
     pub(crate) fn new(node: Arc<Node>, config: &NodeConfig) -> Self {
         let window_s = |size_s: u32, number: u32| f64::from(size_s) * f64::from(number);
         let windows = Windows {
@@ -83,11 +83,11 @@ impl Quotas {
 
     /// Charges the creation or deletion of `partitions` partitions. A client over its quota is rejected if it knows the
     /// error, and throttled otherwise.
-    pub(crate) fn change_partitions(&self, call: &Call<'_>, partitions: usize) -> Result<(), Refusal> {
+    pub(crate) fn change_partitions(&self, call: &Call<'_>, partitions: usize) -> Result<(), ApiError> {
         if !call.is_limited {
             return Ok(());
         }
-        let (who, key) = (Who::of(call), QuotaKey::ControllerMutationRate);
+        let (who, key) = (OwnedQuotaClient::of(call), QuotaKey::ControllerMutationRate);
         let (now_ms, amount) = (self.node.now_ms(), partitions as f64);
         if !knows_refusal(call) {
             let wait_ms = self.limiter.hold().charge(now_ms, key, who.client(), amount);
@@ -100,7 +100,7 @@ impl Quotas {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             }
             let message = "The throttling quota has been exceeded.";
-            Refusal::new(ErrorCode::ThrottlingQuotaExceeded, message)
+            ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message)
         })
     }
 
@@ -109,19 +109,19 @@ impl Quotas {
         if !call.is_limited {
             return usize::MAX;
         }
-        let most = self.limiter.hold().most(QuotaKey::ConsumerByteRate, Who::of(call).client());
+        let most = self.limiter.hold().most(QuotaKey::ConsumerByteRate, OwnedQuotaClient::of(call).client());
         most.map_or(usize::MAX, |most| most as usize)
     }
 
     /// Returns the maximum size of a read without a Fetch request.
     pub(crate) fn read_bytes_max(&self, principal: &Principal, client_id: &str) -> usize {
-        let client = Client { user: principal.name(), client_id };
+        let client = QuotaClient { user: principal.name(), client_id };
         self.limiter.hold().most(QuotaKey::ConsumerByteRate, client).map_or(usize::MAX, |most| most as usize)
     }
 
     /// Charges bytes that were read without a Fetch request, and returns the throttle time.
     pub(crate) fn charge_read(&self, principal: &Principal, client_id: &str, bytes: u64) -> Duration {
-        let (now_ms, client) = (self.node.now_ms(), Client { user: principal.name(), client_id });
+        let (now_ms, client) = (self.node.now_ms(), QuotaClient { user: principal.name(), client_id });
         let wait_ms = self.limiter.hold().charge(now_ms, QuotaKey::ConsumerByteRate, client, bytes as f64);
         // Without bytes, the caller only looks up a throttle time that was counted before.
         if wait_ms > 0 && bytes > 0 {
@@ -137,7 +137,7 @@ impl Quotas {
             return Ok(());
         }
         let from = from.to_canonical().to_string();
-        let client = Client { user: &from, client_id: "" };
+        let client = QuotaClient { user: &from, client_id: "" };
         let taken =
             self.limiter.hold().take(self.node.now_ms(), QuotaKey::ConnectionCreationRate, client, 1.0);
         taken.map_err(Duration::from_millis)
@@ -150,12 +150,12 @@ impl Quotas {
         request_bytes: usize,
         outcome: Outcome,
     ) -> Outcome {
-        let who = Who::of(call);
+        let who = OwnedQuotaClient::of(call);
         let owes = call.responder.key == ApiKey::Produce && {
             let (now_ms, bytes) = (self.node.now_ms(), request_bytes as f64);
             self.limiter.hold().charge(now_ms, QuotaKey::ProducerByteRate, who.client(), bytes) > 0
         };
-        let served = Served {
+        let served = RequestUsage {
             quotas: self.clone(),
             who,
             responder: call.responder,
@@ -185,25 +185,25 @@ fn knows_refusal(call: &Call<'_>) -> bool {
 }
 
 /// An owned copy of a request's quota identity.
-struct Who {
+struct OwnedQuotaClient {
     principal: Arc<Principal>,
     client_id: Option<Str>,
 }
 
-impl Who {
+impl OwnedQuotaClient {
     fn of(call: &Call<'_>) -> Self {
         Self { principal: call.asker.connection().principal(), client_id: call.client_id.clone() }
     }
 
-    fn client(&self) -> Client<'_> {
-        Client { user: self.principal.name(), client_id: self.client_id.as_deref().unwrap_or_default() }
+    fn client(&self) -> QuotaClient<'_> {
+        QuotaClient { user: self.principal.name(), client_id: self.client_id.as_deref().unwrap_or_default() }
     }
 }
 
 /// A request's usage, to be charged with its response. Produced bytes are charged earlier.
-struct Served {
-    quotas: Arc<Quotas>,
-    who: Who,
+struct RequestUsage {
+    quotas: Arc<QuotaManager>,
+    who: OwnedQuotaClient,
     responder: Responder,
     /// Whether the request exceeded the client's produce quota.
     owes: bool,
@@ -213,7 +213,7 @@ struct Served {
     wait_ms: u64,
 }
 
-impl Served {
+impl RequestUsage {
     fn hold_back(self, outcome: Outcome) -> Outcome {
         match outcome {
             // A client that gets no response (`acks=0`) is still throttled.

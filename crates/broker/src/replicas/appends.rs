@@ -10,7 +10,7 @@ use chronik_replica::{Ack, AckTimeout, LeaderError, Settled, StreamId, WaitingOn
 use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
 use super::role::ReplicaRole;
-use crate::util::sync::{Hold, Share};
+use crate::util::sync::{Hold, RwLockExt};
 
 /// The largest record batch that fits into a frame between nodes: 127 MiB.
 const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);

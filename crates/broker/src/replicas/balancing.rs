@@ -8,13 +8,13 @@ use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 
 use super::Replicas;
-use super::throttle::Throttle;
-use crate::util::sync::Share;
+use super::throttle::ReplicationThrottle;
+use crate::util::sync::RwLockExt;
 
 /// The balancer's state in the replication path.
 pub(super) struct Balancing {
     /// `balancer.throttle.bytes.per.sec`.
-    pub(super) throttle: Throttle,
+    pub(super) throttle: ReplicationThrottle,
     /// The partitions that the balancer moves, each with its new follower.
     copies: RwLock<HashSet<(PartitionKey, NodeId)>>,
     counts_fetches: AtomicBool,
@@ -23,7 +23,7 @@ pub(super) struct Balancing {
 impl Balancing {
     pub(super) fn new(bytes_per_second: u64) -> Self {
         Self {
-            throttle: Throttle::new(bytes_per_second),
+            throttle: ReplicationThrottle::new(bytes_per_second),
             copies: RwLock::default(),
             counts_fetches: AtomicBool::new(false),
         }

@@ -23,7 +23,7 @@ const CAUSES: [&str; 8] = [
 
 /// Counters for appends, reads, acknowledgements, elections and ISR changes.
 #[derive(Default)]
-pub(crate) struct Counters {
+pub(crate) struct ReplicaCounters {
     /// Appended record batches.
     pub(super) appended_batches: BusyCounter,
     /// Appended records.
@@ -63,7 +63,7 @@ pub struct Traffic {
     pub acknowledged_us: u64,
 }
 
-impl Counters {
+impl ReplicaCounters {
     /// Returns the traffic totals.
     pub(super) fn traffic(&self) -> Traffic {
         Traffic {

@@ -18,8 +18,8 @@ use chronik_replica::StreamId;
 use super::Replicas;
 use super::messages::NO_ROOM;
 use super::partition::Partition;
-use super::throttle::Throttle;
-use super::wire::{self, AppendHead, Marks};
+use super::throttle::ReplicationThrottle;
+use super::wire::{self, AppendHead, LeaderOffsets};
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
@@ -31,7 +31,7 @@ pub(super) struct Feed {
     pub(super) follower: NodeId,
     link: InboundLink,
     replicas: Weak<Replicas>,
-    state: Mutex<State>,
+    state: Mutex<FeedState>,
     /// Rate-limits log lines, since a follower keeps resubscribing to a partition that cannot be sent.
     problem_lines: RateLimit,
     /// A timer will wake the connection for the balancer's throttle.
@@ -39,8 +39,8 @@ pub(super) struct Feed {
 }
 
 #[derive(Default)]
-struct State {
-    followed: HashMap<PartitionKey, Followed>,
+struct FeedState {
+    followed: HashMap<PartitionKey, FeedPartition>,
     /// Partitions with pending data, without duplicates.
     live: VecDeque<PartitionKey>,
     /// Partitions with pending data that no producer waits for. They yield to the others, and are throttled.
@@ -49,7 +49,7 @@ struct State {
 
 /// One partition that the follower replicates.
 #[derive(Clone)]
-struct Followed {
+struct FeedPartition {
     partition: Arc<Partition>,
     epoch: i32,
     stream: StreamId,
@@ -65,7 +65,7 @@ struct Followed {
 }
 
 /// The result of a partition's turn.
-enum Turn {
+enum FeedTurn {
     Frame { frame: OutFrame, more: bool },
     Nothing,
     Ended,
@@ -73,14 +73,14 @@ enum Turn {
 
 /// Which catching-up partitions a throttle delays.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wait {
+enum ThrottleScope {
     None,
     /// Only this one, which the balancer moves. There are at most `balancer.max.concurrent.moves` such partitions.
     This,
     All,
 }
 
-impl State {
+impl FeedState {
     /// Queues a partition with pending data. Returns whether the connection must be woken.
     fn queue(&mut self, key: PartitionKey, is_awaited: bool) -> bool {
         let Self { followed, live, catching_up } = self;
@@ -102,13 +102,19 @@ impl State {
 
     /// Dequeues the next partition, with whether producers wait for it. Returns `None` if there is none, or if `wait`
     /// throttles the catching-up partitions.
-    fn begin_turn(&mut self, wait: &impl Fn(PartitionKey) -> Wait) -> Option<(PartitionKey, Followed, bool)> {
+    fn begin_turn(
+        &mut self,
+        wait: &impl Fn(PartitionKey) -> ThrottleScope,
+    ) -> Option<(PartitionKey, FeedPartition, bool)> {
         loop {
             let (key, is_live) = match self.live.pop_front() {
                 Some(key) => (key, true),
                 None => {
                     let mut waits = self.catching_up.iter().map(|key| wait(*key)).enumerate();
-                    let (at, Wait::None) = waits.find(|(_, wait)| *wait != Wait::This)? else { return None };
+                    let (at, ThrottleScope::None) = waits.find(|(_, wait)| *wait != ThrottleScope::This)?
+                    else {
+                        return None;
+                    };
                     (self.catching_up.remove(at)?, false)
                 }
             };
@@ -128,14 +134,14 @@ impl State {
     fn end_turn(
         &mut self,
         key: PartitionKey,
-        after: &Followed,
+        after: &FeedPartition,
         is_live: bool,
-        turn: Turn,
+        turn: FeedTurn,
     ) -> Option<OutFrame> {
         let one = self.followed.get_mut(&key).filter(|one| one.stream == after.stream)?;
         one.lacks_flush = after.lacks_flush;
         match turn {
-            Turn::Frame { frame, more } => {
+            FeedTurn::Frame { frame, more } => {
                 one.next = after.next;
                 (one.high_watermark, one.log_start) = (after.high_watermark, after.log_start);
                 if more && !one.is_queued {
@@ -145,8 +151,8 @@ impl State {
                 }
                 Some(frame)
             }
-            Turn::Nothing => None,
-            Turn::Ended => {
+            FeedTurn::Nothing => None,
+            FeedTurn::Ended => {
                 let place = wire::encode_place(key, one.stream);
                 self.followed.remove(&key);
                 Some(OutFrame::new(wire::ENDED, vec![Chunk::Bytes(place)]))
@@ -173,9 +179,9 @@ impl State {
 /// disk. The lock is released meanwhile, because the log's writer needs it to signal new records, and writes nothing
 /// more until it has.
 fn next_frame(
-    state: &Mutex<State>,
-    wait: impl Fn(PartitionKey) -> Wait,
-    read: impl Fn(PartitionKey, &mut Followed, bool) -> Turn,
+    state: &Mutex<FeedState>,
+    wait: impl Fn(PartitionKey) -> ThrottleScope,
+    read: impl Fn(PartitionKey, &mut FeedPartition, bool) -> FeedTurn,
 ) -> Option<(OutFrame, Option<PartitionKey>)> {
     loop {
         let (key, mut one, is_live) = state.hold().begin_turn(&wait)?;
@@ -206,7 +212,7 @@ impl Feed {
             let mut state = self.state.hold();
             let old = state.followed.get(&key).map(|old| (old.is_queued, old.is_live));
             let (is_queued, is_live) = old.unwrap_or_default();
-            let followed = Followed {
+            let followed = FeedPartition {
                 partition: partition.clone(),
                 epoch,
                 stream,
@@ -285,17 +291,17 @@ impl Feed {
     fn turn(
         follower: NodeId,
         key: PartitionKey,
-        one: &mut Followed,
+        one: &mut FeedPartition,
         is_live: bool,
         may_log: impl Fn() -> Option<u64>,
-    ) -> Turn {
+    ) -> FeedTurn {
         let partition = &one.partition;
         let high_watermark = partition.high_watermark();
         let log_start = partition.log.log_start_offset();
         let end = partition.log.written_offset();
         // Check this after reading the offsets: a successor's offsets do not apply to records from this leader.
         if partition.led_epoch() != Some(one.epoch) {
-            return Turn::Ended;
+            return FeedTurn::Ended;
         }
         if one.next >= end {
             // Records may be written and sent just before their producer is known to be waiting.
@@ -304,16 +310,16 @@ impl Feed {
                 let place = wire::encode_place(key, one.stream);
                 let frame = OutFrame::new(wire::FLUSH, vec![Chunk::Bytes(place)]);
                 // The high watermark or log start offset may have moved too.
-                return Turn::Frame { frame, more: true };
+                return FeedTurn::Frame { frame, more: true };
             }
             if one.high_watermark >= high_watermark && one.log_start >= log_start {
-                return Turn::Nothing;
+                return FeedTurn::Nothing;
             }
             (one.high_watermark, one.log_start) = (high_watermark, log_start);
             let (stream, leader_epoch) = (one.stream, one.epoch);
-            let marks = Marks { key, stream, leader_epoch, high_watermark, log_start };
+            let marks = LeaderOffsets { key, stream, leader_epoch, high_watermark, log_start };
             let frame = OutFrame::new(wire::PROGRESS, vec![Chunk::Bytes(wire::encode_marks(&marks))]);
-            return Turn::Frame { frame, more: false };
+            return FeedTurn::Frame { frame, more: false };
         }
         // A copy starts with the first batch, even if the log start offset is inside it.
         match partition.log.read(one.next.max(log_start), FRAME_BYTES.get(), end, true) {
@@ -355,13 +361,13 @@ impl Feed {
                             "record batch is too large to replicate; cancel the reassignment, or delete the records before next_offset"
                         );
                     }
-                    return Turn::Ended;
+                    return FeedTurn::Ended;
                 }
-                Turn::Frame { frame, more: one.next < end }
+                FeedTurn::Frame { frame, more: one.next < end }
             }
             // A recent write was rolled back, or compaction is running. The follower resubscribes.
-            Ok(_) => Turn::Ended,
-            Err(ReadError::OutOfRange(_)) => Turn::Ended,
+            Ok(_) => FeedTurn::Ended,
+            Err(ReadError::OutOfRange(_)) => FeedTurn::Ended,
             Err(error) => {
                 if let Some(suppressed) = may_log() {
                     tracing::warn!(
@@ -373,7 +379,7 @@ impl Feed {
                         "failed to read the log for a follower"
                     );
                 }
-                Turn::Ended
+                FeedTurn::Ended
             }
         }
     }
@@ -383,17 +389,17 @@ impl Source for Feed {
     /// Returns the next frame, or `None` if there is nothing to send or everything is throttled.
     fn next(&self) -> Option<OutFrame> {
         let replicas = self.replicas.upgrade()?;
-        let throttle: &Throttle = &replicas.throttle;
+        let throttle: &ReplicationThrottle = &replicas.throttle;
         let balancing = &replicas.balancing;
         let wait = |key| {
             let now_ms = replicas.node.now_ms();
             if let Some(wait) = throttle.wait(now_ms) {
                 let link = self.link.clone();
                 replicas.later(wait, move || link.wake());
-                return Wait::All;
+                return ThrottleScope::All;
             }
             let wait = balancing.is_copy(key, self.follower).then(|| balancing.throttle.wait(now_ms));
-            let Some(Some(wait)) = wait else { return Wait::None };
+            let Some(Some(wait)) = wait else { return ThrottleScope::None };
             if !self.has_timer.swap(true, Ordering::AcqRel) {
                 let (link, has_timer) = (self.link.clone(), self.has_timer.clone());
                 replicas.later(wait, move || {
@@ -401,10 +407,11 @@ impl Source for Feed {
                     link.wake();
                 });
             }
-            Wait::This
+            ThrottleScope::This
         };
         let may_log = || self.problem_lines.allow(replicas.node.now_ms());
-        let turn = |key, one: &mut Followed, is_live| Self::turn(self.follower, key, one, is_live, may_log);
+        let turn =
+            |key, one: &mut FeedPartition, is_live| Self::turn(self.follower, key, one, is_live, may_log);
         let (frame, catching_up) = next_frame(&self.state, wait, turn)?;
         if let Some(key) = catching_up {
             throttle.spend(frame.payload_bytes());
@@ -421,8 +428,8 @@ mod tests {
     use super::super::partition_tests::World;
     use super::*;
 
-    fn followed(world: &World) -> Followed {
-        Followed {
+    fn followed(world: &World) -> FeedPartition {
+        FeedPartition {
             partition: world.partition.clone(),
             epoch: 0,
             stream: StreamId { broker_epoch: 1, number: 1 },
@@ -438,16 +445,16 @@ mod tests {
     #[test]
     fn who_writes_does_not_wait_until_old_records_are_read() {
         let world = World::new();
-        let (key, state) = (world.partition.key(), Mutex::new(State::default()));
+        let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
         state.hold().followed.insert(key, followed(&world));
         assert!(state.hold().queue(key, false));
-        let wait = |_| Wait::None;
+        let wait = |_| ThrottleScope::None;
         let sent = next_frame(&state, wait, |key, one, _| {
             // As the log does when it has written something.
             let mut state = state.try_lock().unwrap();
             assert!(state.queue(key, true), "the connection has to hear of it");
             one.next = 7;
-            Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
+            FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
         assert!(sent.is_some_and(|(_, catching_up)| catching_up == Some(key)));
         {
@@ -457,7 +464,7 @@ mod tests {
         }
         let sent = next_frame(&state, wait, |key, _, _| {
             state.hold().followed.remove(&key);
-            Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
+            FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
         assert!(sent.is_none(), "the follower was told that the stream is over");
     }
@@ -466,7 +473,7 @@ mod tests {
     fn a_replica_that_gets_in_sync_while_it_waits_does_not_wait_for_the_throttle() {
         let world = World::new();
         let key = world.partition.key();
-        let mut state = State::default();
+        let mut state = FeedState::default();
         assert!(!state.queue(key, true), "nobody follows it");
         state.followed.insert(key, followed(&world));
         assert!(state.queue(key, false) && !state.queue(key, false));
@@ -481,7 +488,7 @@ mod tests {
         let world = World::new();
         let moved = world.partition.key();
         let other = PartitionKey { partition: moved.partition + 1, ..moved };
-        let mut state = State::default();
+        let mut state = FeedState::default();
         for key in [moved, other] {
             state.followed.insert(key, followed(&world));
             state.queue(key, false);
@@ -489,15 +496,18 @@ mod tests {
         let mut next = |of_moved, of_other| {
             state.begin_turn(&|key| if key == moved { of_moved } else { of_other }).map(|(key, ..)| key)
         };
-        assert_eq!(next(Wait::This, Wait::All), None);
-        assert_eq!((next(Wait::This, Wait::None), next(Wait::This, Wait::None)), (Some(other), None));
-        assert_eq!(next(Wait::None, Wait::None), Some(moved));
+        assert_eq!(next(ThrottleScope::This, ThrottleScope::All), None);
+        assert_eq!(
+            (next(ThrottleScope::This, ThrottleScope::None), next(ThrottleScope::This, ThrottleScope::None)),
+            (Some(other), None)
+        );
+        assert_eq!(next(ThrottleScope::None, ThrottleScope::None), Some(moved));
     }
 
     #[test]
     fn a_flush_is_asked_for_only_where_no_frame_has_done_it() {
         let world = World::new();
-        let (key, state) = (world.partition.key(), Mutex::new(State::default()));
+        let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
         let one = followed(&world);
         let stream = one.stream;
         state.hold().followed.insert(key, one);
@@ -506,19 +516,19 @@ mod tests {
         assert!(!asks(), "it was asked a moment ago");
         let send = |flush: bool| {
             state.hold().queue(key, true);
-            let read = |_: PartitionKey, one: &mut Followed, _: bool| {
+            let read = |_: PartitionKey, one: &mut FeedPartition, _: bool| {
                 assert!(asks(), "the frame may be made too early to say that somebody waits");
                 one.lacks_flush = !flush;
-                Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: false }
+                FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: false }
             };
-            assert!(next_frame(&state, |_| Wait::None, read).is_some());
+            assert!(next_frame(&state, |_| ThrottleScope::None, read).is_some());
         };
         send(true);
         assert!(!asks(), "the frame has asked for it");
         send(false);
         assert!(asks() && !asks());
         state.hold().queue(key, true);
-        assert!(next_frame(&state, |_| Wait::None, |_, _, _| Turn::Nothing).is_none());
+        assert!(next_frame(&state, |_| ThrottleScope::None, |_, _, _| FeedTurn::Nothing).is_none());
         assert!(!asks(), "nothing more was sent");
     }
 
@@ -526,11 +536,11 @@ mod tests {
     fn a_flush_is_asked_for_where_a_record_was_sent_before_its_producer_was_known_to_wait() {
         let world = World::leading();
         let partition = &world.partition;
-        let mut one = Followed { epoch: partition.leader_epoch(), ..followed(&world) };
+        let mut one = FeedPartition { epoch: partition.leader_epoch(), ..followed(&world) };
         let mut turn = || match Feed::turn(2, partition.key(), &mut one, true, || None) {
-            Turn::Frame { frame, .. } => Some(frame.payload_bytes()),
-            Turn::Nothing => None,
-            Turn::Ended => panic!("it leads"),
+            FeedTurn::Frame { frame, .. } => Some(frame.payload_bytes()),
+            FeedTurn::Nothing => None,
+            FeedTurn::Ended => panic!("it leads"),
         };
         assert!(turn().is_some() && turn().is_none());
         partition.watchers.add(&Arc::default());

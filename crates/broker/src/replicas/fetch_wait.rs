@@ -25,9 +25,9 @@ impl FetchWait {
 
 /// Completes when a watched partition has advanced since the last completion.
 #[derive(Debug)]
-pub(crate) struct Moved(pub(crate) Arc<FetchWait>);
+pub(crate) struct WatermarkAdvanced(pub(crate) Arc<FetchWait>);
 
-impl Future for Moved {
+impl Future for WatermarkAdvanced {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -97,7 +97,7 @@ mod tests {
         // Between looking at the partition and waiting:
         watchers.fire(&mut wakers);
         assert!(watchers.is_empty());
-        let mut moved = Moved(wait.clone());
+        let mut moved = WatermarkAdvanced(wait.clone());
         assert_eq!(Pin::new(&mut moved).poll(&mut context), Poll::Ready(()));
         assert_eq!(Pin::new(&mut moved).poll(&mut context), Poll::Pending);
         watchers.add(&wait);

@@ -13,8 +13,8 @@ use super::Replicas;
 use super::lost::Loss;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
-use super::role::{Epochs, ReplicaRole};
-use super::wire::{self, BadFrame, Marks, PartitionAck};
+use super::role::{LogEpochView, ReplicaRole};
+use super::wire::{self, BadFrame, LeaderOffsets, PartitionAck};
 use crate::util::sync::Hold;
 
 /// Handles a leader's responses to subscriptions.
@@ -255,7 +255,7 @@ impl Partition {
                 return None;
             }
             let flushed = if is_trusted { self.log.flushed_offset() } else { 0 };
-            let subscription = follower.subscribe(stream, &Epochs(&self.log), flushed);
+            let subscription = follower.subscribe(stream, &LogEpochView(&self.log), flushed);
             Some((follower.leader(), subscription))
         });
         subscription
@@ -286,7 +286,7 @@ impl Partition {
 
     /// Applies the leader's log start offset on a follower that has no stream because its disk is full. Nothing below
     /// that offset is needed, whether or not the logs have diverged. Returns false if there is a stream.
-    fn delete_while_idle(&self, marks: &Marks) -> bool {
+    fn delete_while_idle(&self, marks: &LeaderOffsets) -> bool {
         let state = self.role.hold();
         let ReplicaRole::Follower(follower) = &state.role else { return false };
         if follower.state() != FollowerState::Idle {
@@ -319,7 +319,7 @@ impl Partition {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
-            let mut action = follower.on_answer(stream, answer, &Epochs(&self.log))?;
+            let mut action = follower.on_answer(stream, answer, &LogEpochView(&self.log))?;
             if action == FollowerAction::Stream && self.log.is_cut_unfinished() {
                 // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
                 follower.on_disconnected();
@@ -346,7 +346,7 @@ impl Partition {
     }
 
     /// Applies the leader's high watermark and log start offset.
-    fn marks_from_leader(&self, marks: &Marks, wakers: &mut Wakers) -> Result<(), FollowError> {
+    fn marks_from_leader(&self, marks: &LeaderOffsets, wakers: &mut Wakers) -> Result<(), FollowError> {
         let (taken, _) = self.change(wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
             let end = follower.log_end();

@@ -23,7 +23,7 @@ use crate::util::sync::Hold;
 
 /// This node's state as a follower.
 #[derive(Default)]
-pub(super) struct Following {
+pub(super) struct Subscriptions {
     /// Partitions that need a subscription.
     wanted: Mutex<HashSet<PartitionKey>>,
     added: Notify,
@@ -51,7 +51,7 @@ fn subscribe_again_after(vain_before: u32) -> Duration {
     SUBSCRIBE_AGAIN.saturating_mul(1 << vain_before.min(16)).min(SUBSCRIBE_AGAIN_MAX)
 }
 
-impl Following {
+impl Subscriptions {
     /// Queues a partition for subscription.
     pub(super) fn want(&self, key: PartitionKey) {
         if self.wanted.hold().insert(key) {
@@ -59,7 +59,7 @@ impl Following {
         }
     }
 
-    /// Queues an acknowledgement. [`Following::send_acks`] must follow.
+    /// Queues an acknowledgement. [`Subscriptions::send_acks`] must follow.
     pub(super) fn acknowledge(&self, leader: NodeId, ack: PartitionAck) {
         self.acks.hold().entry(leader).or_default().push(ack);
     }

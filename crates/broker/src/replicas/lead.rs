@@ -14,13 +14,13 @@ use super::Replicas;
 use super::feed::Feed;
 use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
-use super::role::{Epochs, ReplicaRole};
-use super::wire::{self, BadFrame, Marks};
-use crate::util::sync::{Hold, Share};
+use super::role::{LogEpochView, ReplicaRole};
+use super::wire::{self, BadFrame, LeaderOffsets};
+use crate::util::sync::{Hold, RwLockExt};
 
 /// A follower that requests a subscription.
 #[derive(Clone, Copy)]
-pub(super) struct Asking {
+pub(super) struct Subscriber {
     pub(super) node: NodeId,
     /// Whether the follower is electable because of its records, so that it must not be made to discard them.
     pub(super) is_eligible: bool,
@@ -47,7 +47,7 @@ pub(super) fn on_subscribe(
                 Answer::Refused(SubscriptionRefusal::NotReplica(feed.follower))
             }
             Some(partition) => {
-                let follower = Asking {
+                let follower = Subscriber {
                     node: feed.follower,
                     is_eligible: replicas.is_eligible(partition, feed.follower),
                 };
@@ -123,7 +123,7 @@ pub(super) fn on_unable(
             let (leader_epoch, high_watermark) = (leader.epoch(), leader.high_watermark());
             let log_start = partition.log.log_start_offset();
             if log_start > 0 {
-                let marks = Marks { key, stream, leader_epoch, high_watermark, log_start };
+                let marks = LeaderOffsets { key, stream, leader_epoch, high_watermark, log_start };
                 progress.extend_from_slice(&wire::encode_marks(&marks));
             }
         }
@@ -201,7 +201,7 @@ impl Partition {
     /// Responds to a subscription. `first_offset` is where a copy of the log must start.
     pub(super) fn answer(
         &self,
-        follower: Asking,
+        follower: Subscriber,
         first_offset: i64,
         subscription: &Subscription,
         now_ms: u64,
@@ -227,7 +227,7 @@ impl Partition {
                 high_watermark: leader.high_watermark(),
                 anew_below,
                 first_offset,
-                log: &Epochs(&self.log),
+                log: &LogEpochView(&self.log),
             };
             let answer = answer_subscription(subscription, log);
             if !matches!(answer, Answer::Stream { .. }) {

@@ -15,12 +15,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Partitions whose followers need an offset update.
 #[derive(Default)]
-pub(super) struct Marks {
+pub(super) struct OffsetPropagator {
     partitions: Mutex<Vec<Weak<Partition>>>,
     added: Notify,
 }
 
-impl Marks {
+impl OffsetPropagator {
     /// Sends offset updates to followers. Runs as long as the replicas exist.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {

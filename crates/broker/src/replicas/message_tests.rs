@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 use super::feed::Feed;
-use super::following::Following;
+use super::following::Subscriptions;
 use super::wire::{self, PartitionAck};
 
 const FOLLOWER: NodeId = 2;
@@ -89,7 +89,7 @@ async fn both_sides_begin_anew_where_a_message_has_no_room() {
     let second = next_link(&follower, &leader, first.id()).await;
 
     // The leader would wait for records that the follower has.
-    let following = Following::default();
+    let following = Subscriptions::default();
     let ack = Ack { epoch: 0, stream: STREAM, flushed_end: 1 };
     following.acknowledge(LEADER, PartitionAck { key: KEY, ack });
     following.send_acks(&follower);

@@ -8,7 +8,7 @@ use chronik_peer::{InboundLink, PeerInfo};
 
 use super::feed::Feed;
 use super::{Replicas, follow, lead, tail, wire};
-use crate::util::sync::Share;
+use crate::util::sync::RwLockExt;
 
 /// The first call and message kind that belongs to replication.
 pub(crate) const FIRST_KIND: u8 = wire::SUBSCRIBE;

@@ -2,7 +2,7 @@
 //!
 //! This is the only module that appends records, sends them to followers and acknowledges them. It connects the state
 //! machines of `chronik_replica`, the connections of `chronik_peer` and the storage of `chronik_log`. Other components
-//! use it through [`Replicas`], [`Topics`] and [`Partition`].
+//! use it through [`Replicas`], [`TopicRegistry`] and [`Partition`].
 
 mod appends;
 mod balancing;
@@ -55,48 +55,48 @@ use chronik_peer::Peers;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::settings::{Dynamic, NodeSettings};
-use crate::util::sync::Share;
+use crate::util::sync::RwLockExt;
 use balancing::Balancing;
 use feed::Feed;
-use following::Following;
+use following::Subscriptions;
 use isr::IsrChanges;
 use lost::LostRecords;
 pub use lost::check_log_exists;
-use marks::Marks;
+use marks::OffsetPropagator;
 use repair::Repairs;
 use storage::Storage;
-use throttle::Throttle;
+use throttle::ReplicationThrottle;
 use waits::Waits;
 
 pub(crate) use appends::{Acks, AppendTime, PartitionAppendError, TransactionMarker};
 pub use committed::{CommittedBounds, CommittedError};
-pub(crate) use counters::Counters;
+pub(crate) use counters::ReplicaCounters;
 pub use counters::Traffic;
-pub(crate) use fetch_wait::{FetchWait, Moved};
+pub(crate) use fetch_wait::{FetchWait, WatermarkAdvanced};
 pub(crate) use messages::{FIRST_KIND, brings_records};
 pub(crate) use partition::Partition;
 #[cfg(test)]
 pub(crate) use partition_tests::World;
-pub(crate) use produce_wait::{ProduceShare, ProduceWait, Settled};
+pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait};
 pub use stages::STAGES;
 pub(crate) use stages::Stages;
-pub(crate) use topics::{Topic, Topics};
+pub(crate) use topics::{Topic, TopicRegistry};
 
 /// All local replicas, and their replication with other nodes.
 pub struct Replicas {
-    pub(crate) topics: Topics,
-    pub(crate) counters: Counters,
+    pub(crate) topics: TopicRegistry,
+    pub(crate) counters: ReplicaCounters,
     pub(crate) storage: Arc<Storage>,
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
     peers: Peers,
     log: Arc<LogManager>,
-    following: Following,
+    following: Subscriptions,
     isr: IsrChanges,
-    throttle: Throttle,
+    throttle: ReplicationThrottle,
     balancing: Balancing,
-    marks: Marks,
+    marks: OffsetPropagator,
     waits: Waits,
     repairs: Repairs,
     lost: LostRecords,
@@ -173,19 +173,19 @@ impl Replicas {
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
             awaits_registration: is_replaying.into(),
-            topics: Topics::default(),
-            counters: Counters::default(),
+            topics: TopicRegistry::default(),
+            counters: ReplicaCounters::default(),
             storage: opened.storage,
             balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
-            throttle: Throttle::new(throttle_rate(&settings.fixed)),
+            throttle: ReplicationThrottle::new(throttle_rate(&settings.fixed)),
             node,
             settings,
             metadata,
             peers,
             log: opened.log,
-            following: Following::default(),
+            following: Subscriptions::default(),
             isr: IsrChanges::default(),
-            marks: Marks::default(),
+            marks: OffsetPropagator::default(),
             waits: Waits::default(),
             repairs: Repairs::default(),
             yielding: Arc::default(),
@@ -199,9 +199,9 @@ impl Replicas {
 
     /// Starts the background tasks, which run as long as the replicas exist.
     pub(crate) fn start(self: &Arc<Self>) {
-        self.runtime.spawn(Following::run(Arc::downgrade(self)));
+        self.runtime.spawn(Subscriptions::run(Arc::downgrade(self)));
         self.runtime.spawn(IsrChanges::run(Arc::downgrade(self)));
-        self.runtime.spawn(Marks::run(Arc::downgrade(self)));
+        self.runtime.spawn(OffsetPropagator::run(Arc::downgrade(self)));
         self.runtime.spawn(Waits::run(Arc::downgrade(self)));
         self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
@@ -364,7 +364,7 @@ impl Replicas {
             self.log.request_flush();
             self.log.kick();
             tokio::select! {
-                () = Moved(wait.clone()) => {}
+                () = WatermarkAdvanced(wait.clone()) => {}
                 () = &mut timeout => return,
             }
         }

@@ -16,7 +16,7 @@ use super::fetch_wait::Watchers;
 use super::produce_wait::Wakers;
 use super::role::{ReplicaRole, RoleState};
 use crate::settings::TopicSettings;
-use crate::util::sync::{Hold, Share};
+use crate::util::sync::{Hold, RwLockExt};
 
 /// A follower's feed, and whether the high watermark waits for that follower, which is so if it is in the ISR or
 /// joining it.
@@ -37,7 +37,7 @@ pub(crate) struct Partition {
     pub(crate) fetched_bytes: AtomicU64,
     settings: RwLock<Arc<TopicSettings>>,
     pub(super) role: Mutex<RoleState>,
-    published: Published,
+    published: PublishedRole,
     /// Failed subscriptions in the current leader epoch.
     pub(super) vain_subscriptions: AtomicU32,
     /// The feeds to which a leader sends written records.
@@ -50,7 +50,7 @@ pub(crate) struct Partition {
 
 /// The role's state, readable without its lock. The high watermark is stored in the log, which needs it for retention
 /// and compaction.
-struct Published {
+struct PublishedRole {
     leader_epoch: AtomicI32,
     is_leader: AtomicBool,
     /// The log end offset when this node became leader, or 0 for a follower.
@@ -75,7 +75,7 @@ impl Partition {
             fetched_bytes: AtomicU64::new(0),
             settings: RwLock::new(settings),
             role: Mutex::default(),
-            published: Published {
+            published: PublishedRole {
                 leader_epoch: AtomicI32::new(-1),
                 is_leader: AtomicBool::new(false),
                 epoch_start: AtomicI64::new(0),

@@ -20,7 +20,7 @@ use proptest::prelude::*;
 
 use super::appends::{Acks, AppendTime};
 use super::feed::Feed;
-use super::lead::Asking;
+use super::lead::Subscriber;
 use super::message_tests;
 use super::partition::Partition;
 use super::produce_wait::{ProduceWait, Wakers};
@@ -205,7 +205,7 @@ impl World {
                     flushed_end: log_end / 2,
                     last_epoch: partition.log.end_offset_for_epoch(i32::MAX).map_or(-1, |(epoch, _)| epoch),
                 };
-                let asking = Asking { node: 2, is_eligible: true };
+                let asking = Subscriber { node: 2, is_eligible: true };
                 partition.answer(asking, 0, &subscription, now_ms, &mut wakers);
             }
             Event::Acknowledged { everything } => {

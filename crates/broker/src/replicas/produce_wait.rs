@@ -109,9 +109,9 @@ impl ProduceShare {
 
 /// Completes when all shares of the request are settled.
 #[derive(Debug)]
-pub(crate) struct Settled(pub(crate) Arc<ProduceWait>);
+pub(crate) struct ProduceCompletion(pub(crate) Arc<ProduceWait>);
 
-impl Future for Settled {
+impl Future for ProduceCompletion {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -151,7 +151,7 @@ mod tests {
         let (a, b) = (wait.share(0), wait.share(1));
         a.settle(ErrorCode::None);
         assert!(!wait.opened());
-        let mut settled = Settled(wait.clone());
+        let mut settled = ProduceCompletion(wait.clone());
         let mut context = Context::from_waker(Waker::noop());
         assert_eq!(Pin::new(&mut settled).poll(&mut context), Poll::Pending);
         let waker = b.settle(ErrorCode::KafkaStorageError);

@@ -30,7 +30,7 @@ pub(super) struct Repairs {
 }
 
 /// The reason why a replica could not repair a range.
-enum Failure {
+enum RepairFailure {
     /// The replica is skipped for the partition's other ranges in this attempt.
     Unreachable(CallError),
     Other(String),
@@ -101,11 +101,11 @@ impl Replicas {
                         causes.clear();
                         break;
                     }
-                    Err(Failure::Unreachable(error)) => {
+                    Err(RepairFailure::Unreachable(error)) => {
                         others.retain(|id| *id != from);
                         causes.push(format!("node {from}: {error}"));
                     }
-                    Err(Failure::Other(cause)) => causes.push(format!("node {from}: {cause}")),
+                    Err(RepairFailure::Other(cause)) => causes.push(format!("node {from}: {cause}")),
                 }
             }
             if !causes.is_empty() && !std::mem::replace(&mut is_logged, true) {
@@ -119,20 +119,22 @@ impl Replicas {
         from: NodeId,
         partition: &Arc<Partition>,
         range: DamagedRange,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RepairFailure> {
         let mut patch = Patch::new(range);
         while let Some(offsets) = patch.wanted() {
             let request = wire::encode_repair_read(partition.key(), offsets);
             let bytes = match self.peers.call(from, READ_FOR_REPAIR, request, CALL_TIMEOUT).await {
                 Ok(bytes) => bytes,
-                Err(error @ CallError::Refused { .. }) => return Err(Failure::Other(error.to_string())),
-                Err(error) => return Err(Failure::Unreachable(error)),
+                Err(error @ CallError::Refused { .. }) => {
+                    return Err(RepairFailure::Other(error.to_string()));
+                }
+                Err(error) => return Err(RepairFailure::Unreachable(error)),
             };
             let partition = partition.clone();
             let applied =
                 spawn_blocking(move || partition.log.apply_patch(&mut patch, &bytes).map(|()| patch));
-            let applied = applied.await.map_err(|error| Failure::Other(error.to_string()))?;
-            patch = applied.map_err(|error| Failure::Other(error.to_string()))?;
+            let applied = applied.await.map_err(|error| RepairFailure::Other(error.to_string()))?;
+            patch = applied.map_err(|error| RepairFailure::Other(error.to_string()))?;
         }
         Ok(())
     }

@@ -63,9 +63,9 @@ pub(super) struct RoleContext {
 }
 
 /// A log's leader epochs, for the state machines.
-pub(super) struct Epochs<'a>(pub(super) &'a PartitionLog);
+pub(super) struct LogEpochView<'a>(pub(super) &'a PartitionLog);
 
-impl EpochLog for Epochs<'_> {
+impl EpochLog for LogEpochView<'_> {
     fn log_start(&self) -> i64 {
         self.0.log_start_offset()
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 /// A token bucket of one second. Live replication does not draw from it.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(super) struct ReplicationThrottle {
     bytes_per_second: AtomicU64,
     tokens: AtomicI64,
     filled_ms: AtomicU64,
 }
 
-impl Throttle {
+impl ReplicationThrottle {
     /// Creates a throttle. A rate of 0 means unlimited.
     pub(super) fn new(bytes_per_second: u64) -> Self {
         Self {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn holds_back_what_is_over_the_rate_and_no_longer_than_needed() {
-        let throttle = Throttle::new(1_000_000);
+        let throttle = ReplicationThrottle::new(1_000_000);
         assert_eq!(throttle.wait(10_000), None, "a full second's worth is there at first");
         throttle.spend(1_500_000);
         let wait = throttle.wait(10_000).unwrap();
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn no_limit_never_waits() {
-        let throttle = Throttle::new(0);
+        let throttle = ReplicationThrottle::new(0);
         throttle.spend(usize::MAX);
         assert_eq!(throttle.wait(0), None);
     }

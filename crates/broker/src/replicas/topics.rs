@@ -11,7 +11,7 @@ use crossbeam_utils::sync::ShardedLock;
 use super::partition::Partition;
 use crate::settings::TopicSettings;
 use crate::topic_names::is_internal;
-use crate::util::sync::Share;
+use crate::util::sync::RwLockExt;
 
 /// One topic of the cluster. The struct is replaced when replicas are added to or removed from this node, but the
 /// partitions are retained.
@@ -96,17 +96,17 @@ impl Topic {
 
 /// All topics of the node. Every request reads this, so reader threads avoid writing to shared memory.
 #[derive(Default)]
-pub(crate) struct Topics {
-    index: ShardedLock<Index>,
+pub(crate) struct TopicRegistry {
+    index: ShardedLock<TopicIndex>,
 }
 
 #[derive(Default)]
-struct Index {
+struct TopicIndex {
     by_name: HashMap<Str, Arc<Topic>>,
     by_id: HashMap<TopicId, Arc<Topic>>,
 }
 
-impl Topics {
+impl TopicRegistry {
     pub(crate) fn by_name(&self, name: &str) -> Option<Arc<Topic>> {
         self.index.shared().by_name.get(name).cloned()
     }

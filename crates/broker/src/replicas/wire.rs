@@ -77,7 +77,7 @@ pub(super) struct PartitionAck {
 
 /// A partition's high watermark and log start offset on its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Marks {
+pub(super) struct LeaderOffsets {
     pub(super) key: PartitionKey,
     pub(super) stream: StreamId,
     pub(super) leader_epoch: i32,
@@ -93,12 +93,12 @@ fn put_place(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
 }
 
 /// Reads fields from the front of a frame.
-struct Fields {
+struct FieldReader {
     bytes: Bytes,
     kind: u8,
 }
 
-impl Fields {
+impl FieldReader {
     fn need(&self, count: usize) -> Result<(), BadFrame> {
         if self.bytes.remaining() < count { Err(BadFrame { kind: self.kind }) } else { Ok(()) }
     }
@@ -161,7 +161,7 @@ pub(super) fn encode_subscribe(all: &[(PartitionKey, Subscription)]) -> Bytes {
 }
 
 pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, Subscription)>, BadFrame> {
-    Fields { bytes, kind: SUBSCRIBE }.entries(SUBSCRIBE_BYTES, |from| {
+    FieldReader { bytes, kind: SUBSCRIBE }.entries(SUBSCRIBE_BYTES, |from| {
         let (key, stream) = from.place()?;
         let subscription = Subscription {
             stream,
@@ -198,7 +198,7 @@ pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, Answer)]) -> Byt
 }
 
 pub(super) fn decode_subscribed(bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId, Answer)>, BadFrame> {
-    Fields { bytes, kind: SUBSCRIBED }.entries(SUBSCRIBED_BYTES, |from| {
+    FieldReader { bytes, kind: SUBSCRIBED }.entries(SUBSCRIBED_BYTES, |from| {
         let (key, stream) = from.place()?;
         let (tag, a, b, c) = (from.u8()?, from.i64()?, from.i64()?, from.i64()?);
         let bad = BadFrame { kind: SUBSCRIBED };
@@ -231,7 +231,7 @@ pub(super) fn encode_append(head: &AppendHead) -> Bytes {
 
 /// Decodes the header, and returns the batches as a slice of the frame.
 pub(super) fn decode_append(bytes: Bytes) -> Result<(AppendHead, Bytes), BadFrame> {
-    let mut from = Fields { bytes, kind: APPEND };
+    let mut from = FieldReader { bytes, kind: APPEND };
     let (key, stream) = from.place()?;
     let head = AppendHead {
         key,
@@ -257,14 +257,14 @@ pub(super) fn encode_acks(all: &[PartitionAck]) -> Bytes {
 }
 
 pub(super) fn decode_acks(bytes: Bytes) -> Result<Vec<PartitionAck>, BadFrame> {
-    Fields { bytes, kind: ACK }.entries(ACK_BYTES, |from| {
+    FieldReader { bytes, kind: ACK }.entries(ACK_BYTES, |from| {
         let (key, stream) = from.place()?;
         let ack = chronik_replica::Ack { stream, epoch: from.i32()?, flushed_end: from.i64()? };
         Ok(PartitionAck { key, ack })
     })
 }
 
-pub(super) fn encode_marks(one: &Marks) -> Bytes {
+pub(super) fn encode_marks(one: &LeaderOffsets) -> Bytes {
     let mut to = BytesMut::with_capacity(MARKS_BYTES);
     put_place(&mut to, one.key, one.stream);
     to.put_i32(one.leader_epoch);
@@ -273,10 +273,10 @@ pub(super) fn encode_marks(one: &Marks) -> Bytes {
     to.freeze()
 }
 
-pub(super) fn decode_marks(bytes: Bytes) -> Result<Vec<Marks>, BadFrame> {
-    Fields { bytes, kind: PROGRESS }.entries(MARKS_BYTES, |from| {
+pub(super) fn decode_marks(bytes: Bytes) -> Result<Vec<LeaderOffsets>, BadFrame> {
+    FieldReader { bytes, kind: PROGRESS }.entries(MARKS_BYTES, |from| {
         let (key, stream) = from.place()?;
-        Ok(Marks {
+        Ok(LeaderOffsets {
             key,
             stream,
             leader_epoch: from.i32()?,
@@ -301,7 +301,7 @@ pub(super) fn encode_places(all: &[(PartitionKey, StreamId)]) -> Bytes {
 }
 
 pub(super) fn decode_places(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId)>, BadFrame> {
-    Fields { bytes, kind }.entries(PLACE_BYTES, Fields::place)
+    FieldReader { bytes, kind }.entries(PLACE_BYTES, FieldReader::place)
 }
 
 /// Encodes a [`READ_FOR_REPAIR`] request.
@@ -315,7 +315,7 @@ pub(super) fn encode_repair_read(key: PartitionKey, offsets: Range<i64>) -> Byte
 }
 
 pub(super) fn decode_repair_read(bytes: Bytes) -> Result<(PartitionKey, Range<i64>), BadFrame> {
-    let mut fields = Fields { bytes, kind: READ_FOR_REPAIR };
+    let mut fields = FieldReader { bytes, kind: READ_FOR_REPAIR };
     Ok((fields.key()?, fields.i64()?..fields.i64()?))
 }
 
@@ -363,7 +363,8 @@ mod tests {
         let ack = chronik_replica::Ack { epoch: 1, stream: STREAM, flushed_end: 7 };
         let acks = [PartitionAck { key: key(0), ack }; 3];
         assert_eq!(decode_acks(encode_acks(&acks)).unwrap(), acks);
-        let marks = Marks { key: key(2), stream: STREAM, leader_epoch: 1, high_watermark: 3, log_start: 0 };
+        let marks =
+            LeaderOffsets { key: key(2), stream: STREAM, leader_epoch: 1, high_watermark: 3, log_start: 0 };
         assert_eq!(decode_marks(encode_marks(&marks)).unwrap(), [marks]);
         assert_eq!(decode_places(FLUSH, encode_place(key(5), STREAM)).unwrap(), [(key(5), STREAM)]);
         let two = [(key(5), STREAM), (key(6), StreamId { number: 9, ..STREAM })];

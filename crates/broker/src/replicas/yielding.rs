@@ -20,7 +20,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The repair status of a corrupt log.
 #[derive(Clone, Copy)]
-pub(crate) struct Repair {
+pub(crate) struct RepairState {
     /// The partition's replication factor.
     pub(crate) replicas: usize,
     /// False while no other replica can supply the corrupt ranges, or the partition depends on the offline replica.
@@ -33,7 +33,7 @@ pub(crate) struct Repair {
 
 impl Replicas {
     /// Returns the repair status of a partition's log, or `None` if it is not corrupt.
-    pub(crate) fn repair_of(&self, partition: &Partition) -> Option<Repair> {
+    pub(crate) fn repair_of(&self, partition: &Partition) -> Option<RepairState> {
         if !partition.log.is_damaged() {
             return None;
         }
@@ -46,7 +46,7 @@ impl Replicas {
             Some(_) => can_leave_isr || !(is_in_isr || state.eligible_leaders.contains(&id)),
             None => state.replicas.len() > 1 && !self.repairs.has_failed(key),
         };
-        Some(Repair {
+        Some(RepairState {
             replicas: state.replicas.len(),
             is_possible,
             is_leader: state.leader == id,

@@ -23,7 +23,7 @@ pub(crate) struct SchemaRule {
 
 /// The schema references of one batch.
 #[derive(Debug)]
-pub(crate) struct Named {
+pub(crate) struct SchemaReferences {
     subjects: [SchemaSubjects; 2],
     /// The indexes of the records that reference each schema.
     by_schema: BTreeMap<(RecordPart, SchemaName), Vec<i32>>,
@@ -53,10 +53,10 @@ impl SchemaRule {
     }
 
     /// Reads the schema references of a batch. Returns `None` for an unreadable batch, which other checks report.
-    pub(crate) fn read(self, topic: &str, batch: &[u8], decompressed_max: usize) -> Option<Named> {
+    pub(crate) fn read(self, topic: &str, batch: &[u8], decompressed_max: usize) -> Option<SchemaReferences> {
         let batch = Batch::parse(batch).ok()?;
         batch.verify_crc().ok()?;
-        let mut named = Named {
+        let mut named = SchemaReferences {
             subjects: [self.subjects(topic, RecordPart::Key), self.subjects(topic, RecordPart::Value)],
             by_schema: BTreeMap::new(),
             without: Vec::new(),
@@ -74,7 +74,7 @@ impl SchemaRule {
     }
 }
 
-impl Named {
+impl SchemaReferences {
     fn take(&mut self, index: i32, part: RecordPart, record: &Record<'_>) {
         // A null key or value needs no schema.
         let Some(bytes) = record.part(part) else { return };
@@ -143,14 +143,14 @@ impl Named {
 }
 
 /// The errors of a request's batches, by batch index.
-pub(crate) type Refusals = BTreeMap<usize, RecordError>;
+pub(crate) type SchemaRejections = BTreeMap<usize, RecordError>;
 
 /// The result of validating batches.
-pub(crate) enum Checked {
+pub(crate) enum SchemaValidation {
     /// The result is known.
-    Now(Refusals),
+    Now(SchemaRejections),
     /// The result is pending, because schemas may have just been registered through another node.
-    Later(BoxFuture<Refusals>),
+    Later(BoxFuture<SchemaRejections>),
 }
 
 impl SchemaChecks {
@@ -160,9 +160,9 @@ impl SchemaChecks {
     }
 
     /// Looks up the schemas that the batches of a request reference.
-    pub(crate) fn check(&self, batches: Vec<(usize, Named)>) -> Checked {
+    pub(crate) fn check(&self, batches: Vec<(usize, SchemaReferences)>) -> SchemaValidation {
         let Some(schemas) = self.schemas.get() else {
-            return Checked::Now(refuse_all(&batches, "this node has no schema registry"));
+            return SchemaValidation::Now(refuse_all(&batches, "this node has no schema registry"));
         };
         let mut wanted: Vec<(SchemaName, SchemaSubjects)> = Vec::new();
         for (_, named) in &batches {
@@ -171,12 +171,12 @@ impl SchemaChecks {
             wanted.extend(unknown.map(|(schema, subjects)| (schema, subjects.clone())));
         }
         if wanted.is_empty() {
-            return Checked::Now(refusals(&batches, |_, _| true));
+            return SchemaValidation::Now(refusals(&batches, |_, _| true));
         }
         wanted.sort();
         wanted.dedup();
         let found = schemas.find(wanted.clone());
-        Checked::Later(Box::pin(async move {
+        SchemaValidation::Later(Box::pin(async move {
             match found.await {
                 Ok(found) => {
                     let mut found = wanted.iter().zip(found);
@@ -192,17 +192,20 @@ impl SchemaChecks {
     }
 }
 
-fn refusals(batches: &[(usize, Named)], is_there: impl Fn(SchemaName, &SchemaSubjects) -> bool) -> Refusals {
+fn refusals(
+    batches: &[(usize, SchemaReferences)],
+    is_there: impl Fn(SchemaName, &SchemaSubjects) -> bool,
+) -> SchemaRejections {
     batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).collect()
 }
 
 /// Rejects all batches with a retriable error, because they cannot be validated now.
-fn refuse_all(batches: &[(usize, Named)], problem: &str) -> Refusals {
+fn refuse_all(batches: &[(usize, SchemaReferences)], problem: &str) -> SchemaRejections {
     let message = format!(
         "the topic requires schema validation (schema.validation.*), but schemas cannot be looked up \
          now: {problem}"
     );
-    let error = |_: &Named| RecordError {
+    let error = |_: &SchemaReferences| RecordError {
         code: ErrorCode::NotEnoughReplicas,
         message: message.clone(),
         records: Vec::new(),

@@ -10,7 +10,7 @@ const TEXT: &[u8] = b"text";
 /// Key, value and headers.
 type Fields<'a> = (Option<&'a [u8]>, Option<&'a [u8]>, &'a [(&'a [u8], Option<&'a [u8]>)]);
 
-fn read(key: bool, value: bool, records: &[Fields<'_>]) -> Named {
+fn read(key: bool, value: bool, records: &[Fields<'_>]) -> SchemaReferences {
     let encoding = Encoding { compression: Compression::Lz4, level: None };
     let mut batch = BatchBuilder::new(BatchOptions { encoding, ..BatchOptions::default() });
     for (key, value, headers) in records {
@@ -111,14 +111,14 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
         let records: Vec<Fields<'_>> = values.iter().map(|value| (None, Some(&value[..]), &[][..])).collect();
         read(false, true, &records)
     };
-    let Checked::Now(refusals) = known(&[7], Ok(vec![])).check(vec![(3, values(&[7, 7]))]) else {
+    let SchemaValidation::Now(refusals) = known(&[7], Ok(vec![])).check(vec![(3, values(&[7, 7]))]) else {
         panic!("it is known at once")
     };
-    assert_eq!(refusals, Refusals::new());
+    assert_eq!(refusals, SchemaRejections::new());
 
     // One that is registered a moment ago, and one that is not.
     let batches = vec![(0, values(&[7, 8])), (1, values(&[8, 9, 8, 9]))];
-    let Checked::Later(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
+    let SchemaValidation::Later(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
         panic!("somebody has to be asked")
     };
     let refusals = refusals.await;
@@ -128,7 +128,8 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     assert!(refusal.message.contains("schema 9 of the value is not in subject t-value"), "{refusal}");
 
     // Nobody can tell, so the producer is to try again.
-    let Checked::Later(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))]) else {
+    let SchemaValidation::Later(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))])
+    else {
         panic!("somebody has to be asked")
     };
     let refusals = refusals.await;

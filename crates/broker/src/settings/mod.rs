@@ -9,7 +9,7 @@ use chronik_base::NodeId;
 use chronik_config::{NodeConfig, Settings};
 use chronik_meta::Image;
 
-use crate::util::sync::Share;
+use crate::util::sync::RwLockExt;
 pub(crate) use topic::TopicSettings;
 
 /// The settings of this node.

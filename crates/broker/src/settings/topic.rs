@@ -7,7 +7,7 @@ use chronik_config::{CompressionType, NodeConfig, Settings, TimestampType, Topic
 use chronik_log::{CleanupPolicy, PartitionOptions};
 use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, ProduceRules};
 
-use crate::schemas::{Named, SchemaRule};
+use crate::schemas::{SchemaReferences, SchemaRule};
 use crate::util::random;
 
 /// The settings of one topic, built once and shared by its partitions.
@@ -83,7 +83,7 @@ impl TopicSettings {
     }
 
     /// Returns the schema references of a batch, if the topic validates schemas.
-    pub(crate) fn schemas_of(&self, topic: &str, batch: &[u8]) -> Option<Named> {
+    pub(crate) fn schemas_of(&self, topic: &str, batch: &[u8]) -> Option<SchemaReferences> {
         self.schema_rule?.read(topic, batch, self.rules.max_decompressed_bytes)
     }
 

@@ -8,7 +8,7 @@ use chronik_base::ErrorCode;
 use chronik_records::validate_produce;
 
 use super::{Bookmark, SharedRead, SharedTopicError, TIMEOUT, wire};
-use crate::replicas::{Acks, Partition, ProduceWait, Replicas, Settled};
+use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait, Replicas};
 
 /// How long a read waits for all acknowledged records to become readable.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
@@ -90,7 +90,7 @@ pub(super) async fn append(
     replicas.request_flush();
     replicas.write();
     if !wait.opened() {
-        Settled(wait.clone()).await;
+        ProduceCompletion(wait.clone()).await;
     }
     match wait.error(0) {
         // The competing append is readable by now.

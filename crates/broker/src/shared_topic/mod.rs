@@ -17,7 +17,7 @@ use chronik_meta::Command;
 use chronik_peer::Peers;
 
 use crate::administration::automatic;
-use crate::audit::{Audit, Change};
+use crate::audit::{Audit, AuditEntry};
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::node_calls::{APPEND_SHARED, READ_SHARED};
@@ -160,7 +160,7 @@ impl SharedTopic {
         match self.metadata.commit(vec![command]).await.into_iter().find_map(Result::err) {
             None => {
                 let what = format!("partitions=1, replicas={replicas}");
-                let made = Change::new(Operation::Create, ResourceKind::Topic, self.name, 0, what);
+                let made = AuditEntry::new(Operation::Create, ResourceKind::Topic, self.name, 0, what);
                 self.audit.record(&self.audit.by_node(), [made]);
                 Ok(())
             }

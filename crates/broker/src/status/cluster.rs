@@ -16,7 +16,7 @@ use chronik_status::{
     Totals, VoterStatus,
 };
 
-use super::Status;
+use super::StatusReporter;
 use crate::metadata::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use crate::replicas::Partition;
 use crate::topic_names::is_internal;
@@ -133,7 +133,7 @@ fn state_of(topic: &Topic, index: i32, partition: &Decided, min_in_sync: usize) 
     }
 }
 
-impl Status {
+impl StatusReporter {
     /// Returns this node's view of the cluster.
     pub(crate) fn cluster(&self) -> ClusterStatus {
         let image = self.metadata.image();

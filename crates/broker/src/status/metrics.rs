@@ -12,13 +12,13 @@ use chronik_metrics::{Family, Page};
 use chronik_peer::PeerState;
 use chronik_status::FollowerLag;
 
-use super::Status;
+use super::StatusReporter;
 use super::cluster::followers;
 use crate::metric_families as families;
 use crate::replicas::Partition;
 
 /// Writes the metrics.
-pub(crate) fn write(status: &Status, page: &mut Page) {
+pub(crate) fn write(status: &StatusReporter, page: &mut Page) {
     let image = status.metadata.image();
     write_partitions(status.node.id, &image, page);
     let most = status.settings.now().config.metrics_partitions_max;
@@ -96,7 +96,7 @@ fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut 
     page.value(&families::PARTITION_LEFT_OUT, led.len().saturating_sub(most));
 }
 
-fn write_followers(status: &Status, led: &[&Arc<Partition>], most: usize, page: &mut Page) {
+fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize, page: &mut Page) {
     let report = status.lag(None, false, 0);
     let of_all = |value: fn(&chronik_status::FollowerTotal) -> f64| {
         report.followers.iter().map(move |total| ([total.id.to_string()], value(total)))
@@ -127,7 +127,7 @@ fn write_followers(status: &Status, led: &[&Arc<Partition>], most: usize, page: 
     page.value(&families::LAG_LEFT_OUT, left_out);
 }
 
-fn write_peers(status: &Status, page: &mut Page) {
+fn write_peers(status: &StatusReporter, page: &mut Page) {
     let peers = status.peers.status();
     let connected = peers.iter().map(|peer| {
         let is_up = peer.state == PeerState::Connected;
@@ -152,7 +152,7 @@ fn write_peers(status: &Status, page: &mut Page) {
     page.lines(&families::REPLICATION_SENT, sent);
 }
 
-fn write_quorum(status: &Status, page: &mut Page) {
+fn write_quorum(status: &StatusReporter, page: &mut Page) {
     let quorum = status.metadata.quorum();
     let (state, counters) = (quorum.status(), quorum.counters());
     let (last, committed, applied) = match &state.raft {

@@ -19,7 +19,7 @@ use crate::settings::NodeSettings;
 use crate::util::sync::Hold;
 
 /// Reports the status of the node and its cluster.
-pub(crate) struct Status {
+pub(crate) struct StatusReporter {
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
@@ -29,7 +29,7 @@ pub(crate) struct Status {
     follower_problems: Mutex<BTreeMap<String, (String, u64)>>,
 }
 
-impl Status {
+impl StatusReporter {
     pub(crate) fn new(
         node: Arc<Node>,
         settings: Arc<NodeSettings>,

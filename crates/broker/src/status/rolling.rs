@@ -10,7 +10,7 @@ use chronik_meta::Image;
 use chronik_quorum::QuorumRole;
 use chronik_status::{StopCheck, count, names};
 
-use super::Status;
+use super::StatusReporter;
 
 /// How long a check waits for the metadata leader. It is below the 3 s that the command line allows each node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,7 +18,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many partitions a reason names.
 const NAMED_MAX: usize = 4;
 
-impl Status {
+impl StatusReporter {
     /// Returns why this node is not in sync, or `None` if it is. The probe is public, so the reason names no topic.
     pub(crate) async fn not_in_sync(&self) -> Option<String> {
         if let Some(reason) = self.not_ready() {

@@ -21,7 +21,7 @@ use super::{TransactionalIds, Transactions};
 use crate::coordinators::Shard;
 use crate::groups::Groups;
 use crate::node_calls::WRITE_MARKERS;
-use crate::replicas::{ProduceWait, Replicas, Settled, TransactionMarker};
+use crate::replicas::{ProduceCompletion, ProduceWait, Replicas, TransactionMarker};
 use crate::util::text::{arc, text};
 
 /// The WriteTxnMarkers version used between nodes.
@@ -35,16 +35,16 @@ const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_MOST: Duration = Duration::from_millis(500);
 
 /// The completion of one transaction.
-pub(super) struct Ending {
+pub(super) struct TransactionCompletion {
     pub(super) shard: Arc<Shard<TransactionalIds>>,
     pub(super) id: EndingId,
     pub(super) marker: Marker,
 }
 
 /// A leader's result for each requested partition.
-type Answer = Vec<(TopicPartition, ErrorCode)>;
+type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
 
-impl Ending {
+impl TransactionCompletion {
     /// Writes the marker until every partition has it, or until this node stops coordinating the transaction and its
     /// successor takes over.
     ///
@@ -73,7 +73,7 @@ impl Ending {
     async fn take_answers(
         &self,
         transactions: &Weak<Transactions>,
-        calls: &mut JoinSet<Answer>,
+        calls: &mut JoinSet<MarkerResults>,
         pause: Duration,
     ) -> Vec<TopicPartition> {
         let mut failed = Vec::new();
@@ -112,7 +112,7 @@ impl Ending {
         &self,
         transactions: &Arc<Transactions>,
         partitions: Vec<TopicPartition>,
-        calls: &mut JoinSet<Answer>,
+        calls: &mut JoinSet<MarkerResults>,
     ) {
         let image = transactions.metadata.image();
         let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
@@ -231,7 +231,7 @@ pub(crate) async fn write_markers(
     replicas.request_flush();
     replicas.write();
     if !wait.opened() {
-        Settled(wait.clone()).await;
+        ProduceCompletion(wait.clone()).await;
     }
     let codes: Vec<ErrorCode> = (0..partitions.len()).map(|slot| wait.error(slot)).collect();
     for (partition, _) in partitions.iter().zip(&codes).filter(|(_, code)| code.is_ok()) {

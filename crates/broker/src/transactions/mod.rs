@@ -5,7 +5,7 @@
 
 mod codec;
 mod markers;
-mod openings;
+mod verification;
 
 use std::sync::Arc;
 
@@ -22,15 +22,15 @@ use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 use prometheus_client::metrics::counter::Counter;
 
-use crate::coordinators::{Coordinators, InternalTopic, Kind, Shard, Todo, Writer};
+use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
 use crate::groups::Groups;
 use crate::metric_families as families;
-use crate::producers::Producers;
+use crate::producers::ProducerIdAllocator;
 use crate::settings::NodeSettings;
 use crate::topic_names::TRANSACTIONS_TOPIC;
 pub(crate) use markers::write_markers;
-use openings::Openings;
-pub(crate) use openings::{Opened, Opening};
+use verification::PendingVerifications;
+pub(crate) use verification::{AppendResultSlot, TransactionalAppend};
 
 /// The feature that every node must support before transactions are enabled.
 const FEATURE: &str = "transaction.version";
@@ -42,9 +42,9 @@ pub(crate) type Transactions = Coordinators<TransactionalIds>;
 pub(crate) struct TransactionalIds {
     config: TransactionConfig,
     peers: Peers,
-    producers: Arc<Producers>,
+    producers: Arc<ProducerIdAllocator>,
     groups: Arc<Groups>,
-    openings: Openings,
+    openings: PendingVerifications,
     timed_out: Counter,
 }
 
@@ -52,7 +52,7 @@ impl TransactionalIds {
     pub(crate) fn new(
         config: &NodeConfig,
         peers: Peers,
-        producers: Arc<Producers>,
+        producers: Arc<ProducerIdAllocator>,
         groups: Arc<Groups>,
     ) -> Self {
         let config = TransactionConfig {
@@ -67,7 +67,7 @@ impl TransactionalIds {
             peers,
             producers,
             groups,
-            openings: Openings::default(),
+            openings: PendingVerifications::default(),
             timed_out: Counter::default(),
         }
     }
@@ -107,7 +107,7 @@ impl Transactions {
     }
 }
 
-impl Kind for TransactionalIds {
+impl CoordinatorKind for TransactionalIds {
     type Machine = TransactionCoordinator;
     type Event = TransactionEvent;
     type Action = TransactionAction;
@@ -164,13 +164,13 @@ impl Kind for TransactionalIds {
         machine.handle(now, event)
     }
 
-    fn todo(action: TransactionAction) -> Todo<Self> {
+    fn todo(action: TransactionAction) -> ShardAction<Self> {
         match action {
-            TransactionAction::Reply { request, response } => Todo::Reply(request, response),
+            TransactionAction::Reply { request, response } => ShardAction::Reply(request, response),
             TransactionAction::Persist { token, records, is_awaited } => {
-                Todo::Persist { token, records, is_awaited, transaction: None }
+                ShardAction::Persist { token, records, is_awaited, transaction: None }
             }
-            other => Todo::Other(other),
+            other => ShardAction::Other(other),
         }
     }
 
@@ -178,7 +178,7 @@ impl Kind for TransactionalIds {
         records.iter().all(TransactionRecord::changes_nothing)
     }
 
-    fn load(machine: &mut TransactionCoordinator, _writer: Writer, record: TransactionRecord) {
+    fn load(machine: &mut TransactionCoordinator, _writer: RecordOrigin, record: TransactionRecord) {
         machine.load_record(record);
     }
 
@@ -221,7 +221,7 @@ impl Kind for TransactionalIds {
     fn carry_out(transactions: &Arc<Transactions>, shard: &Arc<Shard<Self>>, other: TransactionAction) {
         match other {
             TransactionAction::WriteMarkers { ending, marker, partitions } => {
-                let ending = markers::Ending { shard: shard.clone(), id: ending, marker };
+                let ending = markers::TransactionCompletion { shard: shard.clone(), id: ending, marker };
                 transactions.runtime.spawn(ending.write(Arc::downgrade(transactions), partitions));
             }
             TransactionAction::NeedProducerId => {

@@ -18,12 +18,12 @@ impl<T> Hold<T> for Mutex<T> {
 }
 
 /// Locks a reader-writer lock without poisoning.
-pub(crate) trait Share<T> {
+pub(crate) trait RwLockExt<T> {
     fn shared(&self) -> impl Deref<Target = T>;
     fn exclusive(&self) -> impl DerefMut<Target = T>;
 }
 
-impl<T> Share<T> for RwLock<T> {
+impl<T> RwLockExt<T> for RwLock<T> {
     fn shared(&self) -> impl Deref<Target = T> {
         self.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -33,7 +33,7 @@ impl<T> Share<T> for RwLock<T> {
     }
 }
 
-impl<T> Share<T> for ShardedLock<T> {
+impl<T> RwLockExt<T> for ShardedLock<T> {
     fn shared(&self) -> impl Deref<Target = T> {
         self.read().unwrap_or_else(PoisonError::into_inner)
     }

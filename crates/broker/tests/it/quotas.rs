@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::{TestBroker, answer_of, connection, joined};
 use chronik_base::{ErrorCode, KafkaApi};
-use chronik_broker::{Admitted, ConnectionContext, Outcome, Response};
+use chronik_broker::{AdmittedClient, ConnectionContext, Outcome, Response};
 use chronik_protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
 };
@@ -248,7 +248,7 @@ async fn who_owes_is_answered_over_http_too() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     world.limit(&[("user", Some("alice"))], "producer_byte_rate", 100_000.0).await;
-    let admitted = Admitted {
+    let admitted = AdmittedClient {
         principal: Arc::new("User:alice".parse().unwrap()),
         peer: "10.0.0.7".parse().unwrap(),
         path: "/v1/topics/{topic}/records",

@@ -22,11 +22,11 @@ use crate::shared_topic;
 #[derive(Default)]
 pub struct PeerEar {
     parts: OnceLock<Weak<Parts>>,
-    beside: OnceLock<PeerAnswers>,
+    beside: OnceLock<ExternalCallHandler>,
 }
 
 /// Handles calls from other nodes that are not for the broker. It runs on the connection's task, and must not block.
-pub type PeerAnswers = Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync>;
+pub type ExternalCallHandler = Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync>;
 
 impl PeerEar {
     /// Routes subsequent calls and messages to `parts`.
@@ -35,7 +35,7 @@ impl PeerEar {
     }
 
     /// Sets the handler for [`BESIDE_BROKER`] calls.
-    pub fn set_beside(&self, answers: PeerAnswers) {
+    pub fn set_beside(&self, answers: ExternalCallHandler) {
         let _ = self.beside.set(answers);
     }
 

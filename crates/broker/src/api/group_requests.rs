@@ -8,7 +8,7 @@ use chronik_protocol::{Encode, Str};
 
 use crate::access::ConnectionContext;
 use crate::call::Call;
-use crate::coordinators::{Answers, Kind};
+use crate::coordinators::{CoordinatorKind, CoordinatorResponses};
 use crate::groups::Groups;
 use crate::outcome::{self, Outcome};
 use crate::util::text::arc;
@@ -24,14 +24,14 @@ pub(super) fn ask<B: Encode + Send + 'static>(
 }
 
 /// Responds with the coordinators' replies.
-pub(super) fn answer<K: Kind, B: Encode + Send + 'static>(
+pub(super) fn answer<K: CoordinatorKind, B: Encode + Send + 'static>(
     call: &Call<'_>,
-    answers: Answers<K>,
+    answers: CoordinatorResponses<K>,
     into: impl FnOnce(Vec<K::Response>) -> B + Send + 'static,
 ) -> Outcome {
     let responses = match answers {
-        Answers::Ready(responses) => return call.ready(&into(responses)),
-        Answers::Later(responses) => responses,
+        CoordinatorResponses::Ready(responses) => return call.ready(&into(responses)),
+        CoordinatorResponses::Later(responses) => responses,
     };
     let responder = call.responder;
     Outcome::Pending(Box::pin(async move {

@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::{ProducerIdAndEpoch, TransactionRequest, TransactionResponse};
 use chronik_protocol::Encode;
 
-use super::ask_groups::answer;
+use super::group_requests::answer;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;

@@ -31,10 +31,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const MOVING_MS: [u64; 7] = [5, 10, 20, 40, 80, 160, 320];
 
 /// The result of an append, for the producer's response.
-pub(crate) type Opened = Arc<Mutex<Option<Result<Appended, PartitionAppendError>>>>;
+pub(crate) type AppendResultSlot = Arc<Mutex<Option<Result<Appended, PartitionAppendError>>>>;
 
 /// A transactional batch that is about to be appended.
-pub(crate) struct Opening {
+pub(crate) struct TransactionalAppend {
     pub(crate) transactional_id: Arc<str>,
     /// Whether this batch adds the partition to the transaction. Otherwise it must have been added already.
     pub(crate) joins: bool,
@@ -46,21 +46,21 @@ pub(crate) struct Opening {
     pub(crate) acks: Acks,
     pub(crate) share: ProduceShare,
     pub(crate) time: AppendTime,
-    pub(crate) opened: Opened,
+    pub(crate) opened: AppendResultSlot,
 }
 
 /// The batches that wait for a coordinator, in order, by verification. A late result does not apply to batches that
 /// arrived after a marker, since those belong to another transaction.
 #[derive(Default)]
-pub(super) struct Openings {
-    waiting: Mutex<HashMap<Verification, Vec<Opening>>>,
+pub(super) struct PendingVerifications {
+    waiting: Mutex<HashMap<VerificationKey, Vec<TransactionalAppend>>>,
 }
 
 /// Identifies one request to a coordinator. A batch that names another transactional id is verified separately,
 /// so that neither batch gets the other's result.
-type Verification = (VerificationGuard, Arc<str>);
+type VerificationKey = (VerificationGuard, Arc<str>);
 
-impl Opening {
+impl TransactionalAppend {
     /// Appends the batch. An error is reported through `opened` and the share.
     fn append(self, transactions: &Transactions, guard: Option<VerificationGuard>) {
         let size = self.batch.len();
@@ -93,14 +93,14 @@ impl Opening {
 
 /// Appends and stores the result. Returns whether the batch was appended. It may be acknowledged before `append`
 /// returns, so the lock makes the response wait for the result instead of finding none.
-fn tell(opened: &Opened, append: impl FnOnce() -> Result<Appended, PartitionAppendError>) -> bool {
+fn tell(opened: &AppendResultSlot, append: impl FnOnce() -> Result<Appended, PartitionAppendError>) -> bool {
     let mut opened = opened.hold();
     opened.insert(append()).is_ok()
 }
 
 impl Transactions {
     /// Appends a transactional batch, immediately or after verification.
-    pub(crate) fn open(self: &Arc<Self>, opening: Opening) {
+    pub(crate) fn open(self: &Arc<Self>, opening: TransactionalAppend) {
         // Do not wait for an unreachable coordinator.
         if opening.time.is_cut_off && opening.partition.is_stalled(opening.time.now_ms) {
             return opening.append(self, None);
@@ -143,7 +143,12 @@ impl Transactions {
 
     /// Appends or rejects the batches that wait for a verification. The first `asked` of them were queued when it
     /// started. Returns false if the others need another verification.
-    fn end_question(&self, verification: &Verification, asked: usize, joined: Result<(), ErrorCode>) -> bool {
+    fn end_question(
+        &self,
+        verification: &VerificationKey,
+        asked: usize,
+        joined: Result<(), ErrorCode>,
+    ) -> bool {
         // Batches that arrive meanwhile must come after these.
         let mut waiting = self.kind.openings.waiting.hold();
         let mut openings = waiting.remove(verification).unwrap_or_default();
@@ -274,7 +279,7 @@ mod tests {
 
     #[test]
     fn an_answer_that_comes_early_waits_for_the_offset() {
-        let opened = Opened::default();
+        let opened = AppendResultSlot::default();
         let (acknowledge, acknowledged) = std::sync::mpsc::channel();
         let answer = std::thread::spawn({
             let opened = opened.clone();

@@ -90,7 +90,7 @@ impl Administrator {
 }
 
 /// Authenticates clients.
-pub(crate) struct SignIn {
+pub(crate) struct Authenticator {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     started: Instant,
@@ -113,14 +113,14 @@ pub(crate) struct SignIn {
 }
 
 /// The server's next SASL message.
-pub(crate) struct Answer {
+pub(crate) struct SaslChallenge {
     pub(crate) bytes: Vec<u8>,
     /// The session lifetime in milliseconds, or 0 for unlimited.
     pub(crate) session_ms: i64,
 }
 
 /// Credential sources other than the passwords in the metadata.
-pub(crate) struct Proofs {
+pub(crate) struct CredentialSources {
     pub(crate) administrator: Option<Administrator>,
     pub(crate) bearers: Option<Arc<Bearers>>,
     pub(crate) tokens: Arc<Tokens>,
@@ -132,7 +132,7 @@ pub(crate) struct Proofs {
 pub type Passwords = [Option<ScramCredential>; ScramMechanism::ALL.len()];
 
 /// This node's view of the credentials.
-struct Users {
+struct CredentialView {
     image: Arc<Image>,
     reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
@@ -141,7 +141,7 @@ struct Users {
     strangers: Strangers,
 }
 
-impl Credentials for Users {
+impl Credentials for CredentialView {
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         match &self.administrator {
             Some(administrator) if user == Administrator::NAME => administrator.credential(mechanism),
@@ -169,7 +169,7 @@ impl Credentials for Users {
 
 /// The passwords that a client could also use with one of a listener's mechanisms.
 struct EnabledUsers<'a> {
-    users: &'a Users,
+    users: &'a CredentialView,
     mechanisms: Vec<Mechanism>,
 }
 
@@ -185,12 +185,12 @@ impl Credentials for EnabledUsers<'_> {
     }
 }
 
-impl SignIn {
+impl Authenticator {
     pub(super) fn new(
         node: Arc<Node>,
         metadata: Arc<Metadata>,
         settings: &Arc<NodeSettings>,
-        proofs: Proofs,
+        proofs: CredentialSources,
     ) -> Self {
         let config = &settings.fixed;
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -260,7 +260,7 @@ impl SignIn {
         connection: &ConnectionContext,
         exchange: Exchange,
         message: Bytes,
-    ) -> Result<Answer, String> {
+    ) -> Result<SaslChallenge, String> {
         let (mechanism, is_bare) = (exchange.mechanism, exchange.is_bare);
         self.wait_for_users().await;
         if mechanism == Mechanism::OauthBearer {
@@ -271,7 +271,7 @@ impl SignIn {
         match step {
             Ok(Step::Challenge(bytes)) => {
                 connection.begin(Exchange { server, mechanism, is_bare });
-                Ok(Answer { bytes, session_ms: 0 })
+                Ok(SaslChallenge { bytes, session_ms: 0 })
             }
             Ok(Step::Done(done)) => {
                 if mechanism == Mechanism::OauthBearer
@@ -285,7 +285,7 @@ impl SignIn {
                 tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
                 let bytes = done.answer.clone();
                 connection.sign_in(mechanism, done);
-                Ok(Answer { bytes, session_ms })
+                Ok(SaslChallenge { bytes, session_ms })
             }
             Err(error) => {
                 self.refuse(connection.peer.ip(), mechanism, &error.to_string()).await;
@@ -302,7 +302,7 @@ impl SignIn {
         now_ms: i64,
     ) -> Result<(SaslServer, Result<Step, AuthError>), String> {
         let mechanism = server.mechanism();
-        let step = move |users: &Users| {
+        let step = move |users: &CredentialView| {
             let step = server.step(&message, users, now_ms);
             (server, step)
         };
@@ -319,7 +319,7 @@ impl SignIn {
         checked.ok_or_else(|| UNCHECKED.to_owned())
     }
 
-    /// [`SignIn::step`] for SCRAM over HTTP, where the caller holds the exchange.
+    /// [`Authenticator::step`] for SCRAM over HTTP, where the caller holds the exchange.
     pub(crate) async fn scram_step(
         &self,
         peer: IpAddr,
@@ -349,7 +349,7 @@ impl SignIn {
     ) -> Result<Principal, String> {
         self.wait_for_user(&user).await;
         let mechanisms = self.enabled(listener).to_vec();
-        let check = move |users: &Users| {
+        let check = move |users: &CredentialView| {
             check_password(&user, password.expose(), &EnabledUsers { users, mechanisms })
         };
         let checked = self.compute(check).await;
@@ -459,8 +459,8 @@ impl SignIn {
         tokio::time::sleep(self.refusal_delay).await;
     }
 
-    fn users(&self) -> Users {
-        Users {
+    fn users(&self) -> CredentialView {
+        CredentialView {
             image: self.metadata.image(),
             reserved: self.reserved.clone(),
             administrator: self.administrator.clone(),
@@ -471,7 +471,10 @@ impl SignIn {
     }
 
     /// Runs `work` on a blocking thread. Returns `None` if the node is shutting down.
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Users) -> T + Send + 'static) -> Option<T> {
+    async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&CredentialView) -> T + Send + 'static,
+    ) -> Option<T> {
         let users = self.users();
         in_place(&self.checks, move || work(&users)).await
     }
