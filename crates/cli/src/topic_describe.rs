@@ -190,7 +190,7 @@ fn print_described(topic: &Described) {
         ]
     });
     output::table(
-        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "ELIGIBLE", "MOVING", "START", "END"],
+        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "ELIGIBLE", "REASSIGNING", "START", "END"],
         rows,
     );
 }

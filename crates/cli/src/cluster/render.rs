@@ -161,7 +161,7 @@ fn state(broker: Option<&BrokerStatus>, node: Option<&NodeView>, is_down: bool) 
         (None, _) => "not registered",
         (Some(_), true) if is_down => "down",
         (Some(broker), false) if broker.fenced => "joining",
-        (Some(broker), _) if broker.shutting_down => "ending",
+        (Some(broker), _) if broker.shutting_down => "shutting down",
         (Some(_), true) => "no response",
         (Some(_), false) => "up",
     }
