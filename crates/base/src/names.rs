@@ -29,7 +29,7 @@ mod tests {
     #[test]
     fn names_that_no_topic_has_are_refused() {
         assert_eq!(topic_name("my.topic_1-a"), Ok("my.topic_1-a".to_owned()));
-        for (name, says) in [
+        for (name, expected) in [
             ("", "shell variable unset"),
             ("..", "cannot be \".\" or \"..\""),
             ("a,b", "separate multiple topics with spaces"),
@@ -38,7 +38,7 @@ mod tests {
             (&"a".repeat(250), "249"),
         ] {
             let error = topic_name(name).unwrap_err();
-            assert!(error.contains(says), "{name}: {error}");
+            assert!(error.contains(expected), "{name}: {error}");
         }
     }
 }

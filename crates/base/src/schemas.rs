@@ -37,7 +37,7 @@ pub trait Schemas: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason why the lookup is currently unavailable.
-    fn find(&self, wanted: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>>;
+    fn find(&self, lookups: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>>;
 }
 
 impl From<[u8; 16]> for SchemaGuid {

@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn errors_say_what_to_write() {
-        for (bad, says) in [
+        for (bad, expected) in [
             ("", "the list is empty"),
             (" , ", "the list is empty"),
             ("host:port", "\"port\" is not a number from 1 to 65535"),
@@ -108,7 +108,7 @@ mod tests {
             ("a/b", "a host name cannot contain '/'"),
         ] {
             let error = parse_servers(bad).unwrap_err().to_string();
-            assert!(error.contains(says), "{bad:?}: {error}");
+            assert!(error.contains(expected), "{bad:?}: {error}");
             assert!(error.contains("for example localhost:9092"), "{error}");
         }
     }

@@ -2,7 +2,7 @@
 
 /// A text encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
+pub enum TextEncoding {
     /// UTF-8, or an unknown encoding.
     Utf8,
     /// UTF-16, little-endian.
@@ -34,10 +34,10 @@ pub enum TextError {
     /// Every second byte is zero, and there is no byte-order mark.
     #[error("the text is UTF-16 without a byte-order mark: save it as UTF-8, or convert it with `iconv -f \
          {} -t UTF-8`", .0.name())]
-    Unmarked(Encoding),
+    Unmarked(TextEncoding),
 }
 
-impl Encoding {
+impl TextEncoding {
     /// Returns the encoding indicated by a leading byte-order mark, and the length of the mark. Defaults to UTF-8.
     pub fn of(start: &[u8]) -> (Self, usize) {
         match start {
@@ -70,7 +70,7 @@ impl Encoding {
         }
     }
 
-    /// Converts text to UTF-8. Bytes in [`Encoding::Utf8`] are returned unchanged and unchecked.
+    /// Converts text to UTF-8. Bytes in [`TextEncoding::Utf8`] are returned unchanged and unchecked.
     ///
     /// # Errors
     /// [`TextError::HalfCharacter`], [`TextError::LoneSurrogate`].
@@ -95,10 +95,10 @@ impl Encoding {
 /// # Errors
 /// The bytes are not valid in the indicated encoding.
 pub fn plain(mut bytes: Vec<u8>) -> Result<Vec<u8>, TextError> {
-    let (encoding, mark) = Encoding::of(&bytes);
+    let (encoding, mark) = TextEncoding::of(&bytes);
     if mark == 0
         && let Some(unmarked) =
-            Encoding::unmarked(bytes.split(|byte| *byte == b'\n').next().unwrap_or_default())
+            TextEncoding::unmarked(bytes.split(|byte| *byte == b'\n').next().unwrap_or_default())
     {
         return Err(TextError::Unmarked(unmarked));
     }
@@ -149,8 +149,8 @@ mod tests {
         assert_eq!(text(b"gr\xf6\xdfe".to_vec()), Err(TextError::NotUtf8));
         assert_eq!(plain(b"gr\xf6\xdfe".to_vec()), Ok(b"gr\xf6\xdfe".to_vec()));
         let unmarked = |bytes| plain(utf16("a,b\n1,2\n", bytes));
-        assert_eq!(unmarked(u16::to_le_bytes), Err(TextError::Unmarked(Encoding::Utf16Le)));
-        assert_eq!(unmarked(u16::to_be_bytes), Err(TextError::Unmarked(Encoding::Utf16Be)));
+        assert_eq!(unmarked(u16::to_le_bytes), Err(TextError::Unmarked(TextEncoding::Utf16Le)));
+        assert_eq!(unmarked(u16::to_be_bytes), Err(TextError::Unmarked(TextEncoding::Utf16Be)));
         assert!(unmarked(u16::to_be_bytes).unwrap_err().to_string().contains("iconv -f UTF-16BE"));
     }
 

@@ -7,7 +7,7 @@ use chronik_client::{Acl, AclFilter, Changed, Client};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::connect::{self, ConnectArgs, Refusals};
+use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::output;
 
 const EXAMPLES: &str = "Examples:
@@ -26,15 +26,15 @@ pub struct AclArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: AclCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum AclCommand {
     /// Add ACLs that allow operations
-    Allow(Rule),
+    Allow(AclRuleArgs),
     /// Add ACLs that deny operations; deny takes precedence over allow
-    Deny(Rule),
+    Deny(AclRuleArgs),
     /// List ACLs
     List {
         /// Only ACLs for this principal
@@ -55,7 +55,7 @@ enum Action {
 }
 
 #[derive(Args)]
-struct Rule {
+struct AclRuleArgs {
     /// The principal: User:NAME, or User:* for all users
     #[arg(value_name = "User:NAME", value_parser = principal)]
     principal: Principal,
@@ -126,12 +126,12 @@ impl Resources {
 pub fn run(args: &AclArgs) -> ExitCode {
     connect::run(async {
         match &args.action {
-            Action::Allow(rule) => create(args, rule, Permission::Allow).await,
-            Action::Deny(rule) => create(args, rule, Permission::Deny).await,
-            Action::List { principal, resources } => {
+            AclCommand::Allow(rule) => create(args, rule, Permission::Allow).await,
+            AclCommand::Deny(rule) => create(args, rule, Permission::Deny).await,
+            AclCommand::List { principal, resources } => {
                 list(args, &args.cluster.connect().await?, principal.as_ref(), resources).await
             }
-            Action::Remove { principal, resources } => {
+            AclCommand::Remove { principal, resources } => {
                 remove(args, &args.cluster.connect_to_change().await?, principal.as_ref(), resources).await
             }
         }
@@ -140,7 +140,7 @@ pub fn run(args: &AclArgs) -> ExitCode {
 
 /// Returns one ACL for each operation and each resource that supports it. For example, `read,write` on a topic and a
 /// group gives read and write on the topic, and read on the group.
-fn creations(rule: &Rule, permission: Permission) -> anyhow::Result<Vec<Acl>> {
+fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<Acl>> {
     let resources = rule.resources.all();
     anyhow::ensure!(
         !resources.is_empty(),
@@ -169,7 +169,7 @@ fn creations(rule: &Rule, permission: Permission) -> anyhow::Result<Vec<Acl>> {
     Ok(creations.collect())
 }
 
-async fn create(args: &AclArgs, rule: &Rule, permission: Permission) -> anyhow::Result<ExitCode> {
+async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<ExitCode> {
     let creations = creations(rule, permission)?;
     let client = args.cluster.connect_to_change().await?;
     let created = client.create_acls(creations).await?;
@@ -178,7 +178,7 @@ async fn create(args: &AclArgs, rule: &Rule, permission: Permission) -> anyhow::
 
 /// An ACL as printed.
 #[derive(Serialize)]
-struct Shown {
+struct AclRow {
     permission: &'static str,
     principal: String,
     operation: String,
@@ -186,7 +186,7 @@ struct Shown {
     host: String,
 }
 
-impl From<&Acl> for Shown {
+impl From<&Acl> for AclRow {
     fn from(acl: &Acl) -> Self {
         Self {
             permission: if acl.permission == Permission::Allow { "allow" } else { "deny" },
@@ -200,9 +200,9 @@ impl From<&Acl> for Shown {
 
 /// Prints the applied changes and the errors.
 fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
-    let mut refusals = Refusals::default();
-    changed.refusals.iter().for_each(|error| refusals.note(error));
-    let shown: Vec<Shown> = changed.done.iter().map(Shown::from).collect();
+    let mut rejections = RejectionCounter::default();
+    changed.rejections.iter().for_each(|error| rejections.note(error));
+    let shown: Vec<AclRow> = changed.done.iter().map(AclRow::from).collect();
     if args.cluster.json {
         output::json(&shown);
     } else {
@@ -211,7 +211,7 @@ fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
             .map(|one| [one.permission.to_owned(), one.principal, one.operation, one.resource, one.host]);
         output::table(["", "PRINCIPAL", "OPERATION", "RESOURCE", "HOST"], rows);
     }
-    refusals.exit_code()
+    rejections.exit_code()
 }
 
 /// Builds the filters for a principal and resources. An omitted one matches everything.
@@ -228,7 +228,7 @@ async fn list(
     resources: &Resources,
 ) -> anyhow::Result<ExitCode> {
     let done = client.acls(&filters(principal, resources)).await?;
-    Ok(print(args, Changed { done, refusals: Vec::new() }))
+    Ok(print(args, Changed { done, rejections: Vec::new() }))
 }
 
 async fn remove(
@@ -254,9 +254,14 @@ fn removals(principal: Option<&Principal>, resources: &Resources) -> anyhow::Res
 mod tests {
     use super::*;
 
-    fn rule(operations: &[&str], resources: Resources) -> Rule {
+    fn rule(operations: &[&str], resources: Resources) -> AclRuleArgs {
         let operations = operations.iter().map(|name| operation(name).unwrap()).collect();
-        Rule { principal: principal("User:alice").unwrap(), operations, resources, host: "*".to_owned() }
+        AclRuleArgs {
+            principal: principal("User:alice").unwrap(),
+            operations,
+            resources,
+            host: "*".to_owned(),
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chronik_config::{Settings, Source};
+use chronik_config::{SettingSource, Settings};
 use clap::{ArgMatches, Args};
 use serde::Serialize;
 
@@ -31,7 +31,7 @@ pub struct ConfigArgs {
 }
 
 #[derive(Serialize)]
-struct Row {
+struct SettingRow {
     name: String,
     value: Option<String>,
     source: String,
@@ -56,11 +56,11 @@ pub fn run(args: &ConfigArgs, matches: &ArgMatches) -> ExitCode {
 }
 
 fn print(args: &ConfigArgs, settings: &Settings) {
-    let rows: Vec<Row> = settings
+    let rows: Vec<SettingRow> = settings
         .effective()
         // A setting that has no effect is shown only if it was set.
-        .filter(|(setting, _, source)| !setting.inert || **source != Source::Default)
-        .map(|(setting, value, source)| Row {
+        .filter(|(setting, _, source)| !setting.inert || **source != SettingSource::Default)
+        .map(|(setting, value, source)| SettingRow {
             name: setting.name.to_owned(),
             value: value.map(ToString::to_string),
             source: source.to_string(),
@@ -69,7 +69,7 @@ fn print(args: &ConfigArgs, settings: &Settings) {
             variable: setting.variable(),
         })
         .filter(|row| !args.changed || row.source != "default")
-        .chain(settings.of_listeners().map(|(name, layer)| Row {
+        .chain(settings.of_listeners().map(|(name, layer)| SettingRow {
             name,
             value: Some(layer.value.to_string()),
             source: layer.source.to_string(),

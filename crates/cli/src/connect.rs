@@ -10,7 +10,7 @@ use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, Login, Options, Security, SecurityFlags, SecuritySettings};
 use clap::Args;
 
-use crate::{output, typed};
+use crate::{arg_parsers, output};
 
 /// The bootstrap servers used if neither a flag nor the client properties specify any.
 const DEFAULT_SERVERS: &str = "localhost:9092";
@@ -46,7 +46,7 @@ pub struct ConnectArgs {
     #[arg(long, global = true)]
     pub json: bool,
     /// Request timeout: seconds, or a duration such as 500ms or 2m [default: 30]
-    #[arg(long, value_name = "SECONDS", value_parser = typed::wait, global = true)]
+    #[arg(long, value_name = "SECONDS", value_parser = arg_parsers::wait, global = true)]
     timeout: Option<Duration>,
     /// The file is read once: it may be a pipe, and its warnings must not repeat.
     #[arg(skip)]
@@ -102,7 +102,7 @@ impl ConnectArgs {
         let text = |name: &str| properties.get(name).map(str::to_owned);
         let millis = |name: &str| {
             let parse = |value: &str| {
-                typed::positive::<u32>(value)
+                arg_parsers::positive::<u32>(value)
                     .map_err(|problem| anyhow!("{path}: {name} = {value}: {problem}"))
             };
             properties
@@ -215,9 +215,9 @@ pub fn run(command: impl Future<Output = anyhow::Result<ExitCode>>) -> ExitCode 
 
 /// Counts rejected operations, and prints one line for each to standard error.
 #[derive(Default)]
-pub struct Refusals(usize);
+pub struct RejectionCounter(usize);
 
-impl Refusals {
+impl RejectionCounter {
     /// Returns true if `code` means success. Otherwise prints the error for `what`.
     pub fn check(&mut self, code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> bool {
         match ClientError::check(code, message, what) {

@@ -10,9 +10,9 @@ use chronik_client::{Client, ClientError, EARLIEST, HttpUrl, JsonRecord, LATEST,
 use chronik_records::{Record, RecordPart};
 use clap::Args;
 
+use crate::arg_parsers::{self, Separator};
 use crate::connect::{self, ConnectArgs};
-use crate::schema::{Meaning, SchemaReader, record_part, registry_url};
-use crate::typed::{self, Separator};
+use crate::schema::{DecodedPart, SchemaReader, record_part, registry_url};
 use crate::{names, output, timestamp};
 
 const EXAMPLES: &str = "Prints the existing records and exits; with --follow it runs until interrupted. It does not join a group or
@@ -43,17 +43,17 @@ pub struct ConsumeArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     /// Only this partition
-    #[arg(long, short, value_name = "N", value_parser = typed::number::<i32>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<i32>)]
     partition: Option<i32>,
     /// Start position: earliest, latest, an offset, -N for the last N records, a time such as 2026-01-31T12:00:00Z or
     /// 1h (ago), or @MILLISECONDS since the Unix epoch
     #[arg(long, default_value = "earliest", value_parser = parse_from)]
-    from: From,
+    from: StartPosition,
     /// Wait for new records at the end of the log
     #[arg(long, short)]
     follow: bool,
     /// Exit after this many records
-    #[arg(long, short = 'n', value_name = "N", value_parser = typed::number::<u64>)]
+    #[arg(long, short = 'n', value_name = "N", value_parser = arg_parsers::number::<u64>)]
     max: Option<u64>,
     /// Include records of open and aborted transactions (read_uncommitted)
     #[arg(long)]
@@ -62,7 +62,7 @@ pub struct ConsumeArgs {
     #[arg(long)]
     keys: bool,
     /// Print each record's key before its value, with this separator; supports \t, \xNN and \\ like `chronik produce`
-    #[arg(long, value_name = "TEXT", value_parser = typed::separator, conflicts_with = "keys")]
+    #[arg(long, value_name = "TEXT", value_parser = arg_parsers::separator, conflicts_with = "keys")]
     key_separator: Option<Separator>,
     /// Decode schema-encoded data and print it as JSON: keys and values, or only one of them
     #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
@@ -107,7 +107,7 @@ impl ConsumeArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum From {
+enum StartPosition {
     /// A timestamp, or the sentinel for the earliest or latest offset.
     Time(i64),
     Offset(i64),
@@ -115,14 +115,14 @@ enum From {
     Last(i64),
 }
 
-fn parse_from(text: &str) -> Result<From, String> {
+fn parse_from(text: &str) -> Result<StartPosition, String> {
     match text {
-        "earliest" => Ok(From::Time(EARLIEST)),
-        "latest" => Ok(From::Time(LATEST)),
+        "earliest" => Ok(StartPosition::Time(EARLIEST)),
+        "latest" => Ok(StartPosition::Time(LATEST)),
         _ => match text.parse::<i64>() {
-            Ok(offset) if offset >= 0 => Ok(From::Offset(offset)),
-            Ok(before_end) => Ok(From::Last(before_end.saturating_neg())),
-            Err(_) => timestamp::parse(text.strip_prefix('@').unwrap_or(text)).map(From::Time),
+            Ok(offset) if offset >= 0 => Ok(StartPosition::Offset(offset)),
+            Ok(before_end) => Ok(StartPosition::Last(before_end.saturating_neg())),
+            Err(_) => timestamp::parse(text.strip_prefix('@').unwrap_or(text)).map(StartPosition::Time),
         },
     }
 }
@@ -157,7 +157,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
         [] => None,
         parts => Some(SchemaReader::new(&args.cluster, &args.schema_registry, &args.topic, parts)?),
     };
-    let (mut failure, mut answered_at) = (Ok(()), Instant::now());
+    let (mut failure, mut last_response_at) = (Ok(()), Instant::now());
     while left > 0 && failure.is_ok() {
         let mut stdout = std::io::stdout().lock();
         let read = reader.poll(|partition, record| {
@@ -167,13 +167,13 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
         });
         let count = match read.await {
             // A restarting node is soon back or replaced. Records that were already printed are not fetched again.
-            Err(error) if is_cut_off(&error) && answered_at.elapsed() < args.cluster.timeout() => {
+            Err(error) if is_unreachable(&error) && last_response_at.elapsed() < args.cluster.timeout() => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
             read => read?,
         };
-        answered_at = Instant::now();
+        last_response_at = Instant::now();
         failure = failure.and_then(|()| Ok(stdout.flush()?));
         if count == 0 && !args.follow && reader.is_at_end() {
             break;
@@ -191,7 +191,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
 }
 
 /// Returns whether no node was reachable, or a node disconnected before responding.
-fn is_cut_off(error: &ClientError) -> bool {
+fn is_unreachable(error: &ClientError) -> bool {
     use ClientError::{BrokerUnreachable, Io, NoBootstrap};
     matches!(error, Io { .. } | NoBootstrap(_) | BrokerUnreachable { .. })
 }
@@ -206,13 +206,13 @@ async fn starts(
     let mut positions = BTreeMap::new();
     let mut furthest = 0;
     // An explicit offset may lie within an open transaction.
-    let is_stable = !args.uncommitted && !matches!(args.from, From::Offset(_));
+    let is_stable = !args.uncommitted && !matches!(args.from, StartPosition::Offset(_));
     for &partition in partitions {
         let offset_at = async |time| match is_stable {
             true => client.stable_offset_at(topic, partition, time).await,
             false => client.offset_at(topic, partition, time).await,
         };
-        if let From::Time(time) = args.from
+        if let StartPosition::Time(time) = args.from
             && let Some(offset) = offset_at(time).await?
         {
             positions.insert(partition, offset);
@@ -223,13 +223,13 @@ async fn starts(
         furthest = furthest.max(end);
         let wanted = match args.from {
             // No record is at or after that time.
-            From::Time(_) => end,
-            From::Offset(offset) => offset,
-            From::Last(count) => end.saturating_sub(count),
+            StartPosition::Time(_) => end,
+            StartPosition::Offset(offset) => offset,
+            StartPosition::Last(count) => end.saturating_sub(count),
         };
         positions.insert(partition, wanted.clamp(first, end));
     }
-    if let From::Offset(offset) = args.from
+    if let StartPosition::Offset(offset) = args.from
         && offset > furthest
     {
         anyhow::bail!(
@@ -262,8 +262,8 @@ fn print(
     out: &mut impl Write,
     partition: i32,
     record: &Record<'_>,
-    key: Option<Meaning>,
-    value: Option<Meaning>,
+    key: Option<DecodedPart>,
+    value: Option<DecodedPart>,
 ) -> io::Result<()> {
     if args.cluster.json {
         serde_json::to_writer(&mut *out, &as_json(&args.topic, partition, record, key, value))?;
@@ -278,9 +278,9 @@ fn print(
     out.write_all(b"\n")
 }
 
-fn print_part(out: &mut impl Write, bytes: Option<&[u8]>, meaning: Option<Meaning>) -> io::Result<()> {
+fn print_part(out: &mut impl Write, bytes: Option<&[u8]>, meaning: Option<DecodedPart>) -> io::Result<()> {
     match meaning {
-        Some(Meaning { value, .. }) => Ok(serde_json::to_writer(out, &value)?),
+        Some(DecodedPart { value, .. }) => Ok(serde_json::to_writer(out, &value)?),
         None => out.write_all(bytes.unwrap_or_default()),
     }
 }
@@ -290,14 +290,14 @@ pub fn as_json<'a>(
     topic: &'a str,
     partition: i32,
     record: &Record<'_>,
-    key: Option<Meaning>,
-    value: Option<Meaning>,
+    key: Option<DecodedPart>,
+    value: Option<DecodedPart>,
 ) -> JsonRecord<'a> {
     let headers = record.headers.map(|header| (header.key, header.value));
     let mut json = JsonRecord::new(topic, (partition, record.offset, record.timestamp), headers);
     for (name, plain, meaning) in [("key", record.key, key), ("value", record.value, value)] {
         match meaning {
-            Some(Meaning { schema_id, value }) => json.add_meaning(name, schema_id, value),
+            Some(DecodedPart { schema_id, value }) => json.add_meaning(name, schema_id, value),
             None => json.add(name, plain),
         }
     }
@@ -310,12 +310,12 @@ mod tests {
 
     #[test]
     fn starts_are_read() {
-        assert_eq!(parse_from("earliest"), Ok(From::Time(EARLIEST)));
-        assert_eq!(parse_from("latest"), Ok(From::Time(LATEST)));
-        assert_eq!(parse_from("12"), Ok(From::Offset(12)));
-        assert_eq!(parse_from("1970-01-02"), Ok(From::Time(86_400_000)));
-        assert_eq!(parse_from("-5"), Ok(From::Last(5)));
-        assert_eq!(parse_from("@1700000000000"), Ok(From::Time(1_700_000_000_000)));
+        assert_eq!(parse_from("earliest"), Ok(StartPosition::Time(EARLIEST)));
+        assert_eq!(parse_from("latest"), Ok(StartPosition::Time(LATEST)));
+        assert_eq!(parse_from("12"), Ok(StartPosition::Offset(12)));
+        assert_eq!(parse_from("1970-01-02"), Ok(StartPosition::Time(86_400_000)));
+        assert_eq!(parse_from("-5"), Ok(StartPosition::Last(5)));
+        assert_eq!(parse_from("@1700000000000"), Ok(StartPosition::Time(1_700_000_000_000)));
         assert!(parse_from("soon").is_err());
     }
 }

@@ -10,7 +10,7 @@ use chronik_status::count;
 use clap::Args;
 use serde::Serialize;
 
-use crate::connect::{ConnectArgs, Refusals};
+use crate::connect::{ConnectArgs, RejectionCounter};
 use crate::{names, output};
 
 /// Arguments of `chronik topic elect`.
@@ -25,7 +25,7 @@ pub struct ElectArgs {
 }
 
 #[derive(Serialize)]
-struct Elected {
+struct ElectionRow {
     elected: u64,
     not_needed: u64,
 }
@@ -48,9 +48,9 @@ async fn elect(
     let topic_partitions = match topics {
         None => None,
         Some(topics) => {
-            let answer = client.metadata(Some(topics), false).await?;
+            let response = client.metadata(Some(topics), false).await?;
             let mut partitions = Vec::new();
-            for topic in &answer.topics {
+            for topic in &response.topics {
                 let name = topic.name.as_deref().unwrap_or_default();
                 let hint = names::hint(client, topic.error_code, name).await;
                 ClientError::check(topic.error_code, hint.as_deref(), || format!("topic {name}"))?;
@@ -62,14 +62,14 @@ async fn elect(
             Some(partitions)
         }
     };
-    let chronik_placement::Elected { elected, not_needed, refusals: refused, .. } =
+    let chronik_placement::Elected { elected, not_needed, rejections: refused, .. } =
         chronik_placement::elect(client, unclean, topic_partitions).await?;
-    let mut refusals = Refusals::default();
-    refused.iter().for_each(|refusal| refusals.note(refusal));
+    let mut rejections = RejectionCounter::default();
+    refused.iter().for_each(|refusal| rejections.note(refusal));
     if connect.json {
-        output::json(&Elected { elected, not_needed });
+        output::json(&ElectionRow { elected, not_needed });
     } else {
         output::line(&format!("{} a new leader", count(elected, "partition has", "partitions have")));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }

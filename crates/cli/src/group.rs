@@ -9,10 +9,10 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use clap::{Args, Subcommand};
 
-use crate::connect::{self, ConnectArgs, Refusals};
+use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::group_describe;
-use crate::group_reset::{self, Reset};
-use crate::{output, typed};
+use crate::group_reset::{self, ResetOffsetsArgs};
+use crate::{arg_parsers, output};
 
 const EXAMPLES: &str = "Examples:
   chronik group list --state Stable
@@ -28,15 +28,15 @@ pub struct GroupArgs {
     #[command(flatten)]
     pub(crate) cluster: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: GroupCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum GroupCommand {
     /// List groups
     List {
         /// Only groups in this state: Empty, PreparingRebalance, CompletingRebalance, Stable, Dead
-        #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = typed::group_state)]
+        #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = arg_parsers::group_state)]
         state: Vec<String>,
     },
     /// Show a group's members, committed offsets and lag
@@ -46,7 +46,7 @@ enum Action {
         groups: Vec<String>,
     },
     /// Reset the committed offsets of an empty group
-    ResetOffsets(Reset),
+    ResetOffsets(ResetOffsetsArgs),
     /// Delete empty groups and their offsets
     Delete {
         /// Groups
@@ -59,14 +59,16 @@ enum Action {
 pub fn run(args: &GroupArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            Action::List { .. } | Action::Describe { .. } => args.cluster.connect().await?,
+            GroupCommand::List { .. } | GroupCommand::Describe { .. } => args.cluster.connect().await?,
             _ => args.cluster.connect_to_change().await?,
         };
         match &args.action {
-            Action::List { state } => list(args, &client, state).await,
-            Action::Describe { groups } => group_describe::run(args.cluster.json, &client, groups).await,
-            Action::ResetOffsets(reset) => group_reset::run(args.cluster.json, &client, reset).await,
-            Action::Delete { groups } => delete(args, &client, groups).await,
+            GroupCommand::List { state } => list(args, &client, state).await,
+            GroupCommand::Describe { groups } => {
+                group_describe::run(args.cluster.json, &client, groups).await
+            }
+            GroupCommand::ResetOffsets(reset) => group_reset::run(args.cluster.json, &client, reset).await,
+            GroupCommand::Delete { groups } => delete(args, &client, groups).await,
         }
     })
 }
@@ -77,9 +79,9 @@ pub fn named(group: &str) -> String {
 }
 
 async fn list(args: &GroupArgs, client: &Client, states: &[String]) -> anyhow::Result<ExitCode> {
-    let Groups { mut groups, refusals: refused } = client.groups(states).await?;
-    let mut refusals = Refusals::default();
-    refused.iter().for_each(|error| refusals.note(error));
+    let Groups { mut groups, rejections: refused } = client.groups(states).await?;
+    let mut rejections = RejectionCounter::default();
+    refused.iter().for_each(|error| rejections.note(error));
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     if args.cluster.json {
         output::json(&groups);
@@ -87,7 +89,7 @@ async fn list(args: &GroupArgs, client: &Client, states: &[String]) -> anyhow::R
         let rows = groups.into_iter().map(|group| [group.group, group.state, group.r#type, group.protocol]);
         output::table(["GROUP", "STATE", "TYPE", "PROTOCOL"], rows);
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 /// Returns a hint for a missing group: the closest name, or how to list all groups.
@@ -103,15 +105,15 @@ pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
 }
 
 async fn delete(args: &GroupArgs, client: &Client, groups: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
     for group in groups {
         let request = DeleteGroupsRequest { groups_names: vec![Str::from(group)] };
-        let answer = client.send(To::Group(group), &request).await?;
-        for result in &answer.results {
+        let response = client.send(To::Group(group), &request).await?;
+        for result in &response.results {
             let hint = hint(client, result.error_code, group).await;
             let message = hint.as_deref().or(result.error_message.as_deref());
-            if refusals.check(result.error_code, message, || named(group)) {
+            if rejections.check(result.error_code, message, || named(group)) {
                 deleted.push(group);
             }
         }
@@ -121,5 +123,5 @@ async fn delete(args: &GroupArgs, client: &Client, groups: &[String]) -> anyhow:
     } else {
         deleted.iter().for_each(|group| output::line(&format!("deleted {group}")));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }

@@ -4,20 +4,20 @@ use std::process::ExitCode;
 
 use chronik_client::{Client, ClientError, GroupDescription};
 
-use crate::connect::Refusals;
+use crate::connect::RejectionCounter;
 use crate::group::{hint, named};
 use crate::output;
 
 /// Prints groups.
 pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut all = Vec::new();
     for group in groups {
         match client.describe_group(group).await {
             Ok(described) => all.push(described),
             Err(ClientError::Refused { code, message, .. }) => {
                 let message = hint(client, code, group).await.or(message);
-                refusals.check(code, message.as_deref(), || named(group));
+                rejections.check(code, message.as_deref(), || named(group));
             }
             Err(error) => return Err(error.into()),
         }
@@ -27,7 +27,7 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
     } else {
         all.iter().for_each(print);
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 fn print(group: &GroupDescription) {

@@ -8,14 +8,14 @@ use chronik_base::topic_name;
 use chronik_client::{Client, MoveTo, OffsetMove, TopicPartition};
 use clap::Args;
 
-use crate::connect::Refusals;
-use crate::{names, output, timestamp, typed};
+use crate::connect::RejectionCounter;
+use crate::{arg_parsers, names, output, timestamp};
 
 /// Arguments of `chronik group reset-offsets`.
 #[derive(Args)]
-pub struct Reset {
+pub struct ResetOffsetsArgs {
     /// The group; it must have no active members
-    #[arg(value_parser = typed::group)]
+    #[arg(value_parser = arg_parsers::group)]
     group: String,
     /// A topic, or some of its partitions
     #[arg(long, value_name = "TOPIC[:PARTITION,...]", required_unless_present = "all_topics")]
@@ -24,7 +24,7 @@ pub struct Reset {
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
     #[command(flatten)]
-    target: Target,
+    target: ResetTargetArgs,
     /// Commit the new offsets; without this flag, only show them
     #[arg(long)]
     execute: bool,
@@ -32,7 +32,7 @@ pub struct Reset {
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Target {
+struct ResetTargetArgs {
     /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
@@ -40,7 +40,7 @@ struct Target {
     #[arg(long)]
     to_latest: bool,
     /// Reset to this offset
-    #[arg(long, value_name = "OFFSET", value_parser = typed::number::<i64>)]
+    #[arg(long, value_name = "OFFSET", value_parser = arg_parsers::number::<i64>)]
     to_offset: Option<i64>,
     /// Shift by this many records, backwards if negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
@@ -51,28 +51,28 @@ struct Target {
     to_datetime: Option<i64>,
 }
 
-impl Target {
-    fn place(&self) -> MoveTo {
+impl ResetTargetArgs {
+    fn position(&self) -> MoveTo {
         match *self {
-            Target { to_earliest: true, .. } => MoveTo::Earliest,
-            Target { to_offset: Some(offset), .. } => MoveTo::Offset(offset),
-            Target { shift_by: Some(by), .. } => MoveTo::Shift(by),
-            Target { to_datetime: Some(time), .. } => MoveTo::Time(time),
+            ResetTargetArgs { to_earliest: true, .. } => MoveTo::Earliest,
+            ResetTargetArgs { to_offset: Some(offset), .. } => MoveTo::Offset(offset),
+            ResetTargetArgs { shift_by: Some(by), .. } => MoveTo::Shift(by),
+            ResetTargetArgs { to_datetime: Some(time), .. } => MoveTo::Time(time),
             // Exactly one target is always given.
-            Target { .. } => MoveTo::Latest,
+            ResetTargetArgs { .. } => MoveTo::Latest,
         }
     }
 }
 
 /// Runs the command.
-pub async fn run(is_json: bool, client: &Client, reset: &Reset) -> anyhow::Result<ExitCode> {
+pub async fn run(is_json: bool, client: &Client, reset: &ResetOffsetsArgs) -> anyhow::Result<ExitCode> {
     let committed = client.committed_offsets(&reset.group).await?;
     let partitions = partitions(client, reset, &committed).await?;
-    let moves = client.plan_moves(&partitions, &committed, reset.target.place()).await?;
-    let mut refusals = Refusals::default();
+    let moves = client.plan_moves(&partitions, &committed, reset.target.position()).await?;
+    let mut rejections = RejectionCounter::default();
     if reset.execute {
         let refused = client.commit_offsets(&reset.group, moves.iter().map(OffsetMove::commit)).await?;
-        refused.iter().for_each(|error| refusals.note(error));
+        refused.iter().for_each(|error| rejections.note(error));
     }
     if is_json {
         output::json(&moves);
@@ -86,12 +86,12 @@ pub async fn run(is_json: bool, client: &Client, reset: &Reset) -> anyhow::Resul
             output::line("nothing was committed; add --execute to commit these offsets");
         }
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 async fn partitions(
     client: &Client,
-    reset: &Reset,
+    reset: &ResetOffsetsArgs,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> anyhow::Result<Vec<TopicPartition>> {
     if reset.all_topics {

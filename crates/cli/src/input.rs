@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use chronik_base::text::{self, Encoding, TextError};
+use chronik_base::text::{self, TextEncoding, TextError};
 
 /// The maximum line length in bytes: 512 MiB, several times the largest request that a broker accepts.
 const LINE_BYTES_MAX: usize = 512 << 20;
@@ -13,7 +13,7 @@ const READ_BYTES: usize = 64 << 10;
 
 /// A line without its line ending.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct InputLine {
     /// The line number, starting at 1.
     pub number: u64,
     /// The text, converted to UTF-8 if the input has a byte-order mark, otherwise the raw bytes.
@@ -56,7 +56,7 @@ pub struct Lines<R> {
     reader: BufReader<R>,
     /// Strip only `\n`, and do not decode.
     is_raw: bool,
-    encoding: Encoding,
+    encoding: TextEncoding,
     number: u64,
 }
 
@@ -64,14 +64,14 @@ impl<R: Read> Lines<R> {
     /// Creates a reader. Does not read yet.
     pub fn new(reader: R, is_raw: bool) -> Self {
         let reader = BufReader::with_capacity(READ_BYTES, reader);
-        Self { reader, is_raw, encoding: Encoding::Utf8, number: 0 }
+        Self { reader, is_raw, encoding: TextEncoding::Utf8, number: 0 }
     }
 
     /// Returns the next line, or `None` at the end of the input.
     ///
     /// # Errors
     /// The input cannot be read. No more lines follow.
-    pub fn read(&mut self) -> Result<Option<Line>, InputError> {
+    pub fn read(&mut self) -> Result<Option<InputLine>, InputError> {
         let mut bytes = Vec::new();
         self.read_whole(&mut bytes)?;
         if bytes.is_empty() {
@@ -85,11 +85,11 @@ impl<R: Read> Lines<R> {
         }
         if self.is_raw {
             bytes.truncate(bytes.len() - usize::from(ends));
-            return Ok(Some(Line { number, bytes }));
+            return Ok(Some(InputLine { number, bytes }));
         }
         let wrong = |source| InputError::Text { line: number, source };
-        if number == 1 && self.encoding == Encoding::Utf8 {
-            if let Some(encoding) = Encoding::unmarked(&bytes) {
+        if number == 1 && self.encoding == TextEncoding::Utf8 {
+            if let Some(encoding) = TextEncoding::unmarked(&bytes) {
                 return Err(wrong(TextError::Unmarked(encoding)));
             }
             let returns = bytes.iter().filter(|byte| **byte == b'\r').count();
@@ -102,7 +102,7 @@ impl<R: Read> Lines<R> {
         if bare.len() < bytes.len() {
             bytes = bare.to_vec();
         }
-        Ok(Some(Line { number, bytes }))
+        Ok(Some(InputLine { number, bytes }))
     }
 
     /// Returns true if some of the next line is already buffered, so that it is available without waiting.
@@ -117,13 +117,13 @@ impl<R: Read> Lines<R> {
             let room = LINE_BYTES_MAX.saturating_sub(before) as u64;
             self.reader.by_ref().take(room).read_until(b'\n', bytes)?;
             if self.number == 0 && before == 0 && !self.is_raw {
-                self.encoding = Encoding::of(bytes).0;
+                self.encoding = TextEncoding::of(bytes).0;
             }
             let is_whole = match self.encoding {
-                Encoding::Utf8 => true,
-                Encoding::Utf16Be => bytes.len().is_multiple_of(2) && bytes.ends_with(&[0, b'\n']),
+                TextEncoding::Utf8 => true,
+                TextEncoding::Utf16Be => bytes.len().is_multiple_of(2) && bytes.ends_with(&[0, b'\n']),
                 // An odd number of bytes ends with the low byte of a code unit.
-                Encoding::Utf16Le => {
+                TextEncoding::Utf16Le => {
                     !bytes.len().is_multiple_of(2) && {
                         self.reader.by_ref().take(1).read_to_end(bytes)?;
                         bytes.ends_with(&[b'\n', 0])

@@ -1,6 +1,7 @@
 //! The `chronik` binary: starts a node, shows its settings, and administers any Kafka cluster.
 
 mod acl;
+mod arg_parsers;
 mod cluster;
 mod completions;
 mod config;
@@ -13,10 +14,10 @@ mod group_reset;
 mod home;
 mod input;
 mod log;
-mod moving;
 mod names;
 mod output;
 mod produce;
+mod reassignment;
 mod schema;
 mod search;
 mod setting_flags;
@@ -27,7 +28,6 @@ mod topic;
 mod topic_describe;
 mod topic_reassign;
 mod transaction;
-mod typed;
 mod user;
 
 use std::process::ExitCode;
@@ -40,7 +40,7 @@ use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcomman
 #[command(name = "chronik", version, after_help = EXAMPLES, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
-    action: Action,
+    action: TopLevelCommand,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -56,7 +56,7 @@ const EXAMPLES: &str = "Examples:
   chronik config                                     show every setting's value and source";
 
 #[derive(Subcommand)]
-enum Action {
+enum TopLevelCommand {
     /// Run a broker
     #[command(after_help = standalone::STANDALONE, after_long_help = standalone::STANDALONE_LONG)]
     Standalone(SettingArgs),
@@ -110,21 +110,21 @@ fn main() -> ExitCode {
     };
     let Some((_, action_matches)) = matches.remove_subcommand() else { return ExitCode::from(2) };
     match cli.action {
-        Action::Standalone(args) => standalone::run(Mode::Standalone, &args, &action_matches),
-        Action::RaftCluster(args) => standalone::run(Mode::RaftCluster, &args, &action_matches),
-        Action::Topic(args) => topic::run(&args),
-        Action::Cluster(args) => cluster::run(&args),
-        Action::Group(args) => group::run(&args),
-        Action::Transaction(args) => transaction::run(&args),
-        Action::User(args) => user::run(&args),
-        Action::Acl(args) => acl::run(&args),
-        Action::Tls(args) => tls::run(&args),
-        Action::Produce(args) => produce::run(&args),
-        Action::Consume(args) => consume::run(&args),
-        Action::Search(args) => search::run(&args),
-        Action::Log(args) => log::run(&args),
-        Action::Config(args) => config::run(&args, &action_matches),
-        Action::Completions(args) => completions::run(&args),
+        TopLevelCommand::Standalone(args) => standalone::run(Mode::Standalone, &args, &action_matches),
+        TopLevelCommand::RaftCluster(args) => standalone::run(Mode::RaftCluster, &args, &action_matches),
+        TopLevelCommand::Topic(args) => topic::run(&args),
+        TopLevelCommand::Cluster(args) => cluster::run(&args),
+        TopLevelCommand::Group(args) => group::run(&args),
+        TopLevelCommand::Transaction(args) => transaction::run(&args),
+        TopLevelCommand::User(args) => user::run(&args),
+        TopLevelCommand::Acl(args) => acl::run(&args),
+        TopLevelCommand::Tls(args) => tls::run(&args),
+        TopLevelCommand::Produce(args) => produce::run(&args),
+        TopLevelCommand::Consume(args) => consume::run(&args),
+        TopLevelCommand::Search(args) => search::run(&args),
+        TopLevelCommand::Log(args) => log::run(&args),
+        TopLevelCommand::Config(args) => config::run(&args, &action_matches),
+        TopLevelCommand::Completions(args) => completions::run(&args),
     }
 }
 

@@ -4,15 +4,15 @@ use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, TopicMetadata};
 use chronik_config::nearest;
 
-use crate::connect::Refusals;
+use crate::connect::RejectionCounter;
 
 /// Returns a hint for a missing topic: the closest name, or how to list all topics.
 pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
     if code != ErrorCode::UnknownTopicOrPartition.code() {
         return None;
     }
-    let answer = client.metadata(None, false).await.ok()?;
-    let names = answer.topics.iter().filter_map(|topic| topic.name.as_deref());
+    let response = client.metadata(None, false).await.ok()?;
+    let names = response.topics.iter().filter_map(|topic| topic.name.as_deref());
     Some(match nearest(name, names.filter(|other| *other != name)) {
         Some(near) => format!("the topic does not exist; did you mean {near}?"),
         None => "the topic does not exist; `chronik topic list` shows all topics".to_owned(),
@@ -55,13 +55,13 @@ pub async fn note(
     client: &Client,
     outcome: Result<(), ClientError>,
     name: &str,
-    refusals: &mut Refusals,
+    rejections: &mut RejectionCounter,
 ) -> Result<bool, ClientError> {
     match outcome {
         Ok(()) => Ok(true),
         Err(ClientError::Refused { code, message, .. }) => {
             let message = hint(client, code, name).await.or(message);
-            Ok(refusals.check(code, message.as_deref(), || format!("topic {name}")))
+            Ok(rejections.check(code, message.as_deref(), || format!("topic {name}")))
         }
         Err(error) => Err(error),
     }

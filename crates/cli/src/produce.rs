@@ -13,12 +13,12 @@ use clap::Args;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use crate::arg_parsers::{self, Separator};
 use crate::connect::{self, ConnectArgs};
-use crate::input::{InputError, Line, Lines};
+use crate::input::{InputError, InputLine, Lines};
 use crate::schema::SchemaArgs;
-use crate::typed::{self, Separator};
 use crate::{names, output};
-use batches::Batches;
+use batches::RecordAccumulator;
 
 const EXAMPLES: &str = "Each line of standard input, without its line ending, becomes a record value. Windows files are decoded: \\r\\n ends
 a line, a byte-order mark is stripped, and UTF-16 is converted to UTF-8; --raw sends the bytes unchanged.
@@ -52,17 +52,17 @@ pub struct ProduceArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     /// The partition [default: by key, or round-robin for records without a key]
-    #[arg(long, short, value_name = "N", value_parser = typed::number::<i32>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<i32>)]
     partition: Option<i32>,
     /// The key of every record
     #[arg(long, short, conflicts_with = "key_separator", group = "keys")]
     key: Option<String>,
     /// Separator between key and value, with the escapes \t, \xNN and \\; a line without it is sent without a key, with
     /// a warning
-    #[arg(long, value_name = "TEXT", value_parser = typed::separator, group = "keys")]
+    #[arg(long, value_name = "TEXT", value_parser = arg_parsers::separator, group = "keys")]
     key_separator: Option<Separator>,
     /// A header to add to every record
-    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = typed::header)]
+    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = arg_parsers::header)]
     header: Vec<(String, String)>,
     /// Send an empty line, or an empty value after a key, as a tombstone (a null value)
     #[arg(long)]
@@ -101,7 +101,7 @@ impl ProduceArgs {
 }
 
 #[derive(Serialize)]
-struct Sent {
+struct ProduceSummary {
     topic: String,
     records: u64,
     /// The offset after the last record, by partition.
@@ -112,7 +112,8 @@ struct Sent {
 pub fn run(args: &ProduceArgs) -> ExitCode {
     connect::run(async {
         let client = args.cluster.connect().await?;
-        let mut sent = Sent { topic: args.topic.clone(), records: 0, next_offsets: BTreeMap::new() };
+        let mut sent =
+            ProduceSummary { topic: args.topic.clone(), records: 0, next_offsets: BTreeMap::new() };
         let outcome = produce(args, &client, &mut sent).await;
         if args.cluster.json {
             output::json(&sent);
@@ -128,7 +129,7 @@ pub fn run(args: &ProduceArgs) -> ExitCode {
     })
 }
 
-async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow::Result<()> {
+async fn produce(args: &ProduceArgs, client: &Client, sent: &mut ProduceSummary) -> anyhow::Result<()> {
     let topic = names::topic(client, &args.topic, true).await?;
     let partitions: Vec<i32> = topic.partitions.keys().copied().collect();
     if let Some(partition) = args.partition.filter(|partition| !partitions.contains(partition)) {
@@ -136,9 +137,9 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
         bail!("topic {} has no partition {partition}: its partitions are 0 to {last}", args.topic);
     }
     let schemas = args.schema.writer(&args.cluster, &args.topic).await?;
-    let mut batches = Batches::new(args, client, partitions).await?;
+    let mut batches = RecordAccumulator::new(args, client, partitions).await?;
     let mut lines = read_lines(args.raw)?;
-    let (mut without_key, mut is_told) = (0, args.raw);
+    let (mut without_key, mut has_warned) = (0, args.raw);
     while let Some(portion) = lines.recv().await {
         let portion = match portion {
             Ok(portion) => portion,
@@ -154,8 +155,8 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
             if is_blank && schemas.has_value_schema() {
                 continue;
             }
-            if !is_told && std::str::from_utf8(&line.bytes).is_err() {
-                is_told = true;
+            if !has_warned && std::str::from_utf8(&line.bytes).is_err() {
+                has_warned = true;
                 output::warning(&format!(
                     "line {} is not UTF-8 and is sent unchanged; if this is Windows text, convert it \
                      first, for example with `iconv -f CP1252 -t UTF-8`",
@@ -168,7 +169,7 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
             };
             if key.is_none() && args.key_separator.is_some() {
                 without_key += 1;
-                tell_without_key(line.number, without_key);
+                warn_without_key(line.number, without_key);
             }
             let is_tombstone = args.null_when_empty && value.is_empty();
             match schemas.write(key, value, is_tombstone) {
@@ -191,17 +192,17 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
     Ok(())
 }
 
-fn tell_without_key(line: u64, count: u64) {
+fn warn_without_key(line: u64, count: u64) {
     if count <= WITHOUT_KEY_NAMED {
         output::warning(&format!("line {line} has no separator (--key-separator) and is sent without a key"));
     }
 }
 
-type Portion = Result<Vec<Line>, InputError>;
+type LineChunk = Result<Vec<InputLine>, InputError>;
 
 /// Reads lines on a separate thread, because a task cannot block on standard input. Each chunk holds the lines that are
 /// available without waiting.
-fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<Portion>> {
+fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<LineChunk>> {
     let (portions, receiver) = mpsc::channel(PORTIONS_AHEAD);
     let read = move || {
         let mut lines = Lines::new(std::io::stdin().lock(), is_raw);

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::connect::{self, ConnectArgs};
-use crate::{names, output, timestamp, typed};
+use crate::{arg_parsers, names, output, timestamp};
 
 const EXAMPLES: &str = "The topic needs search.enabled=true (`chronik topic create --search`, or `chronik topic alter TOPIC --set search.enabled=true`).
 The newest records come first; with --follow, existing records come in order, then new records as they are indexed.
@@ -36,7 +36,7 @@ Examples:
 /// Records per request.
 const PAGE: u64 = 500;
 /// The setting that limits the response size, as named in a response's problems.
-const ANSWER_BYTES: &str = "search.answer.max.bytes";
+const RESPONSE_BYTES_SETTING: &str = "search.answer.max.bytes";
 /// The polling interval for new records.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 
@@ -62,13 +62,13 @@ pub struct SearchArgs {
     #[arg(long, value_enum, default_value_t = Order::Newest, conflicts_with = "follow")]
     sort: Order,
     /// Maximum number of records [default: 20, or unlimited with --follow]
-    #[arg(long, short = 'n', value_name = "N", value_parser = typed::number::<u64>)]
+    #[arg(long, short = 'n', value_name = "N", value_parser = arg_parsers::number::<u64>)]
     max: Option<u64>,
     /// Keep printing new records as they are indexed
     #[arg(long, short, conflicts_with_all = ["histogram", "terms"])]
     follow: bool,
     /// Only this partition
-    #[arg(long, short, value_name = "N", value_parser = typed::number::<u32>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<u32>)]
     partition: Option<u32>,
     /// Print each record's position and key before its value
     #[arg(long)]
@@ -144,7 +144,7 @@ fn step(text: &str) -> Result<String, String> {
 
 /// A search response.
 #[derive(Deserialize)]
-struct Answer {
+struct SearchPage {
     /// Kept as text, because a [`Value`] loses precision on long numbers.
     #[serde(default)]
     hits: Vec<Box<RawValue>>,
@@ -153,13 +153,13 @@ struct Answer {
 }
 
 /// Sends the request to the first server that responds.
-async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<Answer> {
+async fn send_search(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<SearchPage> {
     let path = format!("/v1/search/{}", args.topic);
     let security = args.cluster.security()?;
     let mut problem = None;
     for server in args.cluster.servers()? {
-        match post_json::<Answer>(&security, &server, &path, request, args.cluster.timeout()).await {
-            Ok(answer) => return Ok(answer),
+        match post_json::<SearchPage>(&security, &server, &path, request, args.cluster.timeout()).await {
+            Ok(response) => return Ok(response),
             Err(HttpError::NotFound { .. }) => {
                 // A misspelled topic name is the most likely cause.
                 if let Ok(client) = args.cluster.connect().await {
@@ -181,25 +181,25 @@ async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<
 
 /// Sends a follow-up request. A restarting node is soon back, so this retries until the timeout has passed since the
 /// last response.
-async fn ask_on(
+async fn send_with_retry(
     args: &SearchArgs,
     request: &Map<String, Value>,
-    answered_at: &mut Option<Instant>,
-) -> anyhow::Result<Answer> {
+    last_response_at: &mut Option<Instant>,
+) -> anyhow::Result<SearchPage> {
     loop {
-        let answer = ask(args, request).await;
-        let has_time = answered_at.is_some_and(|at| at.elapsed() < args.cluster.timeout());
-        if has_time && answer.as_ref().is_err_and(is_cut_off) {
+        let response = send_search(args, request).await;
+        let has_time = last_response_at.is_some_and(|at| at.elapsed() < args.cluster.timeout());
+        if has_time && response.as_ref().is_err_and(is_unreachable) {
             tokio::time::sleep(FOLLOW_EVERY).await;
             continue;
         }
-        *answered_at = Some(Instant::now());
-        return answer;
+        *last_response_at = Some(Instant::now());
+        return response;
     }
 }
 
 /// Returns whether no node was reachable, or a node disconnected before responding or is not ready yet.
-fn is_cut_off(error: &anyhow::Error) -> bool {
+fn is_unreachable(error: &anyhow::Error) -> bool {
     use HttpError::{NotHttp, Refused, Unreachable, Unreadable};
     matches!(
         error.downcast_ref::<HttpError>(),
@@ -207,7 +207,7 @@ fn is_cut_off(error: &anyhow::Error) -> bool {
     )
 }
 
-async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Result<()> {
+async fn search(args: &SearchArgs, reported: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let mut request = request(args);
     let sort = match args.sort {
         Order::Newest => "newest",
@@ -225,18 +225,18 @@ async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
     let mut is_first = true;
     loop {
         request.insert("limit".to_owned(), json!(left.min(PAGE)));
-        let answer = ask(args, &request).await?;
-        tell_problems(&answer, told);
-        let shown = show(args, &answer)?;
+        let response = send_search(args, &request).await?;
+        print_problems(&response, reported);
+        let shown = show(args, &response)?;
         if is_first {
-            show_counts(args, &answer);
+            show_counts(args, &response);
             // Aggregate only once; later pages contain only records.
             request.remove("histogram");
             request.remove("terms");
             is_first = false;
         }
         left = left.saturating_sub(shown.unwrap_or(left));
-        match answer.rest.get("next") {
+        match response.rest.get("next") {
             Some(next) if !next.is_null() && left > 0 => {
                 request.insert("cursor".to_owned(), next.clone());
             }
@@ -246,18 +246,18 @@ async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
 }
 
 /// Searches each partition from its previous position up to the end of its index.
-async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Result<()> {
+async fn follow(args: &SearchArgs, reported: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let mut left = args.max.unwrap_or(u64::MAX);
     let mut positions: BTreeMap<u64, i64> = BTreeMap::new();
-    let mut answered_at = None;
+    let mut last_response_at = None;
     while left > 0 {
         let mut look = request(args);
         look.insert("limit".to_owned(), json!(0));
         look.insert("q".to_owned(), json!(""));
-        let answer = ask_on(args, &look, &mut answered_at).await?;
-        tell_problems(&answer, told);
+        let response = send_with_retry(args, &look, &mut last_response_at).await?;
+        print_problems(&response, reported);
         let mut came = false;
-        for index in answer.rest.get("index").and_then(Value::as_array).into_iter().flatten() {
+        for index in response.rest.get("index").and_then(Value::as_array).into_iter().flatten() {
             let number = |name: &str| index.get(name).and_then(Value::as_i64).unwrap_or(0);
             let partition = u64::try_from(number("partition")).unwrap_or(0);
             let (from, to) = (positions.get(&partition).copied().unwrap_or(0), number("indexed_to"));
@@ -272,16 +272,16 @@ async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
             one.insert("sort".to_owned(), json!("oldest"));
             let is_searched = loop {
                 one.insert("limit".to_owned(), json!(left.min(PAGE)));
-                let answer = ask_on(args, &one, &mut answered_at).await?;
-                tell_problems(&answer, told);
-                let Some(shown) = show(args, &answer)? else { return Ok(()) };
+                let response = send_with_retry(args, &one, &mut last_response_at).await?;
+                print_problems(&response, reported);
+                let Some(shown) = show(args, &response)? else { return Ok(()) };
                 left = left.saturating_sub(shown);
-                match answer.rest.get("next") {
+                match response.rest.get("next") {
                     Some(next) if !next.is_null() && left > 0 => {
                         one.insert("cursor".to_owned(), next.clone());
                     }
                     _ => {
-                        break answer
+                        break response
                             .rest
                             .get("index")
                             .and_then(Value::as_array)
@@ -304,21 +304,21 @@ async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
 }
 
 /// Prints each problem once. A size-limited response is not a problem if the next one continues it.
-fn tell_problems(answer: &Answer, told: &mut BTreeSet<String>) {
-    let goes_on = answer.rest.get("next").is_some_and(|next| !next.is_null());
-    for problem in answer.rest.get("problems").and_then(Value::as_array).into_iter().flatten() {
+fn print_problems(response: &SearchPage, reported: &mut BTreeSet<String>) {
+    let goes_on = response.rest.get("next").is_some_and(|next| !next.is_null());
+    for problem in response.rest.get("problems").and_then(Value::as_array).into_iter().flatten() {
         let problem = problem.as_str().unwrap_or_default();
-        if !(goes_on && problem.contains(ANSWER_BYTES)) && told.insert(problem.to_owned()) {
+        if !(goes_on && problem.contains(RESPONSE_BYTES_SETTING)) && reported.insert(problem.to_owned()) {
             output::error(problem);
         }
     }
 }
 
 /// Prints hits. Returns their number, or `None` if the output is no longer read.
-fn show(args: &SearchArgs, answer: &Answer) -> std::io::Result<Option<u64>> {
+fn show(args: &SearchArgs, response: &SearchPage) -> std::io::Result<Option<u64>> {
     let mut out = std::io::stdout().lock();
     let mut shown = 0;
-    for hit in &answer.hits {
+    for hit in &response.hits {
         shown += 1;
         let written = match args.cluster.json {
             true => writeln!(out, "{hit}"),
@@ -346,13 +346,13 @@ fn line(with_keys: bool, hit: &RawValue) -> String {
     }
 }
 
-fn show_counts(args: &SearchArgs, answer: &Answer) {
+fn show_counts(args: &SearchArgs, response: &SearchPage) {
     let wanted = args.histogram.is_some() || !args.terms.is_empty();
     if !wanted {
         return;
     }
     if args.cluster.json {
-        let part = |name: &str| answer.rest.get(name).cloned().unwrap_or(Value::Null);
+        let part = |name: &str| response.rest.get(name).cloned().unwrap_or(Value::Null);
         let counts = json!({
             "count": part("count"), "histogram": part("histogram"), "terms": part("terms"), "partial": part("partial"),
         });
@@ -363,32 +363,32 @@ fn show_counts(args: &SearchArgs, answer: &Answer) {
         Some(other) => other.to_string(),
         None => String::new(),
     };
-    if let Some(buckets) = answer.rest.get("histogram").and_then(Value::as_array) {
+    if let Some(buckets) = response.rest.get("histogram").and_then(Value::as_array) {
         let row = |bucket: &Value| [text(bucket.get("timestamp")), text(bucket.get("count"))];
         output::table(["TIMESTAMP", "RECORDS"], buckets.iter().map(row));
     }
-    for (field, terms) in answer.rest.get("terms").and_then(Value::as_object).into_iter().flatten() {
+    for (field, terms) in response.rest.get("terms").and_then(Value::as_object).into_iter().flatten() {
         let values = terms.get("values").and_then(Value::as_array).cloned().unwrap_or_default();
         let row = |bucket: &Value| [text(bucket.get("value")), text(bucket.get("count"))];
         let others = terms.get("others").and_then(Value::as_u64).unwrap_or(0);
         let rest = (others > 0).then(|| ["(others)".to_owned(), others.to_string()]);
         output::table([field.as_str(), "RECORDS"], values.iter().map(row).chain(rest));
     }
-    output::line(&format!("{} records", text(answer.rest.get("count"))));
+    output::line(&format!("{} records", text(response.rest.get("count"))));
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Answer, line, step, time};
+    use super::{SearchPage, line, step, time};
 
     #[test]
     fn hits_are_shown_as_they_came() {
-        let answer = r#"{"count":2,"hits":[{"partition":0,"offset":7,"key":null,"value":{"n":18446744073709551616}},
+        let response = r#"{"count":2,"hits":[{"partition":0,"offset":7,"key":null,"value":{"n":18446744073709551616}},
             {"partition":1,"offset":8,"key":"k","value":"a \"text\""}],"next":null}"#;
-        let answer: Answer = serde_json::from_str(answer).unwrap();
-        let lines: Vec<String> = answer.hits.iter().map(|hit| line(true, hit)).collect();
+        let response: SearchPage = serde_json::from_str(response).unwrap();
+        let lines: Vec<String> = response.hits.iter().map(|hit| line(true, hit)).collect();
         assert_eq!(lines, ["0-7\t\t{\"n\":18446744073709551616}", "1-8\tk\ta \"text\""]);
-        assert_eq!((answer.rest["count"].as_u64(), answer.rest["next"].is_null()), (Some(2), true));
+        assert_eq!((response.rest["count"].as_u64(), response.rest["next"].is_null()), (Some(2), true));
     }
 
     #[test]

@@ -64,7 +64,7 @@ fn value_name(setting: &Setting) -> &'static str {
 
 /// An error loading the settings.
 #[derive(Debug, thiserror::Error)]
-pub enum LoadError {
+pub enum SettingsLoadError {
     /// The file cannot be read.
     #[error("failed to read the configuration file {path}: {source}")]
     File {
@@ -84,7 +84,11 @@ pub enum LoadError {
 /// Loads the settings from flags, environment and file.
 ///
 /// If a mode is given, the settings must be valid for it.
-pub fn load(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result<Settings, LoadError> {
+pub fn load(
+    mode: Option<Mode>,
+    args: &SettingArgs,
+    matches: &ArgMatches,
+) -> Result<Settings, SettingsLoadError> {
     let flags = settings()
         .iter()
         .filter(|setting| setting.has_flag())
@@ -96,15 +100,15 @@ pub fn load(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Res
         if name.starts_with(VARIABLE_PREFIX) {
             match value.into_string() {
                 Ok(value) => environment.push((name, value)),
-                Err(_) => return Err(LoadError::Variable(name)),
+                Err(_) => return Err(SettingsLoadError::Variable(name)),
             }
         }
     }
     // Compose files pass an empty variable for a value that is not set.
     let file = match args.config.as_ref().filter(|path| !path.is_empty()) {
         Some(path) => {
-            let text =
-                input::read_text(path).map_err(|source| LoadError::File { path: path.clone(), source })?;
+            let text = input::read_text(path)
+                .map_err(|source| SettingsLoadError::File { path: path.clone(), source })?;
             Some((path.clone(), text))
         }
         None => None,

@@ -103,7 +103,7 @@ const BLOCKING_THREADS_MAX: usize = 64;
 
 /// The JSON line that `--ephemeral` prints when the node is ready.
 #[derive(Serialize)]
-struct Serving {
+struct ReadyLine {
     bootstrap: String,
     pid: u32,
 }
@@ -188,14 +188,14 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
             },
         };
         if is_first && config.ephemeral && reason.is_none() {
-            say_where(&node);
+            print_ready_line(&node);
         }
         if let Some(reason) = reason {
             break (node, reason);
         }
         tokio::select! {
             reason = signals.next() => break (node, reason),
-            restart = node.restart_wanted() => restart?,
+            restart = node.restart_requested() => restart?,
         }
         kept = Some(node.stop_to_restart().await);
     };
@@ -212,7 +212,7 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
     }
 }
 
-fn say_where(node: &RunningNode) {
+fn print_ready_line(node: &RunningNode) {
     let mut address = node.address();
     match address.ip() {
         // Clients cannot connect to the wildcard address.
@@ -220,7 +220,7 @@ fn say_where(node: &RunningNode) {
         IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
         _ => {}
     }
-    let serving = Serving { bootstrap: address.to_string(), pid: std::process::id() };
+    let serving = ReadyLine { bootstrap: address.to_string(), pid: std::process::id() };
     let mut stdout = std::io::stdout().lock();
     // If this fails, nothing is reading the output.
     let _ = serde_json::to_writer(&mut stdout, &serving);

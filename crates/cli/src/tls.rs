@@ -19,11 +19,11 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub struct TlsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: TlsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TlsCommand {
     /// Generate a CA, a node certificate and a client certificate, valid for one year
     Dev {
         /// The output directory
@@ -37,7 +37,7 @@ enum Action {
 
 /// Runs the command.
 pub fn run(args: &TlsArgs) -> ExitCode {
-    let Action::Dev { out, names } = &args.action;
+    let TlsCommand::Dev { out, names } = &args.action;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     match make_dev_certificates(Path::new(out), names, i64::try_from(now).unwrap_or(i64::MAX)) {
         Ok(files) => {

@@ -7,11 +7,11 @@ use chronik_client::{Client, ClientError, NewTopic};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::connect::{self, ConnectArgs, Refusals};
+use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::elect::{self, ElectArgs};
 use crate::topic_describe;
 use crate::topic_reassign::{self, ReassignArgs};
-use crate::{names, output, typed};
+use crate::{arg_parsers, names, output};
 
 const EXAMPLES: &str = "Examples:
   chronik topic create orders --partitions 6 --config retention.ms=604800000
@@ -32,13 +32,13 @@ pub struct TopicArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: TopicCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TopicCommand {
     /// Create topics
-    Create(Create),
+    Create(CreateTopicArgs),
     /// List topics
     List {
         /// Include internal topics
@@ -52,7 +52,7 @@ enum Action {
         names: Vec<String>,
     },
     /// Add partitions, set and unset configs
-    Alter(Alter),
+    Alter(AlterTopicArgs),
     /// Start, cancel or watch a partition reassignment
     Reassign(ReassignArgs),
     /// Run a preferred leader election, or an unclean election for partitions without a leader
@@ -75,18 +75,18 @@ enum Action {
 }
 
 #[derive(Args)]
-struct Create {
+struct CreateTopicArgs {
     /// Topics
     #[arg(required = true, value_parser = topic_name)]
     names: Vec<String>,
     /// Number of partitions [default: the broker's default]
-    #[arg(long, short, value_name = "N", value_parser = typed::positive::<i32>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::positive::<i32>)]
     partitions: Option<i32>,
     /// Replication factor [default: the broker's default]
-    #[arg(long, short, value_name = "N", value_parser = typed::positive::<i16>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::positive::<i16>)]
     replication_factor: Option<i16>,
     /// A topic config; sizes and durations may have a unit (retention.ms=7d)
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = typed::topic_config)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = arg_parsers::topic_config)]
     config: Vec<(String, String)>,
     /// Index the topic's records for search (search.enabled=true)
     #[arg(long)]
@@ -100,15 +100,15 @@ struct Create {
 }
 
 #[derive(Args)]
-struct Alter {
+struct AlterTopicArgs {
     /// The topic
     #[arg(value_parser = topic_name)]
     name: String,
     /// The new number of partitions; it cannot be decreased
-    #[arg(long, short, value_name = "N", value_parser = typed::positive::<i32>)]
+    #[arg(long, short, value_name = "N", value_parser = arg_parsers::positive::<i32>)]
     partitions: Option<i32>,
     /// Set a config; sizes and durations may have a unit (segment.bytes=64MiB)
-    #[arg(long, value_name = "NAME=VALUE", value_parser = typed::topic_config)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = arg_parsers::topic_config)]
     set: Vec<(String, String)>,
     /// Reset a config to the broker's default
     #[arg(long, value_name = "NAME")]
@@ -119,39 +119,39 @@ struct Alter {
 pub fn run(args: &TopicArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            Action::Create(_) | Action::List { .. } | Action::Describe { .. } => {
+            TopicCommand::Create(_) | TopicCommand::List { .. } | TopicCommand::Describe { .. } => {
                 args.cluster.connect().await?
             }
             _ => args.cluster.connect_to_change().await?,
         };
         match &args.action {
-            Action::Create(create) => self::create(args, &client, create).await,
-            Action::List { internal } => list(args, &client, *internal).await,
-            Action::Describe { names } => topic_describe::run(&args.cluster, &client, names).await,
-            Action::Reassign(reassign) => topic_reassign::run(&args.cluster, &client, reassign).await,
-            Action::Elect(elect) => elect::run(&args.cluster, &client, elect).await,
-            Action::Alter(alter) => self::alter(args, &client, alter).await,
-            Action::Empty { names } => empty(args, &client, names).await,
-            Action::Delete { names, if_exists } => delete(args, &client, names, *if_exists).await,
+            TopicCommand::Create(create) => self::create(args, &client, create).await,
+            TopicCommand::List { internal } => list(args, &client, *internal).await,
+            TopicCommand::Describe { names } => topic_describe::run(&args.cluster, &client, names).await,
+            TopicCommand::Reassign(reassign) => topic_reassign::run(&args.cluster, &client, reassign).await,
+            TopicCommand::Elect(elect) => elect::run(&args.cluster, &client, elect).await,
+            TopicCommand::Alter(alter) => self::alter(args, &client, alter).await,
+            TopicCommand::Empty { names } => empty(args, &client, names).await,
+            TopicCommand::Delete { names, if_exists } => delete(args, &client, names, *if_exists).await,
         }
     })
 }
 
 #[derive(Serialize)]
-struct Done<'a> {
+struct TopicChangeOutput<'a> {
     topic: &'a str,
     done: &'static str,
 }
 
-fn say<'a>(args: &TopicArgs, done: &'static str, topics: impl Iterator<Item = &'a str>) {
+fn print_done<'a>(args: &TopicArgs, done: &'static str, topics: impl Iterator<Item = &'a str>) {
     if args.cluster.json {
-        output::json(&topics.map(|topic| Done { topic, done }).collect::<Vec<_>>());
+        output::json(&topics.map(|topic| TopicChangeOutput { topic, done }).collect::<Vec<_>>());
     } else {
         topics.for_each(|topic| output::line(&format!("{done} {topic}")));
     }
 }
 
-async fn create(args: &TopicArgs, client: &Client, create: &Create) -> anyhow::Result<ExitCode> {
+async fn create(args: &TopicArgs, client: &Client, create: &CreateTopicArgs) -> anyhow::Result<ExitCode> {
     let searchable = ("search.enabled".to_owned(), "true".to_owned());
     let topic = |name: &String| NewTopic {
         name: name.clone(),
@@ -161,22 +161,22 @@ async fn create(args: &TopicArgs, client: &Client, create: &Create) -> anyhow::R
         ..NewTopic::default()
     };
     let topics: Vec<NewTopic> = create.names.iter().map(topic).collect();
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut created = Vec::new();
     for (name, outcome) in client.create_topics(&topics, create.validate_only).await? {
         match outcome {
             Ok(()) => created.push(name),
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && create.if_not_exists => {}
-            Err(error) => refusals.note(&error),
+            Err(error) => rejections.note(&error),
         }
     }
     let done = if create.validate_only { "could create" } else { "created" };
-    say(args, done, created.iter().map(String::as_str));
-    Ok(refusals.exit_code())
+    print_done(args, done, created.iter().map(String::as_str));
+    Ok(rejections.exit_code())
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct TopicRow {
     name: String,
     partitions: usize,
     replication_factor: usize,
@@ -184,12 +184,12 @@ struct Listed {
 }
 
 async fn list(args: &TopicArgs, client: &Client, internal: bool) -> anyhow::Result<ExitCode> {
-    let answer = client.metadata(None, false).await?;
-    let mut topics: Vec<Listed> = answer
+    let response = client.metadata(None, false).await?;
+    let mut topics: Vec<TopicRow> = response
         .topics
         .iter()
         .filter(|topic| internal || !topic.is_internal)
-        .map(|topic| Listed {
+        .map(|topic| TopicRow {
             name: topic.name.as_deref().unwrap_or_default().to_owned(),
             partitions: topic.partitions.len(),
             replication_factor: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
@@ -208,40 +208,40 @@ async fn list(args: &TopicArgs, client: &Client, internal: bool) -> anyhow::Resu
     Ok(ExitCode::SUCCESS)
 }
 
-async fn alter(args: &TopicArgs, client: &Client, alter: &Alter) -> anyhow::Result<ExitCode> {
+async fn alter(args: &TopicArgs, client: &Client, alter: &AlterTopicArgs) -> anyhow::Result<ExitCode> {
     let name = &alter.name;
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     anyhow::ensure!(
         alter.partitions.is_some() || !alter.set.is_empty() || !alter.unset.is_empty(),
         "nothing to alter: specify --partitions, --set or --unset"
     );
     if !alter.set.is_empty() || !alter.unset.is_empty() {
         let altered = client.alter_topic(name, &alter.set, &alter.unset).await;
-        names::note(client, altered, name, &mut refusals).await?;
+        names::note(client, altered, name, &mut rejections).await?;
     }
-    if let Some(count) = alter.partitions.filter(|_| refusals.is_empty()) {
+    if let Some(count) = alter.partitions.filter(|_| rejections.is_empty()) {
         let added = client.add_partitions(name, count).await;
-        names::note(client, added, name, &mut refusals).await?;
+        names::note(client, added, name, &mut rejections).await?;
     }
-    if refusals.is_empty() {
-        say(args, "altered", std::iter::once(name.as_str()));
+    if rejections.is_empty() {
+        print_done(args, "altered", std::iter::once(name.as_str()));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 async fn empty(args: &TopicArgs, client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut emptied = Vec::new();
     for name in names {
         match names::with_hint(client, name, client.empty_topic(name).await).await {
             Ok(refused) if refused.is_empty() => emptied.push(name.as_str()),
-            Ok(refused) => refused.iter().for_each(|refusal| refusals.note(refusal)),
-            Err(refusal @ ClientError::Refused { .. }) => refusals.note(&refusal),
+            Ok(refused) => refused.iter().for_each(|refusal| rejections.note(refusal)),
+            Err(refusal @ ClientError::Refused { .. }) => rejections.note(&refusal),
             Err(error) => return Err(error.into()),
         }
     }
-    say(args, "emptied", emptied.into_iter());
-    Ok(refusals.exit_code())
+    print_done(args, "emptied", emptied.into_iter());
+    Ok(rejections.exit_code())
 }
 
 async fn delete(
@@ -250,19 +250,19 @@ async fn delete(
     names: &[String],
     if_exists: bool,
 ) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
     for (name, outcome) in client.delete_topics(names).await? {
         let is_gone = |error: &ClientError| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
         match outcome {
             Err(error) if is_gone(&error) && if_exists => {}
             outcome => {
-                if names::note(client, outcome, &name, &mut refusals).await? {
+                if names::note(client, outcome, &name, &mut rejections).await? {
                     deleted.push(name);
                 }
             }
         }
     }
-    say(args, "deleted", deleted.iter().map(String::as_str));
-    Ok(refusals.exit_code())
+    print_done(args, "deleted", deleted.iter().map(String::as_str));
+    Ok(rejections.exit_code())
 }

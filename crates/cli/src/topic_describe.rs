@@ -12,28 +12,28 @@ use chronik_protocol::messages::describe_topic_partitions::{DescribeTopicPartiti
 use chronik_protocol::messages::metadata::MetadataResponseTopic;
 use serde::Serialize;
 
-use crate::connect::{ConnectArgs, Refusals, error_name};
+use crate::connect::{ConnectArgs, RejectionCounter, error_name};
 use crate::{names, output};
 
 /// The DescribeConfigs source of a topic-level override.
 const SET_FOR_THE_TOPIC: i8 = 1;
 
 #[derive(Serialize)]
-struct Described {
+struct TopicDetails {
     name: String,
     id: String,
-    configs: Vec<Config>,
-    partitions: Vec<Partition>,
+    configs: Vec<ConfigOverride>,
+    partitions: Vec<PartitionDetails>,
 }
 
 #[derive(Serialize)]
-struct Config {
+struct ConfigOverride {
     name: String,
     value: Option<String>,
 }
 
 #[derive(Serialize)]
-struct Partition {
+struct PartitionDetails {
     partition: i32,
     leader: i32,
     leader_epoch: i32,
@@ -54,15 +54,15 @@ struct Partition {
 /// Describes these topics, or all that are not internal.
 pub async fn run(connect: &ConnectArgs, client: &Client, topics: &[String]) -> anyhow::Result<ExitCode> {
     let wanted: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let answer = client.metadata((!wanted.is_empty()).then_some(&wanted[..]), false).await?;
+    let response = client.metadata((!wanted.is_empty()).then_some(&wanted[..]), false).await?;
     let ongoing = none_where_unserved(chronik_placement::ongoing(client, None).await)?;
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut topics = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         let hint = names::hint(client, topic.error_code, name).await;
         if wanted.is_empty() && topic.is_internal
-            || !refusals.check(topic.error_code, hint.as_deref(), || format!("topic {name}"))
+            || !rejections.check(topic.error_code, hint.as_deref(), || format!("topic {name}"))
         {
             continue;
         }
@@ -74,7 +74,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, topics: &[String]) -> a
     } else {
         topics.iter().for_each(print_described);
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 async fn described(
@@ -82,7 +82,7 @@ async fn described(
     topic: &MetadataResponseTopic,
     name: &str,
     ongoing: &Ongoing,
-) -> anyhow::Result<Described> {
+) -> anyhow::Result<TopicDetails> {
     let eligible = none_where_unserved(eligible_leaders(client, name).await)?;
     let mut partitions = Vec::new();
     for partition in &topic.partitions {
@@ -92,7 +92,7 @@ async fn described(
         let offset_at = async |timestamp| {
             if has_leader { client.offset_at(name, index, timestamp).await } else { Ok(None) }
         };
-        partitions.push(Partition {
+        partitions.push(PartitionDetails {
             partition: index,
             leader: partition.leader_id,
             leader_epoch: partition.leader_epoch,
@@ -108,12 +108,12 @@ async fn described(
     }
     partitions.sort_by_key(|partition| partition.partition);
     let configs = configs_of(client, name).await?;
-    Ok(Described { name: name.to_owned(), id: topic.topic_id.to_string(), configs, partitions })
+    Ok(TopicDetails { name: name.to_owned(), id: topic.topic_id.to_string(), configs, partitions })
 }
 
 /// Treats an API that an older broker does not support as an empty result.
-fn none_where_unserved<T: Default>(answer: Result<T, ClientError>) -> Result<T, ClientError> {
-    match answer {
+fn none_where_unserved<T: Default>(response: Result<T, ClientError>) -> Result<T, ClientError> {
+    match response {
         Err(ClientError::Unsupported { .. }) => Ok(T::default()),
         other => other,
     }
@@ -129,12 +129,12 @@ async fn eligible_leaders(client: &Client, name: &str) -> Result<BTreeMap<i32, V
             cursor,
             ..DescribeTopicPartitionsRequest::default()
         };
-        let answer = client.send(To::Any, &request).await?;
-        for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+        let response = client.send(To::Any, &request).await?;
+        for partition in response.topics.into_iter().flat_map(|topic| topic.partitions) {
             let replicas = partition.eligible_leader_replicas.unwrap_or_default();
             eligible.insert(partition.partition_index, replicas);
         }
-        match answer.next_cursor {
+        match response.next_cursor {
             Some(next) if *next.topic_name == *name => cursor = Some(next),
             _ => return Ok(eligible),
         }
@@ -154,19 +154,22 @@ pub async fn largest_batch(client: &Client, name: &str) -> Option<(usize, &'stat
 }
 
 /// Returns a topic's config overrides.
-async fn configs_of(client: &Client, name: &str) -> anyhow::Result<Vec<Config>> {
+async fn configs_of(client: &Client, name: &str) -> anyhow::Result<Vec<ConfigOverride>> {
     let configs = match client.topic_configs(name, None).await {
         // A principal may be allowed to describe a topic but not its configs.
         Err(ClientError::Refused { .. }) => Vec::new(),
         configs => configs?,
     };
     let set = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC).map(|config| {
-        Config { name: config.name.to_string(), value: config.value.as_ref().map(ToString::to_string) }
+        ConfigOverride {
+            name: config.name.to_string(),
+            value: config.value.as_ref().map(ToString::to_string),
+        }
     });
     Ok(set.collect())
 }
 
-fn print_described(topic: &Described) {
+fn print_described(topic: &TopicDetails) {
     output::line(&format!("topic {} (id {})", topic.name, topic.id));
     for config in &topic.configs {
         output::line(&format!("  {} = {}", config.name, config.value.as_deref().unwrap_or_default()));

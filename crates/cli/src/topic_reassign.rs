@@ -12,9 +12,9 @@ use chronik_placement::{Cluster, Move, listed, ongoing};
 use clap::Args;
 
 use crate::connect::ConnectArgs;
-use crate::moving::{self, MoveArgs};
-use crate::{names, output, typed};
-use file::Target;
+use crate::reassignment::{self, MoveArgs};
+use crate::{arg_parsers, names, output};
+use file::TargetAssignment;
 
 /// Arguments of `chronik topic reassign`.
 #[derive(Args)]
@@ -33,13 +33,13 @@ pub struct ReassignArgs {
         long,
         value_name = "N,N,...",
         value_delimiter = ',',
-        value_parser = typed::node,
+        value_parser = arg_parsers::node,
         conflicts_with = "replicas",
         requires = "topic"
     )]
     to_nodes: Vec<NodeId>,
     /// Change the replication factor of every partition
-    #[arg(long, value_name = "N", value_parser = typed::positive::<u16>, requires = "to_nodes")]
+    #[arg(long, value_name = "N", value_parser = arg_parsers::positive::<u16>, requires = "to_nodes")]
     #[arg(conflicts_with_all = ["replicas", "plan", "cancel"])]
     replication_factor: Option<u16>,
     /// Cancel reassignments in progress; partitions keep their original replicas
@@ -76,17 +76,17 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) ->
             args.watch,
             "nothing to do: specify --replicas, --to-nodes, --plan, --cancel or --watch"
         );
-        return moving::watch(connect, client, of_topic(client, args.topic.as_deref()).await?).await;
+        return reassignment::watch(connect, client, of_topic(client, args.topic.as_deref()).await?).await;
     }
     let moves = match &args.plan {
         Some(path) => {
             let wanted = file::read(path)?;
-            chosen(&wanted, &moving::read(client, None).await?)?
+            chosen(&wanted, &reassignment::read(client, None).await?)?
         }
-        None => planned(args, moving::read(client, args.topic.as_deref()).await?)?,
+        None => planned(args, reassignment::read(client, args.topic.as_deref()).await?)?,
     };
     let how = MoveArgs { dry_run: args.dry_run, no_wait: !args.watch };
-    moving::carry_out(connect, client, &moves, &how).await
+    reassignment::execute_plan(connect, client, &moves, &how).await
 }
 
 fn planned(args: &ReassignArgs, mut cluster: Cluster) -> anyhow::Result<Vec<Move>> {
@@ -95,7 +95,7 @@ fn planned(args: &ReassignArgs, mut cluster: Cluster) -> anyhow::Result<Vec<Move
         return Ok(cluster.onto(&args.to_nodes, args.replication_factor.map(usize::from))?);
     }
     let topic = args.topic.clone().unwrap_or_default();
-    let target = |(partition, replicas): &(i32, Vec<NodeId>)| Target {
+    let target = |(partition, replicas): &(i32, Vec<NodeId>)| TargetAssignment {
         topic: topic.clone(),
         partition: *partition,
         replicas: replicas.clone(),
@@ -116,9 +116,9 @@ fn check_nodes(nodes: &[NodeId], cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// Returns the moves that bring partitions to their target replicas.
-fn chosen(targets: &[Target], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
+fn chosen(targets: &[TargetAssignment], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
     let mut moves = Vec::new();
-    for Target { topic, partition, replicas } in targets {
+    for TargetAssignment { topic, partition, replicas } in targets {
         check_nodes(replicas, cluster)?;
         let mut of_topic = cluster.placements.iter().filter(|placement| placement.topic == *topic);
         let Some(found) = of_topic.clone().find(|placement| placement.partition == *partition) else {
@@ -161,9 +161,9 @@ async fn cancel(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> 
     };
     if !targets.is_empty() {
         let stop = targets.iter().map(|(name, partition)| (name.as_str(), *partition, None));
-        let refusals = moving::alter(client, stop).await?;
-        if refusals.exit_code() != ExitCode::SUCCESS {
-            return Ok(refusals.exit_code());
+        let rejections = reassignment::alter(client, stop).await?;
+        if rejections.exit_code() != ExitCode::SUCCESS {
+            return Ok(rejections.exit_code());
         }
     }
     if connect.json {
@@ -172,7 +172,7 @@ async fn cancel(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> 
         output::line(&format!("{} cancelled", chronik_status::count(targets.len() as u64, "move", "moves")));
     }
     if args.watch {
-        return moving::watch(connect, client, Some(targets)).await;
+        return reassignment::watch(connect, client, Some(targets)).await;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use chronik_client::{Client, ClientError};
 use clap::{Args, Subcommand};
 
-use crate::connect::{self, ConnectArgs, Refusals};
-use crate::{output, typed};
+use crate::connect::{self, ConnectArgs, RejectionCounter};
+use crate::{arg_parsers, output};
 
 const EXAMPLES: &str =
     "An open transaction blocks read_committed consumers. It is aborted when it times out; `abort` aborts it
@@ -26,18 +26,18 @@ pub struct TransactionArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: TransactionCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TransactionCommand {
     /// List transactional ids
     List {
         /// Only ids with an open transaction
         #[arg(long)]
         open: bool,
         /// Only transactions open for longer than this, such as 90s or 5m
-        #[arg(long, value_name = "TIME", value_parser = typed::wait)]
+        #[arg(long, value_name = "TIME", value_parser = arg_parsers::wait)]
         longer_than: Option<Duration>,
     },
     /// Show the state of transactional ids and the partitions in their transactions
@@ -58,13 +58,15 @@ enum Action {
 pub fn run(args: &TransactionArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            Action::List { .. } | Action::Describe { .. } => args.cluster.connect().await?,
-            Action::Abort { .. } => args.cluster.connect_to_change().await?,
+            TransactionCommand::List { .. } | TransactionCommand::Describe { .. } => {
+                args.cluster.connect().await?
+            }
+            TransactionCommand::Abort { .. } => args.cluster.connect_to_change().await?,
         };
         match &args.action {
-            Action::List { open, longer_than } => list(args, &client, *open, *longer_than).await,
-            Action::Describe { ids } => describe(args, &client, ids).await,
-            Action::Abort { ids } => abort(args, &client, ids).await,
+            TransactionCommand::List { open, longer_than } => list(args, &client, *open, *longer_than).await,
+            TransactionCommand::Describe { ids } => describe(args, &client, ids).await,
+            TransactionCommand::Abort { ids } => abort(args, &client, ids).await,
         }
     })
 }
@@ -76,8 +78,8 @@ async fn list(
     longer_than: Option<Duration>,
 ) -> anyhow::Result<ExitCode> {
     let found = client.transactions(open, longer_than).await?;
-    let mut refusals = Refusals::default();
-    found.refusals.iter().for_each(|error| refusals.note(error));
+    let mut rejections = RejectionCounter::default();
+    found.rejections.iter().for_each(|error| rejections.note(error));
     if args.cluster.json {
         output::json(&found.transactions);
     } else {
@@ -86,15 +88,18 @@ async fn list(
         });
         output::table(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"], rows);
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 /// Unwraps the result for a transactional id. Prints a rejection and returns `None` for it.
-fn known<T>(outcome: Result<T, ClientError>, refusals: &mut Refusals) -> Result<Option<T>, ClientError> {
+fn known<T>(
+    outcome: Result<T, ClientError>,
+    rejections: &mut RejectionCounter,
+) -> Result<Option<T>, ClientError> {
     match outcome {
         Ok(known) => Ok(Some(known)),
         Err(ClientError::Refused { what, code, .. }) => {
-            refusals.check(code, Some("`chronik transaction list` shows all transactional ids"), || what);
+            rejections.check(code, Some("`chronik transaction list` shows all transactional ids"), || what);
             Ok(None)
         }
         Err(error) => Err(error),
@@ -102,14 +107,14 @@ fn known<T>(outcome: Result<T, ClientError>, refusals: &mut Refusals) -> Result<
 }
 
 async fn describe(args: &TransactionArgs, client: &Client, ids: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut all = Vec::new();
     for id in ids {
-        all.extend(known(client.describe_transaction(id).await, &mut refusals)?);
+        all.extend(known(client.describe_transaction(id).await, &mut rejections)?);
     }
     if args.cluster.json {
         output::json(&all);
-        return Ok(refusals.exit_code());
+        return Ok(rejections.exit_code());
     }
     let rows = all.into_iter().map(|one| {
         let open =
@@ -118,14 +123,14 @@ async fn describe(args: &TransactionArgs, client: &Client, ids: &[String]) -> an
         [one.transactional_id, one.state, open, producer, one.partitions.join(" ")]
     });
     output::table(["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PRODUCER", "PARTITIONS"], rows);
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 async fn abort(args: &TransactionArgs, client: &Client, ids: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut aborted = Vec::new();
     for id in ids {
-        match known(client.abort_transaction(id).await, &mut refusals)? {
+        match known(client.abort_transaction(id).await, &mut rejections)? {
             Some(state) if state == "Ongoing" => aborted.push(id),
             Some(state) => {
                 output::warning(&format!(
@@ -140,5 +145,5 @@ async fn abort(args: &TransactionArgs, client: &Client, ids: &[String]) -> anyho
     } else {
         aborted.iter().for_each(|id| output::line(&format!("aborted the transaction of {id}")));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }

@@ -10,7 +10,7 @@ use chronik_client::{Client, Secret, read_secret};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::connect::{self, ConnectArgs, Refusals};
+use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::output;
 
 const EXAMPLES: &str = "Examples:
@@ -26,11 +26,11 @@ pub struct UserArgs {
     #[command(flatten)]
     cluster: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: UserCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum UserCommand {
     /// Create a user, or change a user's password
     Create {
         /// The user name
@@ -53,21 +53,23 @@ enum Action {
 pub fn run(args: &UserArgs) -> ExitCode {
     connect::run(async {
         match &args.action {
-            Action::Create { name, password_file } => {
+            UserCommand::Create { name, password_file } => {
                 let password = match password_file {
                     Some(path) => read_secret(path)?,
-                    None => ask(name)?,
+                    None => prompt_password(name)?,
                 };
                 create(args, &args.cluster.connect_to_change().await?, name, &password).await
             }
-            Action::List => list(args, &args.cluster.connect().await?).await,
-            Action::Delete { names } => delete(args, &args.cluster.connect_to_change().await?, names).await,
+            UserCommand::List => list(args, &args.cluster.connect().await?).await,
+            UserCommand::Delete { names } => {
+                delete(args, &args.cluster.connect_to_change().await?, names).await
+            }
         }
     })
 }
 
 /// Prompts for a new password. On a terminal it is entered twice, without echo.
-fn ask(name: &str) -> anyhow::Result<Secret> {
+fn prompt_password(name: &str) -> anyhow::Result<Secret> {
     if !std::io::stdin().is_terminal() {
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).context("failed to read the password")?;
@@ -83,44 +85,49 @@ fn ask(name: &str) -> anyhow::Result<Secret> {
 
 async fn create(args: &UserArgs, client: &Client, name: &str, password: &Secret) -> anyhow::Result<ExitCode> {
     client.set_password(name, password).await?;
-    done(args, &Refusals::default(), "set the password of", &[name.to_owned()])
+    done(args, &RejectionCounter::default(), "set the password of", &[name.to_owned()])
 }
 
 async fn delete(args: &UserArgs, client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
-    let mut refusals = Refusals::default();
+    let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
     let known = client.users().await?;
     for name in names {
         let Some(mechanisms) = known.get(name) else {
             let (missing, hint) = (ErrorCode::ResourceNotFound.code(), "`chronik user list` shows all users");
-            refusals.check(missing, Some(hint), || format!("user {name}"));
+            rejections.check(missing, Some(hint), || format!("user {name}"));
             continue;
         };
         match client.delete_user(name, mechanisms.keys().copied()).await {
             Ok(()) => deleted.push(name.clone()),
-            Err(error) => refusals.note(&error),
+            Err(error) => rejections.note(&error),
         }
     }
-    done(args, &refusals, "deleted", &deleted)
+    done(args, &rejections, "deleted", &deleted)
 }
 
-fn done(args: &UserArgs, refusals: &Refusals, what: &str, names: &[String]) -> anyhow::Result<ExitCode> {
+fn done(
+    args: &UserArgs,
+    rejections: &RejectionCounter,
+    what: &str,
+    names: &[String],
+) -> anyhow::Result<ExitCode> {
     if args.cluster.json {
         output::json(&names);
     } else {
         names.iter().for_each(|name| output::line(&format!("{what} {name}")));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct UserRow {
     user: String,
     mechanisms: Vec<&'static str>,
 }
 
 async fn list(args: &UserArgs, client: &Client) -> anyhow::Result<ExitCode> {
-    let users = client.users().await?.into_iter().map(|(user, mechanisms)| Listed {
+    let users = client.users().await?.into_iter().map(|(user, mechanisms)| UserRow {
         user,
         mechanisms: mechanisms.into_keys().map(ScramMechanism::name).collect(),
     });

@@ -43,7 +43,7 @@ pub enum Scope {
 }
 
 /// One change: `Some` sets the value, `None` removes it.
-pub type Change = (String, Option<String>);
+pub type SettingChange = (String, Option<String>);
 
 /// Applies `op` with `value` to the setting `name`, whose value is `current`. [`validate_topic`](crate::validate_topic)
 /// and [`validate_dynamic`](crate::validate_dynamic) check that the setting exists and that the new value is valid. As
@@ -59,7 +59,7 @@ pub fn alter(
     value: &str,
     current: &BTreeMap<String, String>,
     settings: &Settings,
-) -> Result<Change, ConfigError> {
+) -> Result<SettingChange, ConfigError> {
     match op {
         AlterOp::Delete => return Ok((name.to_owned(), None)),
         AlterOp::Set => return Ok((name.to_owned(), Some(value.to_owned()))),
@@ -100,7 +100,7 @@ fn split(text: &str) -> Vec<String> {
 }
 
 /// Returns `current` with `changes` applied.
-pub fn changed(current: &BTreeMap<String, String>, changes: &[Change]) -> BTreeMap<String, String> {
+pub fn changed(current: &BTreeMap<String, String>, changes: &[SettingChange]) -> BTreeMap<String, String> {
     let mut result = current.clone();
     for (name, value) in changes {
         match value {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::listeners::Listener;
 use crate::node;
-use crate::setting::{Change, Kind, Setting};
-use crate::settings::{Settings, Source};
+use crate::setting::{Kind, Setting, UpdateMode};
+use crate::settings::{SettingSource, Settings};
 use crate::topic::{TopicSetting, topic_settings};
 use crate::value::Value;
 
@@ -25,13 +25,15 @@ pub enum ConfigSource {
     Default = 5,
 }
 
-impl From<&Source> for ConfigSource {
-    fn from(source: &Source) -> Self {
+impl From<&SettingSource> for ConfigSource {
+    fn from(source: &SettingSource) -> Self {
         match source {
-            Source::DynamicNode => ConfigSource::DynamicBroker,
-            Source::DynamicCluster => ConfigSource::DynamicDefaultBroker,
-            Source::Flag | Source::Environment | Source::File { .. } => ConfigSource::StaticBroker,
-            Source::Default => ConfigSource::Default,
+            SettingSource::DynamicNode => ConfigSource::DynamicBroker,
+            SettingSource::DynamicCluster => ConfigSource::DynamicDefaultBroker,
+            SettingSource::Flag | SettingSource::Environment | SettingSource::File { .. } => {
+                ConfigSource::StaticBroker
+            }
+            SettingSource::Default => ConfigSource::Default,
         }
     }
 }
@@ -111,7 +113,7 @@ fn describe_topic_setting(
 
 /// Limits that Kafka reports only when they are set. Cruise Control deletes the ones that it set, and then waits until
 /// they are no longer reported.
-const TOLD_WHERE_SET: [&str; 3] = [
+const REPORTED_ONLY_IF_SET: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -119,18 +121,19 @@ const TOLD_WHERE_SET: [&str; 3] = [
 
 /// Describes every setting of a node, including those that tools look up under Kafka's names.
 pub fn describe_node(settings: &Settings) -> Vec<Described> {
-    let in_words_of_kafka: Vec<_> = describe_in_words_of_kafka(settings).collect();
-    let is_told = |name: &str| in_words_of_kafka.iter().any(|told| told.name == name);
-    let is_left_out =
-        |name: &str| TOLD_WHERE_SET.contains(&name) && *settings.source(name) == Source::Default;
-    let own = node::settings().iter().filter(|setting| !is_told(setting.name) && !is_left_out(setting.name));
+    let kafka_entries: Vec<_> = describe_with_kafka_names(settings).collect();
+    let has_kafka_form = |name: &str| kafka_entries.iter().any(|entry| entry.name == name);
+    let is_omitted =
+        |name: &str| REPORTED_ONLY_IF_SET.contains(&name) && *settings.source(name) == SettingSource::Default;
+    let own =
+        node::settings().iter().filter(|setting| !has_kafka_form(setting.name) && !is_omitted(setting.name));
     let own: Vec<_> = own.map(|setting| describe_node_setting(setting, settings)).collect();
-    own.into_iter().chain(in_words_of_kafka).collect()
+    own.into_iter().chain(kafka_entries).collect()
 }
 
 /// Describes settings that have another name in Chronik, or are unset, with Kafka's names and formats. They are
 /// read-only.
-fn describe_in_words_of_kafka(settings: &Settings) -> impl Iterator<Item = Described> {
+fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = Described> {
     let get = |name| settings.get(name).map(ToString::to_string).filter(|value| !value.is_empty());
     let is = |name, value: &str| get(name).as_deref() == Some(value);
     let protocol = match (is("security", "required"), is("tls.required", "true")) {
@@ -190,7 +193,7 @@ fn describe_node_setting(setting: &Setting, settings: &Settings) -> Described {
     Described {
         name: setting.name,
         value: settings.get(setting.name).filter(|_| !is_sensitive).map(ToString::to_string),
-        read_only: setting.change == Change::AtStart,
+        read_only: setting.change == UpdateMode::AtStart,
         is_sensitive,
         source: ConfigSource::from(settings.source(setting.name)),
         synonyms,

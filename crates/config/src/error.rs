@@ -3,7 +3,7 @@
 use crate::kafka_names;
 use crate::node;
 use crate::setting::{Setting, VARIABLE_PREFIX};
-use crate::settings::Source;
+use crate::settings::SettingSource;
 use crate::suggest::{nearest, nearest_within, with_words};
 use crate::topic;
 use crate::value::Value;
@@ -77,7 +77,7 @@ impl ConfigError {
         Self(format!("Unknown topic config name: {name}{}", suggestion(near.map(str::to_owned))))
     }
 
-    pub(crate) fn unknown_key(name: &str, value: &str, source: &Source) -> Self {
+    pub(crate) fn unknown_key(name: &str, value: &str, source: &SettingSource) -> Self {
         if let Some(instead) = kafka_names::instead(name, value) {
             return Self(format!("{source}: {instead}"));
         }
@@ -108,7 +108,7 @@ impl ConfigError {
         Some(Self(format!("the environment variable {variable} is not a setting (did you mean {near}?)")))
     }
 
-    pub(crate) fn bad_value(setting: &Setting, text: &str, source: &Source, problem: &str) -> Self {
+    pub(crate) fn bad_value(setting: &Setting, text: &str, source: &SettingSource, problem: &str) -> Self {
         let unit = match setting.unit.to_string() {
             unit if unit.is_empty() => unit,
             unit => format!(" {unit}"),
@@ -117,7 +117,7 @@ impl ConfigError {
         Self(format!("{} = {text:?} ({source}): {}{range}", setting.name, lower_first(problem)))
     }
 
-    pub(crate) fn wrong_toml_type(setting: &Setting, found: &str, source: &Source) -> Self {
+    pub(crate) fn wrong_toml_type(setting: &Setting, found: &str, source: &SettingSource) -> Self {
         let name = setting.name;
         Self(format!(
             "{name} ({source}): a {found} is not valid for this setting of type {}",
@@ -125,7 +125,7 @@ impl ConfigError {
         ))
     }
 
-    pub(crate) fn said_twice(name: &str, source: &Source, line: usize) -> Self {
+    pub(crate) fn duplicate(name: &str, source: &SettingSource, line: usize) -> Self {
         Self(format!("{name} ({source}): already set on line {line}"))
     }
 
@@ -133,14 +133,14 @@ impl ConfigError {
         Self(format!("{path}:{line}: invalid TOML: {problem}"))
     }
 
-    pub(crate) fn at_odds(low: (&str, &Value), high: (&str, &Value)) -> Self {
+    pub(crate) fn ordering_conflict(low: (&str, &Value), high: (&str, &Value)) -> Self {
         Self(format!(
             "{} = {} exceeds {} = {}: lower the first or raise the second",
             low.0, low.1, high.0, high.1
         ))
     }
 
-    pub(crate) fn too_few_beats(beat: (&str, &Value), limit: (&str, &Value)) -> Self {
+    pub(crate) fn heartbeat_too_slow(beat: (&str, &Value), limit: (&str, &Value)) -> Self {
         Self(format!(
             "{} = {} exceeds a third of {} = {}: lower the first or raise the second",
             beat.0, beat.1, limit.0, limit.1

@@ -9,7 +9,7 @@ use crate::properties;
 
 /// One key of the file.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Entry {
+pub(crate) struct FileEntry {
     /// The setting's name, with dots.
     pub(crate) name: String,
     /// The value as text, or a description of the unsupported TOML value found instead.
@@ -19,14 +19,14 @@ pub(crate) struct Entry {
 }
 
 /// Reads the file's keys and values, without checking that they are settings. The flag is true for a properties file.
-pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<Entry>, bool), Vec<ConfigError>> {
+pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<FileEntry>, bool), Vec<ConfigError>> {
     read_toml(path, text).map(|entries| (entries, properties::has_extension(path))).or_else(|errors| {
         let entries = properties::read(text);
         if properties::is_properties(path, &entries) { Ok((entries, true)) } else { Err(errors) }
     })
 }
 
-fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<ConfigError>> {
+fn read_toml(path: &str, text: &str) -> Result<Vec<FileEntry>, Vec<ConfigError>> {
     let original = text;
     let text = quote_dotted_keys(text);
     let table = DeTable::parse(&text).map_err(|error| {
@@ -60,13 +60,13 @@ fn quote_dotted_keys(text: &str) -> String {
     result
 }
 
-fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, entries: &mut Vec<Entry>) {
+fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, entries: &mut Vec<FileEntry>) {
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());
         if let DeValue::Table(inner) = value.get_ref() {
             flatten(text, &format!("{name}."), inner, entries);
         } else {
-            entries.push(Entry { name, text: plain(value), line: line_of(text, value.span().start) });
+            entries.push(FileEntry { name, text: plain(value), line: line_of(text, value.span().start) });
         }
     }
 }

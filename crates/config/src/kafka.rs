@@ -1,19 +1,19 @@
 //! Kafka broker settings that have no effect in Chronik. They are accepted so that tools and files that set them keep
 //! working, and their description says so.
 
-use crate::setting::{Change, Chapter, Kind, Setting, Unit};
+use crate::setting::{Chapter, Kind, Setting, Unit, UpdateMode};
 
 /// A setting's name, type and default in Kafka.
-type Row = (&'static str, Kind, Option<&'static str>);
+type InertSettingRow = (&'static str, Kind, Option<&'static str>);
 
 /// Settings that have no effect for the same reason.
 pub(crate) struct WithoutEffect {
     /// The reason, in a sentence.
     pub(crate) why: &'static str,
     /// Settings that can be changed dynamically.
-    running: &'static [Row],
+    running: &'static [InertSettingRow],
     /// Settings that can be set only in the file or the environment.
-    at_start: &'static [Row],
+    at_start: &'static [InertSettingRow],
 }
 
 const ANY_INT: Kind = Kind::int_from(i32::MIN as i64);
@@ -349,8 +349,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
 impl WithoutEffect {
     /// Returns the settings of this group.
     pub(crate) fn settings(&self) -> impl Iterator<Item = Setting> {
-        let running = self.running.iter().map(|row| (row, Change::Running));
-        let at_start = self.at_start.iter().map(|row| (row, Change::AtStart));
+        let running = self.running.iter().map(|row| (row, UpdateMode::Running));
+        let at_start = self.at_start.iter().map(|row| (row, UpdateMode::AtStart));
         running.chain(at_start).map(|((name, kind, default), change)| Setting {
             name,
             kind: *kind,

@@ -92,7 +92,7 @@ pub(crate) static REFUSED: &[(&[&str], &str)] = &[
 ];
 
 /// A setting that has Kafka's name but deliberately differs.
-pub(crate) struct Departure {
+pub(crate) struct KafkaDifference {
     pub(crate) name: &'static str,
     /// Kafka's default or range.
     pub(crate) kafka: &'static str,
@@ -100,102 +100,106 @@ pub(crate) struct Departure {
 }
 
 /// Settings that have Kafka's name but a different default or range.
-pub(crate) static DEPARTURES: &[Departure] = &[
-    Departure {
+pub(crate) static KAFKA_DIFFERENCES: &[KafkaDifference] = &[
+    KafkaDifference {
         name: "authorizer.class.name",
         kafka: "any Java class",
         why: "There is one authorizer, which has two names in Kafka.",
     },
-    Departure {
+    KafkaDifference {
         name: "broker.heartbeat.interval.ms",
         kafka: "`2000`",
         why: "A failed node is detected sooner.",
     },
-    Departure {
+    KafkaDifference {
         name: "broker.session.timeout.ms",
         kafka: "`9000`",
         why: "A failed node is detected sooner.",
     },
-    Departure {
+    KafkaDifference {
         name: "default.replication.factor",
         kafka: "`1`",
         why: "By default a topic has one replica per node, up to three.",
     },
-    Departure {
+    KafkaDifference {
         name: "group.initial.rebalance.delay.ms",
         kafka: "`3000`",
         why: "A new group should not wait seconds for its first message.",
     },
-    Departure {
+    KafkaDifference {
         name: "group.coordinator.rebalance.protocols",
         kafka: "`classic,consumer,streams`",
         why: "The others are not supported yet.",
     },
-    Departure {
+    KafkaDifference {
         name: "listener.security.protocol.map",
         kafka: "a string, with each protocol as a listener name; dynamic",
         why: "If unset, `security` applies.",
     },
-    Departure {
+    KafkaDifference {
         name: "listeners",
         kafka: "`PLAINTEXT://:9092`; dynamic",
         why: "A single listener is configured with `listen`.",
     },
-    Departure {
+    KafkaDifference {
         name: "log.cleaner.dedupe.buffer.size",
         kafka: "`128MiB`",
         why: "A node uses little memory unless configured otherwise.",
     },
-    Departure {
+    KafkaDifference {
         name: "log.cleaner.io.max.bytes.per.second",
         kafka: "unlimited",
         why: "Requests have priority for disk bandwidth.",
     },
-    Departure {
+    KafkaDifference {
         name: "log.segment.bytes",
         kafka: "at least `1MiB`",
         why: "The minimum is 14 bytes, as before Kafka 4: several client test suites set it to a few hundred.",
     },
-    Departure {
+    KafkaDifference {
         name: "max.connections",
         kafka: "unlimited; dynamic",
         why: "Each connection uses memory and a file descriptor.",
     },
-    Departure { name: "max.connections.per.ip", kafka: "can be 0; dynamic", why: "Read at startup." },
-    Departure { name: "node.id", kafka: "none", why: "A single node needs no explicit id." },
-    Departure {
+    KafkaDifference { name: "max.connections.per.ip", kafka: "can be 0; dynamic", why: "Read at startup." },
+    KafkaDifference { name: "node.id", kafka: "none", why: "A single node needs no explicit id." },
+    KafkaDifference {
         name: "offsets.topic.replication.factor",
         kafka: "`3`",
         why: "Same as `default.replication.factor`.",
     },
-    Departure {
+    KafkaDifference {
         name: "offsets.topic.segment.bytes",
         kafka: "at least 1 byte",
         why: "Segments smaller than 1 KiB would hold one commit each.",
     },
-    Departure { name: "producer.id.expiration.ms", kafka: "up to 24 days; dynamic", why: "Read at startup." },
-    Departure { name: "queued.max.request.bytes", kafka: "unlimited", why: "Memory is bounded." },
-    Departure {
+    KafkaDifference {
+        name: "producer.id.expiration.ms",
+        kafka: "up to 24 days; dynamic",
+        why: "Read at startup.",
+    },
+    KafkaDifference { name: "queued.max.request.bytes", kafka: "unlimited", why: "Memory is bounded." },
+    KafkaDifference {
         name: "replica.selector.class",
         kafka: "the leader",
         why: "Consumers that set `client.rack` fetch from that rack; other consumers are unaffected.",
     },
-    Departure {
+    KafkaDifference {
         name: "sasl.enabled.mechanisms",
         kafka: "`GSSAPI`; dynamic",
         why: "Kerberos is not supported. A listener's security settings are static.",
     },
-    Departure {
+    KafkaDifference {
         name: "socket.request.max.bytes",
         kafka: "at least 1 byte",
         why: "No request would fit in a smaller limit.",
     },
-    Departure {
+    KafkaDifference {
         name: "transaction.state.log.replication.factor",
         kafka: "`3`",
         why: "Same as `default.replication.factor`.",
     },
-    Departure {
+    KafkaDifference {
         name: "transaction.state.log.segment.bytes",
         kafka: "at least 1 byte",
         why: "Same as `offsets.topic.segment.bytes`.",
@@ -250,7 +254,7 @@ pub(crate) fn why_refused(name: &str) -> Option<&'static str> {
 pub fn departs_from_kafka(name: &str) -> Option<&'static str> {
     let renamed = RENAMED.iter().find(|renamed| renamed.kafka == name).map(|renamed| renamed.here);
     let departs =
-        || DEPARTURES.iter().find(|departure| departure.name == name).map(|departure| departure.why);
+        || KAFKA_DIFFERENCES.iter().find(|departure| departure.name == name).map(|departure| departure.why);
     let is_read_at_start =
         || READ_AT_START.iter().find(|(names, _)| names.contains(&name)).map(|(_, why)| *why);
     renamed.or_else(departs).or_else(is_read_at_start).or_else(|| why_refused(name))
@@ -293,12 +297,12 @@ mod tests {
         for setting in node::settings() {
             assert_eq!(why_refused(setting.name), None, "{}", setting.name);
         }
-        for departure in DEPARTURES {
+        for departure in KAFKA_DIFFERENCES {
             assert!(node::setting(departure.name).is_some(), "{}", departure.name);
         }
         for name in READ_AT_START.iter().flat_map(|(names, _)| *names) {
             assert!(node::setting(name).is_some(), "{name}");
-            assert!(DEPARTURES.iter().all(|departure| departure.name != *name), "{name}");
+            assert!(KAFKA_DIFFERENCES.iter().all(|departure| departure.name != *name), "{name}");
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
-use crate::file::Entry;
+use crate::file::FileEntry;
 use crate::listener_text::split_name;
 use crate::listeners::Listener;
 use crate::node::NodeConfig;
@@ -17,17 +17,17 @@ const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 #[derive(Debug)]
 pub(crate) struct KraftQuorum {
     path: String,
-    lines: Vec<Entry>,
+    lines: Vec<FileEntry>,
 }
 
-fn list<'a>(entries: &'a [Entry], name: &str) -> Vec<&'a str> {
+fn list<'a>(entries: &'a [FileEntry], name: &str) -> Vec<&'a str> {
     let text = entries.iter().find(|entry| entry.name == name).and_then(|entry| entry.text.as_deref().ok());
     text.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
 /// Translates the entries of a properties file to Chronik settings, and extracts those that describe the quorum.
-pub(crate) fn translate(path: &str, entries: &mut Vec<Entry>, warnings: &mut Vec<String>) -> KraftQuorum {
-    let is_about_quorum = |entry: &mut Entry| [ROLES, VOTERS, BOOTSTRAP].contains(&entry.name.as_str());
+pub(crate) fn translate(path: &str, entries: &mut Vec<FileEntry>, warnings: &mut Vec<String>) -> KraftQuorum {
+    let is_about_quorum = |entry: &mut FileEntry| [ROLES, VOTERS, BOOTSTRAP].contains(&entry.name.as_str());
     let lines = entries.extract_if(.., is_about_quorum).collect();
     let repeats_id = list(entries, "broker.id") == list(entries, "node.id");
     let has_dirs = !list(entries, "log.dirs").is_empty();

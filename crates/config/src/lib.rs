@@ -40,7 +40,7 @@ mod topic;
 mod value;
 
 pub use address::{HostPort, Peer};
-pub use alter::{AlterOp, Change as ConfigChange, Scope, alter, changed, kept};
+pub use alter::{AlterOp, Scope, SettingChange as ConfigChange, alter, changed, kept};
 pub use describe::{
     ConfigSource, Described, Synonym, describe_cluster_defaults, describe_node, describe_topic,
 };
@@ -54,9 +54,9 @@ pub use node::{NodeConfig, setting, settings};
 pub use search_schema::{FieldType, SearchSchema};
 pub use security::{Authorizer, ClusterEncryption, Principals, Security};
 pub use setting::{
-    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Change, Chapter, Kind, Setting, Unit, VARIABLE_PREFIX,
+    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, Kind, Setting, Unit, UpdateMode, VARIABLE_PREFIX,
 };
-pub use settings::{IgnoredVariable, Layer, Settings, Source, Sources, validate_dynamic};
+pub use settings::{IgnoredVariable, Layer, SettingSource, Settings, Sources, validate_dynamic};
 pub use suggest::nearest;
 pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings, validate_topic};
 pub use value::{

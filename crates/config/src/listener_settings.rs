@@ -45,14 +45,14 @@ const ALTERNATIVES: [&[&str]; 2] = [
 
 /// A per-listener override.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct OwnSetting {
+pub(crate) struct ListenerOverride {
     /// The listener, by its [`key_of`].
     pub(crate) listener: String,
     pub(crate) setting: &'static Setting,
     pub(crate) layer: Layer,
 }
 
-impl OwnSetting {
+impl ListenerOverride {
     /// Returns the full setting name.
     pub(crate) fn title(&self) -> String {
         format!("{PREFIX}{}.{}", self.listener.to_lowercase(), self.setting.name)
@@ -114,7 +114,7 @@ impl Settings {
             }
         }
         // The effective one comes last.
-        let mut by_precedence: Vec<&OwnSetting> = own().collect();
+        let mut by_precedence: Vec<&ListenerOverride> = own().collect();
         by_precedence.sort_by(|a, b| b.layer.source.cmp(&a.layer.source));
         for own in by_precedence {
             settings.put_first(own.setting.name, own.layer.clone());

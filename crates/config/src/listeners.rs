@@ -3,7 +3,7 @@
 
 use crate::error::ConfigError;
 use crate::listener_text::split_name;
-use crate::settings::{Layer, Settings, Source};
+use crate::settings::{Layer, SettingSource, Settings};
 use crate::value::Value;
 
 /// Kafka's default listener name.
@@ -135,7 +135,7 @@ fn is_controllers(settings: &Settings, name: &str) -> bool {
 }
 
 /// Formats a setting for messages: its name, value and source.
-fn said(settings: &Settings, name: &str) -> String {
+fn quoted(settings: &Settings, name: &str) -> String {
     let value = settings.get(name).map(ToString::to_string).unwrap_or_default();
     format!("{name} = {value} ({})", settings.source(name))
 }
@@ -143,28 +143,28 @@ fn said(settings: &Settings, name: &str) -> String {
 /// Checks that `name` takes precedence over its alternative `other`: `other` must be unset or come from a
 /// lower-priority source.
 fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), String> {
-    let rank = |source: &Source| match source {
-        Source::DynamicNode | Source::DynamicCluster | Source::Flag => 0,
-        Source::Environment => 1,
-        Source::File { .. } => 2,
-        Source::Default => 3,
+    let rank = |source: &SettingSource| match source {
+        SettingSource::DynamicNode | SettingSource::DynamicCluster | SettingSource::Flag => 0,
+        SettingSource::Environment => 1,
+        SettingSource::File { .. } => 2,
+        SettingSource::Default => 3,
     };
     if rank(settings.source(name)) < rank(settings.source(other)) {
         return Ok(());
     }
     Err(format!(
         "{} and {} configure the same thing: remove one of them",
-        said(settings, other),
-        said(settings, name)
+        quoted(settings, other),
+        quoted(settings, name)
     ))
 }
 
 /// Returns the single listener defined by `listen`.
 fn alone(settings: &Settings) -> Result<Listener, String> {
-    if settings.source("listener.security.protocol.map") != &Source::Default {
+    if settings.source("listener.security.protocol.map") != &SettingSource::Default {
         return Err(format!(
             "{} requires `listeners`, which is not set: set it, or use security and tls.required instead",
-            said(settings, "listener.security.protocol.map")
+            quoted(settings, "listener.security.protocol.map")
         ));
     }
     let text = |name| settings.get(name).map(ToString::to_string);
@@ -177,8 +177,8 @@ fn alone(settings: &Settings) -> Result<Listener, String> {
         _ => {
             return Err(format!(
                 "{} refers to named listeners, but only {} is set: define the same names in `listeners`",
-                said(settings, "advertised.listeners"),
-                said(settings, "listen")
+                quoted(settings, "advertised.listeners"),
+                quoted(settings, "listen")
             ));
         }
     };
@@ -189,7 +189,7 @@ fn alone(settings: &Settings) -> Result<Listener, String> {
 /// Returns the listeners in `listeners`, except Kafka controller listeners.
 fn several(settings: &Settings) -> Result<Vec<Listener>, String> {
     goes_before(settings, "listeners", "listen")?;
-    let listeners = said(settings, "listeners");
+    let listeners = quoted(settings, "listeners");
     let mut found: Vec<Listener> = Vec::new();
     for part in list(settings, "listeners") {
         let (name, listen) = split_name(part);
@@ -239,10 +239,12 @@ fn protocol_of(settings: &Settings, name: &str) -> Result<Option<Protocol>, Stri
         // that was secured.
         (None, Some(Protocol::Plaintext)) => Ok(None),
         (None, Some(protocol)) => Ok(Some(protocol)),
-        (None, None) if settings.source("listener.security.protocol.map") == &Source::Default => Ok(None),
+        (None, None) if settings.source("listener.security.protocol.map") == &SettingSource::Default => {
+            Ok(None)
+        }
         (None, None) => Err(format!(
             "the listener {name} has no protocol in {}: add {name}:SASL_SSL, or another protocol",
-            said(settings, "listener.security.protocol.map")
+            quoted(settings, "listener.security.protocol.map")
         )),
     }
 }
@@ -308,14 +310,14 @@ fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(
             return Err(format!(
                 "{} has only listeners named in {}, which are not opened: add one for clients and \
                  inter-broker traffic",
-                said(settings, "listeners"),
-                said(settings, "controller.listener.names")
+                quoted(settings, "listeners"),
+                quoted(settings, "controller.listener.names")
             ));
         }
         None => {
             return Err(format!(
                 "{} is not one of the listeners {known}: use one of these names, or add it to `listeners`",
-                said(settings, "inter.broker.listener.name")
+                quoted(settings, "inter.broker.listener.name")
             ));
         }
     }

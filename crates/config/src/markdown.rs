@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use crate::kafka::WITHOUT_EFFECT;
-use crate::kafka_names::{DEPARTURES, READ_AT_START, REFUSED, RENAMED};
+use crate::kafka_names::{KAFKA_DIFFERENCES, READ_AT_START, REFUSED, RENAMED};
 use crate::node;
-use crate::setting::{Change, Chapter, Kind, Unit};
+use crate::setting::{Chapter, Kind, Unit, UpdateMode};
 use crate::topic;
 
 /// Topic settings that the metadata quorum uses to elect leaders. Its decisions must be the same on every
@@ -29,7 +29,7 @@ pub fn render_markdown() -> String {
                     );
                 }
             }
-            if setting.change == Change::Running && setting.topic_setting.is_none() {
+            if setting.change == UpdateMode::Running && setting.topic_setting.is_none() {
                 doc.push_str(" Dynamic.");
             }
             let default = setting.default.filter(|text| !text.is_empty());
@@ -67,7 +67,7 @@ fn kafka(page: &mut String) {
         let _ = writeln!(page, "| `{}` | `{}` | {} |", renamed.kafka, renamed.here, renamed.note);
     }
     page.push_str(DEFAULTS);
-    for departure in DEPARTURES {
+    for departure in KAFKA_DIFFERENCES {
         let here = node::setting(departure.name).and_then(|setting| setting.default).unwrap_or("none");
         let _ =
             writeln!(page, "| `{}` | {} | `{here}` | {} |", departure.name, departure.kafka, departure.why);
@@ -216,7 +216,8 @@ mod tests {
             let row = format!("\n| `{}` |", setting.name);
             let rows = page.matches(&row).count();
             let same_name = usize::from(topic::topic_setting(setting.name).is_some());
-            let departs = usize::from(DEPARTURES.iter().any(|departure| departure.name == setting.name));
+            let departs =
+                usize::from(KAFKA_DIFFERENCES.iter().any(|departure| departure.name == setting.name));
             let own = usize::from(!setting.inert);
             assert_eq!(rows, own + same_name + departs, "{}", setting.name);
             assert!(page.contains(&format!("`{}`", setting.name)), "{}", setting.name);

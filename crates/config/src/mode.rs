@@ -4,7 +4,7 @@ use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
 use crate::listeners::Listener;
 use crate::node::NodeConfig;
-use crate::settings::{Settings, Source};
+use crate::settings::{SettingSource, Settings};
 
 /// A node's mode. It is chosen by the command, not by a setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
                 (false, true) => check_peers_hold_node(settings, &config, own_port, &mut error),
                 (true, false) => {}
             }
-            if settings.source("node.id") == &Source::Default
+            if settings.source("node.id") == &SettingSource::Default
                 && !(config.peers.len() == 1 && config.peers.iter().all(|peer| peer.id == config.node_id))
             {
                 error(
@@ -102,7 +102,7 @@ fn check_peers_hold_node(
 ) {
     let listed = || config.peers.iter().map(Peer::to_string).collect::<Vec<_>>().join(",");
     // A missing node.id is reported separately.
-    let has_id = settings.source("node.id") != &Source::Default || config.peers.len() == 1;
+    let has_id = settings.source("node.id") != &SettingSource::Default || config.peers.len() == 1;
     if has_id && !config.peers.iter().any(|peer| peer.id == config.node_id) {
         error(format!(
             "node.id = {} is not in peers = {}: list this node as {}@HOST:PORT; to add it to a running \
@@ -146,7 +146,8 @@ impl Settings {
                 .push(format!("ignoring environment variables that are not settings: {}", names.join(", ")));
         }
         for (setting, _, source) in self.effective().filter(|(setting, ..)| setting.inert) {
-            if matches!(source, Source::Flag | Source::Environment | Source::File { .. }) {
+            if matches!(source, SettingSource::Flag | SettingSource::Environment | SettingSource::File { .. })
+            {
                 let why = setting.doc.trim().trim_start_matches("Accepted but has no effect: ");
                 warnings.push(format!("{} ({source}) has no effect: {why}", setting.name));
             }
@@ -159,7 +160,7 @@ impl Settings {
         if config.listeners.is_empty() {
             for name in ["inter.broker.listener.name", "controller.listener.names"] {
                 let source = self.source(name);
-                if *source != Source::Default {
+                if *source != SettingSource::Default {
                     warnings.push(format!(
                         "{name} ({source}) has no effect: a single listener serves all traffic"
                     ));
@@ -321,9 +322,9 @@ mod tests {
         let two = load(Mode::RaftCluster, &[("node-id", "1"), ("listen", "a:1"), ("peers", "1@a:1,2@b:1")])
             .unwrap();
         assert_eq!([1, 2, 3].map(|nodes| two.default_replication_factor(nodes)), [2, 2, 3]);
-        let said = Settings::from_pairs(&[("default.replication.factor", "2")]).unwrap();
-        assert_eq!(said.default_replication_factor(5), 2);
-        assert_eq!(said.offsets_replication_factor(5), 5);
+        let explicit = Settings::from_pairs(&[("default.replication.factor", "2")]).unwrap();
+        assert_eq!(explicit.default_replication_factor(5), 2);
+        assert_eq!(explicit.offsets_replication_factor(5), 5);
         assert!(Settings::from_pairs(&[("default.replication.factor", "0")]).is_err());
     }
 }

@@ -8,7 +8,7 @@ use crate::address::{HostPort, Peer};
 use crate::ip_range::IpRange;
 use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
 use crate::security::{Authorizer, ClusterEncryption, Principals, Security};
-use crate::setting::{Change, Chapter, Kind, Setting, Unit};
+use crate::setting::{Chapter, Kind, Setting, Unit, UpdateMode};
 use crate::settings::Settings;
 use crate::topic;
 use crate::value::{
@@ -30,7 +30,7 @@ macro_rules! node_settings {
                 kind: $kind,
                 unit: Unit::$unit,
                 default: $default,
-                change: Change::$change,
+                change: UpdateMode::$change,
                 chapter: Chapter::$chapter,
                 doc: concat!($($doc),+),
                 topic_setting: None,
@@ -506,7 +506,7 @@ node_settings! {
     search_memory: usize = "search.memory", Kind::Long { min: 32 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Search;
     /// The maximum bytes of records in one search response. A response that reaches the limit is marked as partial and
     /// says where to continue.
-    search_answer_max_bytes: usize = "search.answer.max.bytes", Kind::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
+    search_response_max_bytes: usize = "search.answer.max.bytes", Kind::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
     /// The query timeout. A query that times out returns the results found so far, and says so.
     search_timeout_ms: u64 = "search.timeout.ms", Kind::long_from(1), Millis, Some("5s"), AtStart, Search;
 }

@@ -3,15 +3,15 @@
 use toml::de::DeTable;
 
 use crate::error::ConfigError;
-use crate::file::Entry;
+use crate::file::FileEntry;
 use crate::kafka_names;
 use crate::node;
 use crate::setting::Kind;
 
 /// Returns whether a file that is not valid TOML is meant as a properties file. Quoted values indicate TOML with a
 /// syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
-pub(crate) fn is_properties(path: &str, entries: &[Entry]) -> bool {
-    let has_quotes = |entry: &Entry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
+pub(crate) fn is_properties(path: &str, entries: &[FileEntry]) -> bool {
+    let has_quotes = |entry: &FileEntry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
     (has_extension(path) || entries.iter().any(|entry| entry.name == "process.roles"))
         && !entries.iter().any(has_quotes)
 }
@@ -22,7 +22,7 @@ pub(crate) fn has_extension(path: &str) -> bool {
 }
 
 /// Parses the `java.util.Properties` format. For a repeated key, the last line wins.
-pub(crate) fn read(text: &str) -> Vec<Entry> {
+pub(crate) fn read(text: &str) -> Vec<FileEntry> {
     let mut entries = std::collections::BTreeMap::new();
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start).zip(1..);
     while let Some((first, line)) = lines.next() {
@@ -40,9 +40,9 @@ pub(crate) fn read(text: &str) -> Vec<Entry> {
         let rest = rest.trim_start();
         // Kafka trims values.
         let text = Ok(unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest)).trim().to_owned());
-        entries.insert(name.to_owned(), Entry { name: name.to_owned(), text, line });
+        entries.insert(name.to_owned(), FileEntry { name: name.to_owned(), text, line });
     }
-    let mut entries: Vec<Entry> = entries.into_values().collect();
+    let mut entries: Vec<FileEntry> = entries.into_values().collect();
     entries.sort_by_key(|entry| entry.line);
     entries
 }

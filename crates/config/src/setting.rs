@@ -16,7 +16,7 @@ pub struct Setting {
     /// The default as text; `None` for an optional setting.
     pub default: Option<&'static str>,
     /// When a change takes effect.
-    pub change: Change,
+    pub change: UpdateMode,
     /// The section of the settings reference.
     pub chapter: Chapter,
     /// The description, in a sentence or two.
@@ -89,7 +89,7 @@ pub enum Unit {
 
 /// When a change to a setting takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum UpdateMode {
     /// At the next startup; dynamic changes are rejected.
     AtStart,
     /// Immediately. The setting is dynamic (IncrementalAlterConfigs on a broker).

@@ -8,18 +8,18 @@ use crate::error::{ConfigError, ConfigErrors, variable_near};
 use crate::file;
 use crate::ip_range::IpRange;
 use crate::kraft;
-use crate::listener_settings::{self, OwnSetting};
+use crate::listener_settings::{self, ListenerOverride};
 use crate::listener_text::{read_advertised_listeners, read_listeners, read_protocols};
 use crate::listeners::{self, Listener};
 use crate::mode::{self, Mode};
 use crate::node::{index_of, setting, settings};
 use crate::security::Principals;
-use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Change, Setting, VARIABLE_PREFIX};
+use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Setting, UpdateMode, VARIABLE_PREFIX};
 use crate::value::{self, Style, Value};
 
 /// The source of a value, in order of precedence: an earlier variant wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
+pub enum SettingSource {
     /// A dynamic setting of this node.
     DynamicNode,
     /// A dynamic cluster-wide default.
@@ -39,15 +39,15 @@ pub enum Source {
     Default,
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Source::DynamicNode => f.write_str("dynamic, for this node"),
-            Source::DynamicCluster => f.write_str("dynamic, for the cluster"),
-            Source::Flag => f.write_str("flag"),
-            Source::Environment => f.write_str("environment"),
-            Source::File { path, line } => write!(f, "{path}:{line}"),
-            Source::Default => f.write_str("default"),
+            SettingSource::DynamicNode => f.write_str("dynamic, for this node"),
+            SettingSource::DynamicCluster => f.write_str("dynamic, for the cluster"),
+            SettingSource::Flag => f.write_str("flag"),
+            SettingSource::Environment => f.write_str("environment"),
+            SettingSource::File { path, line } => write!(f, "{path}:{line}"),
+            SettingSource::Default => f.write_str("default"),
         }
     }
 }
@@ -69,7 +69,7 @@ pub struct Sources {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layer {
     /// The source.
-    pub source: Source,
+    pub source: SettingSource,
     /// The value.
     pub value: Value,
 }
@@ -102,7 +102,7 @@ pub struct Settings {
     pub(crate) file_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) listeners: Vec<Listener>,
-    pub(crate) of_listeners: Vec<OwnSetting>,
+    pub(crate) of_listeners: Vec<ListenerOverride>,
 }
 
 impl Settings {
@@ -114,7 +114,11 @@ impl Settings {
                 let default =
                     setting.default.map(|text| value::parse(setting.kind, setting.unit, text, Style::Human));
                 // A test of the tables checks that every default parses.
-                default.into_iter().flatten().map(|value| Layer { source: Source::Default, value }).collect()
+                default
+                    .into_iter()
+                    .flatten()
+                    .map(|value| Layer { source: SettingSource::Default, value })
+                    .collect()
             })
             .collect();
         let mut defaults = Self {
@@ -137,7 +141,7 @@ impl Settings {
         for (flag, text) in &sources.flags {
             let flag = flag.trim_start_matches('-').replace(['.', '_'], "-");
             match settings().iter().find(|setting| setting.flag() == flag) {
-                Some(setting) => loaded.read(setting, text, Source::Flag, &mut errors),
+                Some(setting) => loaded.read(setting, text, SettingSource::Flag, &mut errors),
                 None => errors.push(ConfigError::unknown_flag(&flag)),
             }
         }
@@ -149,12 +153,12 @@ impl Settings {
                 continue;
             }
             match settings().iter().find(|setting| setting.variable() == *variable) {
-                Some(setting) => loaded.read(setting, text, Source::Environment, &mut errors),
+                Some(setting) => loaded.read(setting, text, SettingSource::Environment, &mut errors),
                 None if is_service_link(variable, text) => {
                     loaded.ignored_variables.push(IgnoredVariable { name: variable.clone(), near: None });
                 }
                 None if let Some((listener, setting)) = listener_settings::find_variable(variable) => {
-                    loaded.read_own(listener, setting, text, Source::Environment, &mut errors);
+                    loaded.read_own(listener, setting, text, SettingSource::Environment, &mut errors);
                 }
                 None => match ConfigError::misspelt_variable(variable) {
                     Some(error) => errors.push(error),
@@ -176,7 +180,7 @@ impl Settings {
             }
         }
         errors.extend(quorum.as_ref().and_then(kraft::KraftQuorum::check_role));
-        errors.extend(loaded.at_odds());
+        errors.extend(loaded.ordering_conflict());
         // An unparsable list counts as empty, and its error has already been reported.
         if errors.is_empty() {
             errors.extend(listeners::settle(&mut loaded));
@@ -226,9 +230,9 @@ impl Settings {
         Self::load(&Sources { flags, ..Sources::default() })
     }
 
-    fn read_file(&mut self, path: &str, entries: Vec<file::Entry>, errors: &mut Vec<ConfigError>) {
+    fn read_file(&mut self, path: &str, entries: Vec<file::FileEntry>, errors: &mut Vec<ConfigError>) {
         for entry in entries {
-            let source = Source::File { path: path.to_owned(), line: entry.line };
+            let source = SettingSource::File { path: path.to_owned(), line: entry.line };
             match (setting(&entry.name), entry.text) {
                 (None, Ok(text)) if let Some(found) = listener_settings::find(&entry.name) => match found {
                     Ok((listener, own)) => self.read_own(listener, own, &text, source, errors),
@@ -238,8 +242,8 @@ impl Settings {
                     let value = value.unwrap_or_default();
                     errors.push(ConfigError::unknown_key(&entry.name, &value, &source));
                 }
-                (Some(setting), Ok(text)) => match self.said_in_file(setting.name) {
-                    Some(line) => errors.push(ConfigError::said_twice(setting.name, &source, line)),
+                (Some(setting), Ok(text)) => match self.line_in_file(setting.name) {
+                    Some(line) => errors.push(ConfigError::duplicate(setting.name, &source, line)),
                     None => self.read(setting, &text, source, errors),
                 },
                 (Some(setting), Err(found)) => {
@@ -251,14 +255,14 @@ impl Settings {
 
     /// Returns the line of the file that already sets the setting. TOML does not detect a duplicate that is spelled in
     /// two ways.
-    fn said_in_file(&self, name: &str) -> Option<usize> {
+    fn line_in_file(&self, name: &str) -> Option<usize> {
         self.layers(name).iter().find_map(|layer| match layer.source {
-            Source::File { line, .. } => Some(line),
+            SettingSource::File { line, .. } => Some(line),
             _ => None,
         })
     }
 
-    fn read(&mut self, setting: &Setting, text: &str, source: Source, errors: &mut Vec<ConfigError>) {
+    fn read(&mut self, setting: &Setting, text: &str, source: SettingSource, errors: &mut Vec<ConfigError>) {
         if text.trim().is_empty() && setting.default.is_none() {
             // For an optional setting, an empty value means unset, so that scripts can pass on an empty variable.
             return;
@@ -275,13 +279,13 @@ impl Settings {
         listener: String,
         setting: &'static Setting,
         text: &str,
-        source: Source,
+        source: SettingSource,
         errors: &mut Vec<ConfigError>,
     ) {
         match read_value(setting, text, Style::Human) {
             Ok(value) => {
                 let layer = Layer { source, value };
-                self.of_listeners.push(OwnSetting { listener, setting, layer });
+                self.of_listeners.push(ListenerOverride { listener, setting, layer });
             }
             Err(problem) => errors.push(ConfigError::bad_value(setting, text, &source, &problem)),
         }
@@ -290,7 +294,7 @@ impl Settings {
     /// Removes all values of a setting.
     pub(crate) fn forget(&mut self, name: &str) {
         if let Some(layers) = index_of(name).and_then(|index| self.layers.get_mut(index)) {
-            layers.retain(|layer| layer.source == Source::Default);
+            layers.retain(|layer| layer.source == SettingSource::Default);
         }
     }
 
@@ -309,7 +313,7 @@ impl Settings {
     }
 
     /// Checks the pairs of settings in which one must not exceed the other.
-    fn at_odds(&self) -> Vec<ConfigError> {
+    fn ordering_conflict(&self) -> Vec<ConfigError> {
         const ORDERED: [(&str, &str); 2] = [
             ("group.min.session.timeout.ms", "group.max.session.timeout.ms"),
             ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
@@ -320,7 +324,7 @@ impl Settings {
                 && let (Value::Int(a), Value::Int(b)) = (low_value, high_value)
                 && a > b
             {
-                errors.push(ConfigError::at_odds((low, low_value), (high, high_value)));
+                errors.push(ConfigError::ordering_conflict((low, low_value), (high, high_value)));
             }
         }
         // A single late or lost heartbeat must not get a node fenced.
@@ -333,7 +337,7 @@ impl Settings {
                 && let (Value::Int(a), Value::Int(b)) = (beat_value, limit_value)
                 && a.saturating_mul(3) > *b
             {
-                errors.push(ConfigError::too_few_beats((beat, beat_value), (limit, limit_value)));
+                errors.push(ConfigError::heartbeat_too_slow((beat, beat_value), (limit, limit_value)));
             }
         }
         errors
@@ -345,8 +349,8 @@ impl Settings {
     }
 
     /// Returns the source of the effective value.
-    pub fn source(&self, name: &str) -> &Source {
-        self.layers(name).first().map_or(&Source::Default, |layer| &layer.source)
+    pub fn source(&self, name: &str) -> &SettingSource {
+        self.layers(name).first().map_or(&SettingSource::Default, |layer| &layer.source)
     }
 
     /// Returns a setting's values from all sources, the effective one first.
@@ -355,7 +359,7 @@ impl Settings {
     }
 
     /// Returns each setting with its effective value (`None` if unset) and source, in documentation order.
-    pub fn effective(&self) -> impl Iterator<Item = (&'static Setting, Option<&Value>, &Source)> {
+    pub fn effective(&self) -> impl Iterator<Item = (&'static Setting, Option<&Value>, &SettingSource)> {
         settings().iter().map(|setting| (setting, self.get(setting.name), self.source(setting.name)))
     }
 
@@ -364,9 +368,11 @@ impl Settings {
     pub fn with_dynamic(&self, cluster: &BTreeMap<String, String>, node: &BTreeMap<String, String>) -> Self {
         let mut result = self.clone();
         for layers in &mut result.layers {
-            layers.retain(|layer| layer.source > Source::DynamicCluster);
+            layers.retain(|layer| layer.source > SettingSource::DynamicCluster);
         }
-        for (source, entries) in [(Source::DynamicCluster, cluster), (Source::DynamicNode, node)] {
+        for (source, entries) in
+            [(SettingSource::DynamicCluster, cluster), (SettingSource::DynamicNode, node)]
+        {
             for (name, text) in entries {
                 if let Some(setting) = setting(name)
                     && let Ok(value) = read_value(setting, text, Style::Kafka)
@@ -453,7 +459,7 @@ fn read_topic(name: &str) -> Result<String, String> {
 pub fn validate_dynamic(entries: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     for (name, text) in entries {
         let setting = setting(name).ok_or_else(|| ConfigError::unknown_node_setting(name))?;
-        if setting.change == Change::AtStart {
+        if setting.change == UpdateMode::AtStart {
             return Err(ConfigError::not_dynamic(name));
         }
         read_value(setting, text, Style::Kafka)
@@ -499,10 +505,10 @@ mod tests {
         let node = NodeConfig::from_settings(&loaded);
         assert_eq!((node.num_partitions, node.max_connections, node.max_connections_per_ip), (4, 20, 5));
         assert_eq!(loaded.get("log.retention.ms"), Some(&Value::Int(3_600_000)));
-        assert_eq!(loaded.source("num.partitions"), &Source::Flag);
-        assert_eq!(loaded.source("max.connections"), &Source::Environment);
+        assert_eq!(loaded.source("num.partitions"), &SettingSource::Flag);
+        assert_eq!(loaded.source("max.connections"), &SettingSource::Environment);
         assert_eq!(loaded.source("log.retention.ms").to_string(), "chronik.toml:5");
-        assert_eq!(loaded.source("flush"), &Source::Default);
+        assert_eq!(loaded.source("flush"), &SettingSource::Default);
         assert_eq!(loaded.layers("num.partitions").len(), 4);
         let listed = sources(&[], &[], "[replication]\nfollowers = [\"a:1\", \"b:2\"]\n");
         let followers = NodeConfig::from_settings(&Settings::load(&listed).unwrap()).replication_followers;
@@ -528,7 +534,7 @@ mod tests {
             |prefix: String| injected.map(|(name, value)| (format!("{prefix}_{name}"), value.to_owned()));
         let environment = prefixes.into_iter().flat_map(variables).collect();
         let loaded = Settings::load(&Sources { environment, ..Sources::default() }).unwrap();
-        assert!(loaded.effective().all(|(_, _, source)| *source == Source::Default));
+        assert!(loaded.effective().all(|(_, _, source)| *source == SettingSource::Default));
         assert!(errors(&[], &[("CHRONIK_HTTP_PORT", "8080")], "").contains("is not a setting"));
     }
 
@@ -549,7 +555,7 @@ mod tests {
     fn an_empty_variable_is_none() {
         for setting in settings() {
             let loaded = Settings::load(&sources(&[], &[(&setting.variable(), " ")], "")).unwrap();
-            assert_eq!(loaded.source(setting.name), &Source::Default, "{}", setting.name);
+            assert_eq!(loaded.source(setting.name), &SettingSource::Default, "{}", setting.name);
         }
         let loaded =
             Settings::load(&sources(&[], &[("CHRONIK_JOIN", ""), ("CHRONIK_NO_SUCH", "")], "join = \"a:1\""))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
 use crate::search_schema::SearchSchema;
-use crate::setting::{Change, Chapter, Kind, Setting, Unit};
+use crate::setting::{Chapter, Kind, Setting, Unit, UpdateMode};
 use crate::settings::Settings;
 use crate::value::{
     self, CleanupPolicy, CompressionType, FromValue, Style, SubjectNameStrategy, TimestampType, Value,
@@ -231,7 +231,7 @@ pub(crate) fn node_defaults() -> impl Iterator<Item = Setting> {
             kind: if default.unit == topic.unit { topic.kind } else { whole_units(topic.kind) },
             unit: default.unit,
             default: default.default,
-            change: Change::Running,
+            change: UpdateMode::Running,
             chapter: if topic.inert { Chapter::Kafka } else { Chapter::TopicDefaults },
             doc: topic.doc,
             topic_setting: Some(topic.name),

@@ -11,7 +11,7 @@ use chronik_peer::Peers;
 use chronik_quorum::Mode;
 
 use crate::join::bracketed;
-use crate::membership::{Place, read_peers};
+use crate::membership::{NodeMembership, read_peers};
 use crate::start_error::StartError;
 
 /// The file of the [`AddressRecord`].
@@ -50,15 +50,15 @@ fn read(data_dir: &Path) -> Result<Option<AddressRecord>, StartError> {
     })
 }
 
-/// Reads the record, or derives the first one. Call it before [`Place::save`] overwrites `peers.txt`.
-pub(crate) fn load(data_dir: &Path, place: &Place) -> Result<AddressRecord, StartError> {
+/// Reads the record, or derives the first one. Call it before [`NodeMembership::save`] overwrites `peers.txt`.
+pub(crate) fn load(data_dir: &Path, node_membership: &NodeMembership) -> Result<AddressRecord, StartError> {
     if let Some(record) = read(data_dir)? {
         return Ok(record);
     }
-    Ok(match place.mode {
-        Mode::Single if place.identity.cluster_id.is_some() => {
+    Ok(match node_membership.mode {
+        Mode::Single if node_membership.identity.cluster_id.is_some() => {
             let mut known = read_peers(data_dir)?;
-            known.extend(registered_address(data_dir, place.identity.node_id));
+            known.extend(registered_address(data_dir, node_membership.identity.node_id));
             AddressRecord::initial(known)
         }
         _ => AddressRecord::initial(read_peers(data_dir)?),
@@ -84,17 +84,17 @@ pub(crate) fn install(
     peers: &Peers,
     record: AddressRecord,
     config: &NodeConfig,
-    place: &Place,
+    node_membership: &NodeMembership,
     endpoints: &[Endpoint],
     data_dir: &Path,
 ) {
     let configured = Configured {
-        node_id: place.identity.node_id,
+        node_id: node_membership.identity.node_id,
         incarnation: peers.hello().incarnation,
         address: internal_address(endpoints).unwrap_or_default(),
         peers: config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect(),
         seeds: config.join.iter().chain(&config.replication_followers).map(ToString::to_string).collect(),
-        is_standalone: place.mode == Mode::Single,
+        is_standalone: node_membership.mode == Mode::Single,
     };
     let (path, durable) = (data_dir.join(FILE), !config.ephemeral);
     let persist = move |record: &AddressRecord| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_access::Principal;
 use chronik_auth::{LinkSettings, LinkTls, Live, Secret};
 use chronik_base::Clock;
-use chronik_config::{ClusterEncryption, Listener, NodeConfig, Protocol, Security, Settings, Source};
+use chronik_config::{ClusterEncryption, Listener, NodeConfig, Protocol, Security, SettingSource, Settings};
 use chronik_peer::{ClusterSecret, Peers};
 
 use crate::clock::SystemClock;
@@ -52,13 +52,13 @@ pub(crate) fn of(
 }
 
 fn without(settings: &Settings, config: &NodeConfig) -> Result<ClusterSecret, StartError> {
-    let asked = [
+    let requirements = [
         ("cluster.secret.required = true", config.cluster_secret_required),
         ("cluster.encryption = required", config.cluster_encryption == ClusterEncryption::Required),
     ];
-    for (setting, is_asked) in asked {
+    for (setting, is_required) in requirements {
         let source = settings.source(setting.split(' ').next().unwrap_or(setting));
-        if is_asked && *source != Source::Default {
+        if is_required && *source != SettingSource::Default {
             return Err(StartError::Config(format!(
                 "{setting} ({source}), but no secret is configured: set cluster.secret.file"
             )));
@@ -252,8 +252,8 @@ mod tests {
             let refused = secret(&[needed, several]).err().unwrap();
             assert!(refused.contains("set cluster.secret.file"), "{refused}");
         }
-        for asked in [("cluster.secret.required", "true"), ("cluster.encryption", "required")] {
-            let refused = secret(&[asked]).err().unwrap();
+        for requirements in [("cluster.secret.required", "true"), ("cluster.encryption", "required")] {
+            let refused = secret(&[requirements]).err().unwrap();
             assert!(refused.contains("set cluster.secret.file"), "{refused}");
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_broker::{Broker, CloseReason, Listener};
 use chronik_config::{
-    HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security, Settings, Source,
+    HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security, SettingSource, Settings,
 };
 use chronik_http::{ApiError, Caller, Hosts, OnAuthenticated, Options, Origins, Router, Writes};
 use chronik_peer::ReadAhead;
@@ -28,9 +28,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
 use crate::http_memory::{ChargedBody, HttpMemory};
-use crate::owner::Owner;
+use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
-use crate::sessions::Sessions;
+use crate::sessions::HttpSessions;
 use crate::socket::Socket;
 
 /// The timeout for receiving a request's headers: 10 s. From then until the response, including receiving the body, the
@@ -54,19 +54,19 @@ pub(crate) fn options(
     own: &ListenerSettings,
     broker: Arc<Broker>,
     listener: Option<Arc<Listener>>,
-    sessions: Arc<Sessions>,
+    sessions: Arc<HttpSessions>,
 ) -> Options {
     let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let machine = std::fs::read_to_string(HOST_NAME_FILE).ok().map(|name| name.trim().to_owned());
     let named = config.http_hosts.iter().cloned().chain(machine.filter(|name| !name.is_empty()));
-    let told = listeners.iter().filter_map(|listener| listener.advertise.as_ref());
-    let listens = listeners.iter().map(|listener| &listener.listen).chain(told);
+    let advertised = listeners.iter().filter_map(|listener| listener.advertise.as_ref());
+    let listens = listeners.iter().map(|listener| &listener.listen).chain(advertised);
     let listens = listens.filter_map(|address| host_of(address));
     let peers = config.peers.iter().map(|peer| peer.address.host.clone());
     let signs_in = own.protocol.is_some_and(Protocol::signs_in);
     let is_open = config.security == Security::Open && config.authorizer_class_name.is_none() && !signs_in;
-    let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == Source::Default
+    let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == SettingSource::Default
         && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
     let guard = Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions });
     Options {
@@ -105,7 +105,7 @@ fn on_authenticated(
 ) -> OnAuthenticated {
     let current = Mutex::new(None);
     OnAuthenticated(Arc::new(move |principal| {
-        let owner = Owner::new(principal.clone(), address);
+        let owner = ConnectionOwner::new(principal.clone(), address);
         let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.as_ref() != Some(&owner) {
             registered.identify(&owner, true).map_err(|limit| {
@@ -145,20 +145,21 @@ pub(crate) async fn serve(
     let service = TowerToHyperService::new(routes);
     // A streaming response must not delay shutdown: its client reconnects.
     let is_endless = Arc::new(AtomicBool::new(false));
-    let (began_endless, asked, charged) = (is_endless.clone(), control.clone(), memory.clone());
+    let (began_endless, request_control, charged) = (is_endless.clone(), control.clone(), memory.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(caller.clone());
         request.extensions_mut().insert(on_authenticated.clone());
-        asked.set_phase(Phase::HttpWaiting);
+        request_control.set_phase(Phase::HttpWaiting);
         let (registered, memory) = (registered.clone(), charged.clone());
         let request = request.map(|body| ChargedBody { body, memory: memory.clone() });
-        let (work, began_endless, asked) = (service.call(request), began_endless.clone(), asked.clone());
+        let (work, began_endless, request_control) =
+            (service.call(request), began_endless.clone(), request_control.clone());
         async move {
             // Other connections get their turn between pipelined requests.
             tokio::task::yield_now().await;
             let response = work.await;
-            asked.touch();
-            asked.set_phase(Phase::Http);
+            request_control.touch();
+            request_control.set_phase(Phase::Http);
             let mut response = response?;
             memory.responded(response.body().size_hint().lower());
             // After 401 the client may still authenticate, and get a slot with that.
@@ -273,7 +274,7 @@ mod tests {
 
     use super::*;
     use crate::control::CoarseClock;
-    use crate::registry::{ConnectionCounts, ConnectionTimeouts, Registry};
+    use crate::registry::{ConnectionCounts, ConnectionRegistry, ConnectionTimeouts};
 
     #[tokio::test]
     async fn who_waits_for_an_answer_is_not_silent() {
@@ -281,7 +282,8 @@ mod tests {
         let peer = SocketAddr::from(([127, 0, 0, 1], 5000));
         let control = Arc::new(Control::new(peer, clock.clone()));
         control.set_phase(Phase::Http);
-        let registry = Arc::new(Registry::new(ConnectionCounts { max: 1, max_per_ip: 1, max_http: 1 }));
+        let registry =
+            Arc::new(ConnectionRegistry::new(ConnectionCounts { max: 1, max_per_ip: 1, max_http: 1 }));
         let registered = Arc::new(registry.admit(&control, None).0);
         let (begun, released) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let (begins, release) = (begun.clone(), released.clone());
@@ -303,9 +305,9 @@ mod tests {
         clock.set(3_600_000);
         assert!(registry.sweep(timeouts).is_empty());
         release.notify_one();
-        let mut answer = [0; 12];
-        client.read_exact(&mut answer).await.unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 200");
+        let mut status_line = [0; 12];
+        client.read_exact(&mut status_line).await.unwrap();
+        assert_eq!(&status_line, b"HTTP/1.1 200");
         assert!(registry.sweep(timeouts).is_empty());
         clock.set(7_200_000);
         assert_eq!(registry.sweep(timeouts).len(), 1);

@@ -19,11 +19,11 @@ use chronik_http::{
     ApiError, Asker, Caller, Changed, Credentials, Guard, NoSlot, ReadQuota, Recorder, Rights, Slot,
 };
 
-use crate::sessions::Sessions;
+use crate::sessions::HttpSessions;
 pub(crate) use scram::PendingExchanges;
 
 /// The console's login path, for the audit log.
-const SIGN_IN: &str = "/console/sign-in";
+const LOGIN_PATH: &str = "/console/sign-in";
 
 /// Delegates authentication and authorization to the broker.
 pub(crate) struct HttpGuard {
@@ -35,7 +35,7 @@ pub(crate) struct HttpGuard {
     /// Whether the operator has left `sasl.enabled.mechanisms` at its default.
     pub(crate) has_default_mechanisms: bool,
     /// Authenticated browser sessions.
-    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) sessions: Arc<HttpSessions>,
 }
 
 impl Guard for HttpGuard {
@@ -50,13 +50,15 @@ impl Guard for HttpGuard {
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
-            let enabled = Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
+            let enabled =
+                EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
             let Caller { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
             // A session stands in for a password, and may have been created on another listener.
             let session = session.filter(|_| enabled.takes_passwords());
             let passwords_of = |user: &str| broker.passwords_of(user);
-            let signed_in = session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
+            let session_principal =
+                session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
             let (mut proof, mut by_scram) = (None, None);
             if let Some(header) = authorization.filter(|_| !is_open) {
                 if let Some((mechanism, parameters)) = scram_message(&header) {
@@ -68,34 +70,37 @@ impl Guard for HttpGuard {
                     })?);
                 }
             }
-            let proven = match &proof {
+            let credential = match &proof {
                 Some(HttpProof::Password(user, _)) => {
                     enabled.check_password()?;
                     broker.wait_for_user(user).await;
-                    Proven::Password(user.clone(), broker.passwords_of(user))
+                    VerifiedCredential::Password(user.clone(), broker.passwords_of(user))
                 }
                 Some(HttpProof::Token(token)) => {
                     enabled.check(Mechanism::OauthBearer)?;
-                    Proven::Token(token.clone())
+                    VerifiedCredential::Token(token.clone())
                 }
-                None => session.filter(|_| signed_in.is_some()).map_or(Proven::ForGood, Proven::Session),
+                None => session
+                    .filter(|_| session_principal.is_some())
+                    .map_or(VerifiedCredential::Permanent, VerifiedCredential::Session),
             };
-            let (certified, proven, authentication_info) = match by_scram {
-                Some(Authenticated { principal, proven, info }) => {
-                    (Some(principal), proven, info.parse().ok())
+            let (certified, credential, authentication_info) = match by_scram {
+                Some(Authenticated { principal, credential, info }) => {
+                    (Some(principal), credential, info.parse().ok())
                 }
-                None => (signed_in.or(certified), proven, None),
+                None => (session_principal.or(certified), credential, None),
             };
-            let asker = HttpAsker { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
-            let admitted = broker.admit_http(asker, wanted).await.map_err(|unwelcome| match unwelcome {
-                Unwelcome::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
-                Unwelcome::Forbidden(reason) => ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
-                    .hint("an administrator can grant the permission with `chronik acl allow`"),
-            })?;
+            let identity = HttpAsker { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
+            let admitted =
+                broker.admit_http(identity, wanted).await.map_err(|rejection| match rejection {
+                    Unwelcome::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
+                    Unwelcome::Forbidden(reason) => ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
+                        .hint("an administrator can grant the permission with `chronik acl allow`"),
+                })?;
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
             let limited = (!is_open).then(|| principal.clone());
-            let rights = Arc::new(Granted { on_behalf, proven, limited, broker, sessions });
+            let rights = Arc::new(GrantedRights { on_behalf, credential, limited, broker, sessions });
             Ok(Asker {
                 principal,
                 rights,
@@ -111,20 +116,20 @@ impl Guard for HttpGuard {
         let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
         let (listener, is_default) = (self.listener.clone(), self.has_default_mechanisms);
         Box::pin(async move {
-            Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller)
+            EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller)
                 .check_password()?;
             broker.wait_for_user(&user).await;
             // Read this before verifying the password: if the password changes meanwhile, the session must not stay
             // valid.
             let passwords = broker.passwords_of(&user);
-            let asker = HttpAsker {
-                path: SIGN_IN,
+            let identity = HttpAsker {
+                path: LOGIN_PATH,
                 peer: caller.peer.ip(),
                 listener,
                 certified: None,
                 proof: Some(HttpProof::Password(user, Secret::from(password.as_str()))),
             };
-            match broker.admit_http(asker, Wanted::Entry).await {
+            match broker.admit_http(identity, Wanted::Entry).await {
                 Ok(admitted) => Ok(sessions.begin(admitted.principal, passwords)),
                 Err(Unwelcome::Unknown(reason) | Unwelcome::Forbidden(reason)) => Err(unknown(&reason)),
             }
@@ -137,13 +142,13 @@ impl Guard for HttpGuard {
 }
 
 /// The authentication methods that the listener's `sasl.enabled.mechanisms` allows for one caller.
-struct Enabled<'a> {
+struct EnabledMechanisms<'a> {
     mechanisms: &'a [Mechanism],
     /// Whether a SCRAM mechanism also allows the password itself.
     scram_allows_passwords: bool,
 }
 
-impl<'a> Enabled<'a> {
+impl<'a> EnabledMechanisms<'a> {
     /// Browsers and most HTTP clients do not support SCRAM, so they may send the password if it cannot be read on the
     /// network. They also may if the mechanisms are the default, which does not express the operator's intent: TLS may
     /// terminate at a proxy.
@@ -204,23 +209,23 @@ impl<'a> Enabled<'a> {
 /// The result of a completed SCRAM exchange.
 struct Authenticated {
     principal: Arc<Principal>,
-    proven: Proven,
+    credential: VerifiedCredential,
     /// The value of `Authentication-Info`.
     info: String,
 }
 
 /// A principal's permissions, as decided by the broker.
-struct Granted {
+struct GrantedRights {
     on_behalf: OnBehalf,
     /// The principal whose limits apply. `None` on an open listener, where all clients are the same principal.
     limited: Option<Arc<Principal>>,
-    proven: Proven,
+    credential: VerifiedCredential,
     broker: Arc<Broker>,
-    sessions: Arc<Sessions>,
+    sessions: Arc<HttpSessions>,
 }
 
 /// The credential with which a client authenticated.
-enum Proven {
+enum VerifiedCredential {
     /// A user's password, which matched one of these.
     Password(String, Passwords),
     Token(Secret),
@@ -228,16 +233,16 @@ enum Proven {
     /// A delegation token that expires at this time, in milliseconds since the Unix epoch.
     Until(i64),
     /// The connection's certificate, or no credential. Never expires.
-    ForGood,
+    Permanent,
 }
 
-impl KafkaApi for Granted {
+impl KafkaApi for GrantedRights {
     fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
         self.on_behalf.ask(node, request, limit)
     }
 }
 
-impl ReadQuota for Granted {
+impl ReadQuota for GrantedRights {
     fn charge_read(&self, bytes: u64) -> Duration {
         self.on_behalf.charge_read(chronik_http::CLIENT_ID, bytes)
     }
@@ -251,7 +256,7 @@ impl ReadQuota for Granted {
     }
 }
 
-impl Rights for Granted {
+impl Rights for GrantedRights {
     fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         self.on_behalf.may(operation, kind, name)
     }
@@ -274,15 +279,15 @@ impl Rights for Granted {
 
     fn have_ended(&self) -> bool {
         let passwords_of = |user: &str| self.broker.passwords_of(user);
-        match &self.proven {
-            Proven::Password(user, passwords) => passwords_of(user) != *passwords,
-            Proven::Token(token) => !self.broker.is_valid(token),
-            Proven::Session(id) => self.sessions.principal(id, passwords_of).is_none(),
-            Proven::Until(expires_ms) => {
+        match &self.credential {
+            VerifiedCredential::Password(user, passwords) => passwords_of(user) != *passwords,
+            VerifiedCredential::Token(token) => !self.broker.is_valid(token),
+            VerifiedCredential::Session(id) => self.sessions.principal(id, passwords_of).is_none(),
+            VerifiedCredential::Until(expires_ms) => {
                 UNIX_EPOCH + Duration::from_millis(u64::try_from(*expires_ms).unwrap_or(0))
                     <= SystemTime::now()
             }
-            Proven::ForGood => false,
+            VerifiedCredential::Permanent => false,
         }
     }
 }
@@ -341,7 +346,7 @@ mod tests {
             let caller =
                 Caller { peer: peer.parse().unwrap(), is_local: false, is_over_tls, certified: None };
             let is_default = names.len() == 2;
-            let error = Enabled::new(&mechanisms, is_default, &caller).check_password().err()?;
+            let error = EnabledMechanisms::new(&mechanisms, is_default, &caller).check_password().err()?;
             let response = chronik_http::axum::response::IntoResponse::into_response(error);
             Some(response.headers()["www-authenticate"].to_str().unwrap().to_owned())
         };

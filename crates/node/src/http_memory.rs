@@ -10,16 +10,16 @@ use bytes::Bytes;
 use chronik_broker::CloseReason;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use crate::memory::{Lease, MemoryPool, Usage, WaitsFor};
-use crate::owner::Owner;
+use crate::memory::{Lease, LeaseUsage, MemoryPool, WaitsFor};
+use crate::owner::ConnectionOwner;
 
 /// The memory of one HTTP connection. Handlers may read a body in another task.
 pub(crate) struct HttpMemory {
     pool: Arc<MemoryPool>,
-    state: Mutex<State>,
+    state: Mutex<HttpMemoryState>,
 }
 
-struct State {
+struct HttpMemoryState {
     lease: Lease,
     /// Received bytes of the current request's body.
     body_bytes: usize,
@@ -33,8 +33,8 @@ struct State {
 impl HttpMemory {
     /// The memory of a connection from `address`, which is its owner until [`HttpMemory::set_owner`].
     pub(crate) fn new(pool: Arc<MemoryPool>, address: IpAddr) -> Arc<Self> {
-        let state = State {
-            lease: Lease::new(pool.account(Owner::Address(address))),
+        let state = HttpMemoryState {
+            lease: Lease::new(pool.account(ConnectionOwner::Address(address))),
             body_bytes: 0,
             is_body_arriving: false,
             response_bytes: 0,
@@ -45,7 +45,7 @@ impl HttpMemory {
     }
 
     /// A request has authenticated. Its body is not read before that.
-    pub(crate) fn set_owner(&self, owner: Owner) {
+    pub(crate) fn set_owner(&self, owner: ConnectionOwner) {
         self.state().lease = Lease::new(self.pool.account(owner));
     }
 
@@ -69,7 +69,7 @@ impl HttpMemory {
     pub(crate) fn report(&self, now_ms: u64) -> Result<Option<u64>, CloseReason> {
         let mut state = self.state();
         let waits_for_client = state.is_body_arriving || state.is_socket_full;
-        let usage = Usage {
+        let usage = LeaseUsage {
             request_bytes: state.body_bytes,
             response_bytes: if state.is_socket_full { state.response_bytes } else { 0 },
             moved_bytes: std::mem::take(&mut state.moved_bytes),
@@ -78,7 +78,7 @@ impl HttpMemory {
         state.lease.report(usage, now_ms)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HttpMemoryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,11 +11,11 @@ use chronik_meta::{Endpoint, feature_endpoints};
 use chronik_peer::{AddressCallError, DialError, Peers};
 use chronik_quorum::{Invitation, InviteAnswer, JoinRequest, Joined, kind};
 
-use crate::membership::{Place, UNASKED_ID, reachable};
+use crate::membership::{DEFAULT_NODE_ID, NodeMembership, reachable};
 use crate::start_error::StartError;
 
 /// The timeout for another node's response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial retry backoff. It doubles with each retry.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MOST: Duration = Duration::from_secs(2);
@@ -31,15 +31,15 @@ const CARE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn join(
     peers: &Peers,
     addresses: &[String],
-    place: &Place,
+    node_membership: &NodeMembership,
     wanted: Option<i32>,
     rack: Option<String>,
     endpoints: Vec<Endpoint>,
     incarnation: Uuid,
 ) -> Result<Joined, StartError> {
     let request = JoinRequest {
-        cluster_id: place.identity.cluster_id.unwrap_or(Uuid::ZERO),
-        directory: place.identity.directory,
+        cluster_id: node_membership.identity.cluster_id.unwrap_or(Uuid::ZERO),
+        directory: node_membership.identity.directory,
         incarnation,
         wanted,
         rack,
@@ -47,10 +47,12 @@ pub(crate) async fn join(
     };
     let payload = request.encode();
     let mut retry = RETRY_FIRST;
-    let mut told = String::new();
+    let mut last_logged = String::new();
     loop {
         for address in addresses {
-            let problem = match peers.call_address(address, kind::JOIN, payload.clone(), ANSWER_TIMEOUT).await
+            let problem = match peers
+                .call_address(address, kind::JOIN, payload.clone(), RESPONSE_TIMEOUT)
+                .await
             {
                 Ok((answer, _)) => match Joined::decode(answer) {
                     Ok(joined) => {
@@ -71,9 +73,9 @@ pub(crate) async fn join(
                 Err(error) => error.to_string(),
             };
             // Log once per distinct error, not per attempt.
-            if problem != told {
+            if problem != last_logged {
                 tracing::warn!(%address, error = %problem, "failed to join the cluster; retrying");
-                told = problem;
+                last_logged = problem;
             }
         }
         tokio::time::sleep(retry).await;
@@ -89,7 +91,7 @@ pub(crate) async fn keep_follower(
     own: std::net::SocketAddr,
 ) {
     let mut retry = RETRY_FIRST;
-    let mut told = None;
+    let mut last_logged = None;
     loop {
         let now = match invite(&broker, &peers, &address, own).await {
             Ok(InviteAnswer::Joining) => Ok("joining"),
@@ -98,7 +100,7 @@ pub(crate) async fn keep_follower(
             Ok(InviteAnswer::Refused(why)) | Err(why) => Err(why),
         };
         broker.set_follower_problem(&address, now.as_ref().err().cloned());
-        if told.as_ref() != Some(&now) {
+        if last_logged.as_ref() != Some(&now) {
             match &now {
                 Ok(what) => tracing::info!(%address, state = *what, "follower state changed"),
                 Err(why) => tracing::warn!(%address, error = %why, "failed to add a follower; retrying"),
@@ -111,7 +113,7 @@ pub(crate) async fn keep_follower(
             Err(_) => retry,
         };
         retry = if now.is_ok() { RETRY_FIRST } else { (retry * 2).min(RETRY_MOST) };
-        told = Some(now);
+        last_logged = Some(now);
         tokio::time::sleep(wait).await;
     }
 }
@@ -122,7 +124,7 @@ async fn invite(
     address: &str,
     own: std::net::SocketAddr,
 ) -> Result<InviteAnswer, String> {
-    let hello = peers.hello_at(address, ANSWER_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let hello = peers.hello_at(address, RESPONSE_TIMEOUT).await.map_err(|error| error.to_string())?;
     let (host, port) = address.rsplit_once(':').ok_or("its address is not HOST:PORT")?;
     let port = port.parse().map_err(|_| "its address is not HOST:PORT")?;
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -137,7 +139,7 @@ async fn invite(
         return Ok(InviteAnswer::Member);
     }
     // A node of an earlier version does not report whether the operator chose its id.
-    let keeps_id = hello.keeps_id.unwrap_or(hello.node_id != UNASKED_ID);
+    let keeps_id = hello.keeps_id.unwrap_or(hello.node_id != DEFAULT_NODE_ID);
     let joined = quorum
         .join(JoinRequest {
             cluster_id: hello.cluster_id,
@@ -156,7 +158,7 @@ async fn invite(
     };
     let payload: Bytes = invitation.encode();
     let (answer, _) = peers
-        .call_address(address, kind::INVITE, payload, ANSWER_TIMEOUT)
+        .call_address(address, kind::INVITE, payload, RESPONSE_TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
     InviteAnswer::decode(answer).map_err(|error| error.to_string())

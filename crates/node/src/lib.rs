@@ -5,19 +5,18 @@
 //! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
 
 mod addresses;
-mod bearers;
 mod clock;
 mod cluster_secret;
 mod connection;
 mod console;
 mod control;
 mod descriptors;
-mod entrance;
 mod http;
 mod http_guard;
 mod http_memory;
 mod join;
 mod listener;
+mod listener_context;
 mod listeners;
 mod log_limit;
 mod membership;
@@ -25,6 +24,7 @@ mod memory;
 mod metrics;
 mod node;
 mod node_certificates;
+mod oauth;
 mod offline;
 mod otlp;
 mod owner;
@@ -46,16 +46,16 @@ mod tls;
 mod tls_records;
 
 pub use clock::SystemClock;
-pub use connection::{Connection, ConnectionLimits, Ending, REQUEST_OVERHEAD_BYTES};
+pub use connection::{Connection, ConnectionEnd, ConnectionLimits, REQUEST_OVERHEAD_BYTES};
 pub use control::{CoarseClock, Control, Phase};
 pub use log_limit::LogLimit;
 pub use memory::RequestMemory;
 pub use metrics::{metric_sections, metrics_document};
-pub use node::{Kept, Node, RunningNode};
+pub use node::{Node, RestartState, RunningNode};
 pub use offline::StoppedNode;
-pub use owner::Owner;
+pub use owner::ConnectionOwner;
 pub use registry::{
-    ConnectionCounts, ConnectionLimit, ConnectionTimeouts, Expired, RegisteredConnection, Registry,
+    ConnectionCounts, ConnectionLimit, ConnectionRegistry, ConnectionTimeouts, Expired, RegisteredConnection,
 };
 pub use service::{BrokerService, Service};
 pub use socket::{PlainSocket, Socket};

@@ -13,25 +13,25 @@ use tokio::task::JoinHandle;
 
 use crate::connection::ConnectionLimits;
 use crate::control::{CoarseClock, Control};
-use crate::entrance::Entrance;
+use crate::listener_context::ListenerContext;
 use crate::log_limit::LogLimit;
 use crate::memory::RequestMemory;
-use crate::owner::Owner;
+use crate::owner::ConnectionOwner;
 use crate::proxy_protocol::{self, PendingHeaders};
-use crate::registry::{ConnectionCounts, ConnectionTimeouts, Expired, Registry};
+use crate::registry::{ConnectionCounts, ConnectionRegistry, ConnectionTimeouts, Expired};
 use crate::serve::{self, Origin};
-use crate::status::Status;
+use crate::status::NodeStatusSource;
 use crate::tls::Tls;
 
 /// The backoff after `accept` fails for lack of descriptors or memory: 100 ms.
 const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
 /// The state shared by the connections of all listeners.
-pub(crate) struct Shared {
+pub(crate) struct SharedListenerState {
     pub(crate) broker: Arc<chronik_broker::Broker>,
     pub(crate) peers: chronik_peer::Peers,
-    pub(crate) status: Arc<Status>,
-    pub(crate) registry: Arc<Registry>,
+    pub(crate) status: Arc<NodeStatusSource>,
+    pub(crate) registry: Arc<ConnectionRegistry>,
     pub(crate) memory: Arc<RequestMemory>,
     pub(crate) limits: ConnectionLimits,
     pub(crate) clock: Arc<CoarseClock>,
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) large_requests: Arc<Semaphore>,
 }
 
-impl Shared {
+impl SharedListenerState {
     /// Builds the shared state from the settings.
     pub(crate) fn new(
         broker: Arc<chronik_broker::Broker>,
@@ -50,7 +50,7 @@ impl Shared {
         certificates: Vec<Arc<Tls>>,
         config: &chronik_config::NodeConfig,
     ) -> Self {
-        let registry = Arc::new(Registry::new(ConnectionCounts {
+        let registry = Arc::new(ConnectionRegistry::new(ConnectionCounts {
             max: config.max_connections,
             max_per_ip: config.max_connections_per_ip,
             max_http: config.http_max_connections,
@@ -62,7 +62,7 @@ impl Shared {
             config.http_request_max_bytes,
         ));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let status = Arc::new(Status {
+        let status = Arc::new(NodeStatusSource {
             broker: broker.clone(),
             registry: registry.clone(),
             memory: memory.clone(),
@@ -98,21 +98,21 @@ impl Shared {
 }
 
 /// Accepts connections until the task is aborted.
-pub(crate) async fn accept(listener: Arc<TcpListener>, entrance: Arc<Entrance>) {
+pub(crate) async fn accept(listener: Arc<TcpListener>, listener_context: Arc<ListenerContext>) {
     let is_local = is_local(&listener);
     let mut pending = PendingHeaders::default();
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let origin = Origin::direct(peer, is_local);
-                if proxy_protocol::is_trusted(&entrance.trusted_proxies, peer) {
-                    pending.add(stream, origin, &entrance).await;
-                } else if !admit(stream, origin, &entrance) {
+                if proxy_protocol::is_trusted(&listener_context.trusted_proxies, peer) {
+                    pending.add(stream, origin, &listener_context).await;
+                } else if !admit(stream, origin, &listener_context) {
                     // Connections in the overflow get their turn before newer ones displace them.
                     tokio::task::yield_now().await;
                 }
             }
-            Err(error) => refused(&error, &entrance.shared).await,
+            Err(error) => refused(&error, &listener_context.shared).await,
         }
     }
 }
@@ -123,22 +123,24 @@ pub(crate) fn is_local(listener: &TcpListener) -> bool {
 }
 
 /// Registers a connection and starts its task. Returns whether it has a slot.
-pub(crate) fn admit(stream: TcpStream, origin: Origin, entrance: &Arc<Entrance>) -> bool {
-    let (shared, peer) = (&entrance.shared, origin.peer);
+pub(crate) fn admit(stream: TcpStream, origin: Origin, listener_context: &Arc<ListenerContext>) -> bool {
+    let (shared, peer) = (&listener_context.shared, origin.peer);
     let control = Arc::new(Control::new(peer, shared.clock.clone()));
-    let anonymous = ConnectionContext::new(peer, peer).by(entrance.listener.clone());
-    let is_open = !entrance.tls_required && shared.broker.serves(&anonymous);
-    let (registered, limit) = shared.registry.admit(&control, is_open.then(|| Owner::Address(peer.ip())));
+    let anonymous = ConnectionContext::new(peer, peer).by(listener_context.listener.clone());
+    let is_open = !listener_context.tls_required && shared.broker.serves(&anonymous);
+    let (registered, limit) =
+        shared.registry.admit(&control, is_open.then(|| ConnectionOwner::Address(peer.ip())));
     if let Some(limit) = limit {
         shared
             .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
     }
-    let task = tokio::spawn(serve::serve(stream, control.clone(), registered, entrance.clone(), origin));
+    let task =
+        tokio::spawn(serve::serve(stream, control.clone(), registered, listener_context.clone(), origin));
     control.set_task(task.abort_handle());
     limit.is_none()
 }
 
-async fn refused(error: &io::Error, shared: &Shared) {
+async fn refused(error: &io::Error, shared: &SharedListenerState) {
     // The peer disconnected before its connection was accepted. Continue with the next one.
     if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) {
         return;
@@ -156,7 +158,7 @@ async fn refused(error: &io::Error, shared: &Shared) {
 
 /// Updates the coarse clock, and closes connections that are idle or unauthenticated for too long, until the task is
 /// aborted.
-pub(crate) fn spawn_sweep(shared: Arc<Shared>) -> JoinHandle<()> {
+pub(crate) fn spawn_sweep(shared: Arc<SharedListenerState>) -> JoinHandle<()> {
     let ConnectionTimeouts { idle_ms, authentication_ms } = shared.timeouts;
     let period = Duration::from_millis((idle_ms.min(authentication_ms) / 4).clamp(50, 1_000));
     let started_at = Instant::now();

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use chronik_base::{Clock, NodeId, Uuid};
 use chronik_broker::{INTERNAL_LISTENER, KAFKA_LISTENER, endpoint_name};
-use chronik_config::{Mode as StartMode, NodeConfig, Settings, Source};
+use chronik_config::{Mode as StartMode, NodeConfig, SettingSource, Settings};
 use chronik_meta::{
     Endpoint, Identity, IdentityError, IdentityRole, MetaStore, StoreOptions, feature_endpoints,
 };
@@ -19,11 +19,11 @@ use crate::start_error::StartError;
 const PEERS_FILE: &str = "peers.txt";
 
 /// The node id if the operator did not choose one: the default of `node.id`.
-pub(crate) const UNASKED_ID: NodeId = 1;
+pub(crate) const DEFAULT_NODE_ID: NodeId = 1;
 
 /// The node's identity, and the nodes that it knows at startup.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct NodeMembership {
     pub(crate) identity: Identity,
     /// The operator chose the node's id, so it accepts no other.
     pub(crate) keeps_id: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Place {
     is_new: bool,
 }
 
-impl Place {
+impl NodeMembership {
     /// Derives the membership from the settings and the data directory. `port` is the port that the node listens on.
     pub(crate) fn find(
         settings: &Settings,
@@ -45,7 +45,7 @@ impl Place {
         port: u16,
         clock: &dyn Clock,
     ) -> Result<Self, StartError> {
-        let node_id = (*settings.source("node.id") != Source::Default).then_some(config.node_id);
+        let node_id = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
         let mut found = match node_id {
             Some(id) => Identity::read(data_dir, id)?,
             None => Identity::find(data_dir)?,
@@ -67,7 +67,7 @@ impl Place {
             is_new = true;
         }
         // An id that was set at an earlier startup counts too.
-        let keeps_id = node_id.is_some() || identity.node_id != UNASKED_ID;
+        let keeps_id = node_id.is_some() || identity.node_id != DEFAULT_NODE_ID;
         let listed: Vec<(NodeId, String)> =
             config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect();
         let saved = read_peers(data_dir)?;
@@ -268,15 +268,15 @@ pub(crate) fn endpoints(
         (None, Some(advertised)) if is_named => advertised.clone(),
         _ => at(listener),
     });
-    let told = |listener: &OpenListener| {
+    let advertised_address = |listener: &OpenListener| {
         let internal = internal.clone().filter(|_| listener.settings.is_for_nodes);
         listener.advertised.clone().or(internal).unwrap_or_else(|| at(listener))
     };
-    let main = open.first().map(|listener| (KAFKA_LISTENER.to_owned(), told(listener)));
+    let main = open.first().map(|listener| (KAFKA_LISTENER.to_owned(), advertised_address(listener)));
     let internal = internal.clone().map(|address| (INTERNAL_LISTENER.to_owned(), address));
     let named = open.iter().filter_map(|listener| {
         let name = listener.settings.name.as_ref()?;
-        Some((endpoint_name(name), told(listener)))
+        Some((endpoint_name(name), advertised_address(listener)))
     });
     let all = main.into_iter().chain(internal).chain(named);
     let endpoint = |(listener, (host, port))| Endpoint { listener, host, port };
@@ -333,10 +333,10 @@ mod tests {
         }
     }
 
-    fn place(dir: &Path, values: &[(&str, &str)]) -> Result<Place, StartError> {
+    fn node_membership(dir: &Path, values: &[(&str, &str)]) -> Result<NodeMembership, StartError> {
         let settings = Settings::from_pairs(values).unwrap();
         let config = NodeConfig::from_settings(&settings);
-        Place::find(&settings, &config, dir, 9092, &crate::SystemClock::new())
+        NodeMembership::find(&settings, &config, dir, 9092, &crate::SystemClock::new())
     }
 
     #[test]
@@ -344,10 +344,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let follower = identity(IdentityRole::Observer, Some(random_uuid()));
         write(&follower, &[(1, "127.0.0.1:9093".to_owned())], dir.path(), true).unwrap();
-        let found = place(dir.path(), &[]).unwrap();
+        let found = node_membership(dir.path(), &[]).unwrap();
         assert_eq!(found.mode, Mode::Observer { sources: vec![1] });
         fs::write(dir.path().join(PEERS_FILE), "").unwrap();
-        let found = place(dir.path(), &[]).unwrap();
+        let found = node_membership(dir.path(), &[]).unwrap();
         assert_eq!((found.mode, found.identity.cluster_id, found.is_new), (Mode::Single, None, true));
         // It is recognised by its directory, and keeps its id.
         assert_eq!(
@@ -364,7 +364,9 @@ mod tests {
         let sources = Sources { mode: Some(StartMode::RaftCluster), flags, ..Sources::default() };
         let settings = Settings::load(&sources).unwrap();
         let config = NodeConfig::from_settings(&settings);
-        let find = || Place::find(&settings, &config, dir.path(), 9092, &crate::SystemClock::new()).unwrap();
+        let find = || {
+            NodeMembership::find(&settings, &config, dir.path(), 9092, &crate::SystemClock::new()).unwrap()
+        };
         let follower = identity(IdentityRole::Observer, Some(random_uuid()));
         write(&follower, &[(1, "127.0.0.1:9093".to_owned())], dir.path(), true).unwrap();
         // A follower of a standalone node becomes a voter by being listed.
@@ -389,10 +391,10 @@ mod tests {
     #[test]
     fn logs_without_metadata_are_not_taken_for_nobodys() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!place(dir.path(), &[]).unwrap().keeps_id);
-        assert!(place(dir.path(), &[("node.id", "1")]).unwrap().keeps_id);
+        assert!(!node_membership(dir.path(), &[]).unwrap().keeps_id);
+        assert!(node_membership(dir.path(), &[("node.id", "1")]).unwrap().keeps_id);
         fs::create_dir_all(dir.path().join("partitions/some-0")).unwrap();
-        let error = place(dir.path(), &[]).unwrap_err();
+        let error = node_membership(dir.path(), &[]).unwrap_err();
         assert!(matches!(&error, StartError::Unusable(text) if text.contains("no metadata")), "{error}");
     }
 

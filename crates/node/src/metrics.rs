@@ -107,7 +107,7 @@ pub fn metrics_document() -> String {
 }
 
 /// The values of the node's own metrics.
-pub(crate) struct NodeFigures<'a> {
+pub(crate) struct NodeMetrics<'a> {
     pub(crate) is_ready: bool,
     pub(crate) connections: usize,
     pub(crate) queued_bytes: usize,
@@ -116,7 +116,7 @@ pub(crate) struct NodeFigures<'a> {
     pub(crate) certificates: Vec<CertificateDates>,
 }
 
-impl NodeFigures<'_> {
+impl NodeMetrics<'_> {
     /// Appends these and the process metrics to the page. Values that the operating system does not provide are
     /// omitted.
     pub(crate) fn write(&self, page: &mut Page) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::Uuid;
 use chronik_broker::{Broker, BrokerOptions, Membership, PeerEar};
-use chronik_config::{Flush, NodeConfig, Protocol, Security, Settings, Source};
+use chronik_config::{Flush, NodeConfig, Protocol, Security, SettingSource, Settings};
 use chronik_log::{DataDir, RecoverySummary};
 use chronik_meta::Identity;
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
@@ -18,17 +18,17 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::addresses;
-use crate::bearers::BearerKeys;
 use crate::clock::SystemClock;
 use crate::cluster_secret;
 use crate::descriptors;
-use crate::entrance::{Certificates, entrances};
 use crate::join;
-use crate::listener::{self, Shared};
+use crate::listener::{self, SharedListenerState};
+use crate::listener_context::{Certificates, listener_contexts};
 use crate::listeners::{self, OpenListener};
-use crate::membership::{IdentityFile, Place, endpoints, random_uuid};
+use crate::membership::{IdentityFile, NodeMembership, endpoints, random_uuid};
 use crate::metrics;
 use crate::node_certificates;
+use crate::oauth::BearerKeys;
 use crate::otlp::Export;
 use crate::schema_registry;
 use crate::search;
@@ -49,7 +49,7 @@ pub struct RunningNode {
     listeners: Vec<OpenListener>,
     broker: Arc<Broker>,
     search: Arc<Search>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedListenerState>,
     accept: Vec<JoinHandle<()>>,
     /// Tasks that are aborted at shutdown.
     tasks: Vec<JoinHandle<()>>,
@@ -62,7 +62,7 @@ pub struct RunningNode {
 
 /// The state that survives an in-process restart: the node's ports, so that no other process can take them, and data
 /// that lives as long as the process.
-pub struct Kept {
+pub struct RestartState {
     listeners: Vec<OpenListener>,
     temp_dir: Option<TempDir>,
 }
@@ -86,11 +86,11 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::start`].
-    pub async fn restart(settings: Settings, kept: Kept) -> Result<RunningNode, StartError> {
+    pub async fn restart(settings: Settings, kept: RestartState) -> Result<RunningNode, StartError> {
         Self::start_with(settings, Some(kept)).await
     }
 
-    async fn start_with(settings: Settings, kept: Option<Kept>) -> Result<RunningNode, StartError> {
+    async fn start_with(settings: Settings, kept: Option<RestartState>) -> Result<RunningNode, StartError> {
         let started_at = Instant::now();
         metrics::started_at();
         let mut config = NodeConfig::from_settings(&settings);
@@ -125,22 +125,27 @@ impl Node {
         for warning in settings.warnings() {
             tracing::warn!("{warning}");
         }
-        let mut place = Place::find(&settings, &config, &path, address_of_nodes.port(), &*clock)?;
-        if place.is_bound() && secret.is_nobody() {
+        let mut node_membership =
+            NodeMembership::find(&settings, &config, &path, address_of_nodes.port(), &*clock)?;
+        if node_membership.is_bound() && secret.is_nobody() {
             return Err(cluster_secret::missing());
         }
-        let address_record = addresses::load(&path, &place)?;
+        let address_record = addresses::load(&path, &node_membership)?;
         let ear = Arc::new(PeerEar::default());
         let incarnation = random_uuid();
         let peers = Peers::start(PeersOptions {
             me: Hello {
-                cluster_id: place.identity.cluster_id.filter(|_| place.is_bound()).unwrap_or(Uuid::ZERO),
-                node_id: place.identity.node_id,
+                cluster_id: node_membership
+                    .identity
+                    .cluster_id
+                    .filter(|_| node_membership.is_bound())
+                    .unwrap_or(Uuid::ZERO),
+                node_id: node_membership.identity.node_id,
                 incarnation,
-                directory: place.identity.directory,
+                directory: node_membership.identity.directory,
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                has_metadata: place.identity.cluster_id.is_some(),
-                keeps_id: Some(place.keeps_id),
+                has_metadata: node_membership.identity.cluster_id.is_some(),
+                keeps_id: Some(node_membership.keeps_id),
             },
             handler: ear.clone(),
             runtime: tokio::runtime::Handle::current(),
@@ -155,30 +160,32 @@ impl Node {
             Box::pin(cluster_secret::keep_current(config.clone(), certificates, secret, peers.clone()));
         let others: Vec<String> =
             config.join.iter().chain(&config.replication_followers).map(ToString::to_string).collect();
-        let towards =
-            others.first().cloned().or_else(|| place.peers.first().map(|(_, address)| address.clone()));
+        let towards = others
+            .first()
+            .cloned()
+            .or_else(|| node_membership.peers.first().map(|(_, address)| address.clone()));
         let endpoints = |node| endpoints(&config, node, &listeners, towards.as_deref());
-        if place.join.is_some() {
-            let wanted = (*settings.source("node.id") != Source::Default).then_some(config.node_id);
+        if node_membership.join.is_some() {
+            let wanted = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
             let addresses: Vec<String> = config.join.iter().map(ToString::to_string).collect();
             startup.set_reason(format!(
                 "the node is waiting to join the cluster at {}; its log has the cause",
                 addresses.join(", ")
             ));
-            let own = endpoints(place.identity.node_id);
+            let own = endpoints(node_membership.identity.node_id);
             let rack = config.broker_rack.clone();
             let joined = tokio::select! {
-                joined = join::join(&peers, &addresses, &place, wanted, rack, own, incarnation) => joined?,
+                joined = join::join(&peers, &addresses, &node_membership, wanted, rack, own, incarnation) => joined?,
                 never = &mut changes_of_secret => match never {},
             };
-            place.joined(joined);
+            node_membership.joined(joined);
             startup.set_reason("the node has joined the cluster and is starting".to_owned());
-            peers.update_hello(|hello| hello.node_id = place.identity.node_id);
-            peers.set_cluster_id(place.identity.cluster_id.unwrap_or(Uuid::ZERO));
+            peers.update_hello(|hello| hello.node_id = node_membership.identity.node_id);
+            peers.set_cluster_id(node_membership.identity.cluster_id.unwrap_or(Uuid::ZERO));
         }
-        place.save(&path, durable)?;
-        let own_endpoints = endpoints(place.identity.node_id);
-        addresses::install(&peers, address_record, &config, &place, &own_endpoints, &path);
+        node_membership.save(&path, durable)?;
+        let own_endpoints = endpoints(node_membership.identity.node_id);
+        addresses::install(&peers, address_record, &config, &node_membership, &own_endpoints, &path);
         let (restarts, restart) = mpsc::unbounded_channel();
         let followers: Vec<String> = config.replication_followers.iter().map(ToString::to_string).collect();
         let (broker, recovery) = Broker::start(BrokerOptions {
@@ -188,18 +195,18 @@ impl Node {
             advertised,
             clock,
             membership: Membership {
-                mode: place.mode.clone(),
-                cluster_id: place.identity.cluster_id,
+                mode: node_membership.mode.clone(),
+                cluster_id: node_membership.identity.cluster_id,
                 registration: Registration {
-                    node_id: place.identity.node_id,
-                    keeps_id: place.keeps_id,
+                    node_id: node_membership.identity.node_id,
+                    keeps_id: node_membership.keeps_id,
                     rack: config.broker_rack.clone(),
                     endpoints: own_endpoints,
                     incarnation,
-                    directory: place.identity.directory,
+                    directory: node_membership.identity.directory,
                 },
-                replicate_everything: place.mode == Mode::Single,
-                is_bound: place.mode != Mode::Single || !followers.is_empty(),
+                replicate_everything: node_membership.mode == Mode::Single,
+                is_bound: node_membership.mode != Mode::Single || !followers.is_empty(),
                 on_restart: Box::new(move |how| {
                     // Without a receiver, the node is already shutting down.
                     let _ = restarts.send(how);
@@ -209,14 +216,14 @@ impl Node {
             ear: ear.clone(),
             administrator,
             bearers: bearer_keys.as_ref().map(|keys| keys.bearers.clone()),
-            first_peers: place.peers.clone(),
+            first_peers: node_membership.peers.clone(),
         })
         .await?;
 
         let wanted = config.max_connections;
         let room = descriptors.saturating_sub(config.max_open_files as u64 + SPARE_DESCRIPTORS / 2);
         config.max_connections = wanted.min(usize::try_from(room).unwrap_or(usize::MAX));
-        log_start(&config, &place.identity, &listeners, &path, &recovery, started_at.elapsed());
+        log_start(&config, &node_membership.identity, &listeners, &path, &recovery, started_at.elapsed());
         if config.max_connections < wanted {
             tracing::info!(
                 open_files_limit = descriptors,
@@ -229,10 +236,16 @@ impl Node {
         let schemas = schema_registry::registry(&broker);
         let search = search::start(&broker, &schemas, &config, &path, &ear)
             .map_err(|error| StartError::System(format!("failed to start search: {error}")))?;
-        let shared =
-            Arc::new(Shared::new(broker.clone(), peers.clone(), search.clone(), shown.all.clone(), &config));
+        let shared = Arc::new(SharedListenerState::new(
+            broker.clone(),
+            peers.clone(),
+            search.clone(),
+            shown.all.clone(),
+            &config,
+        ));
         let history = Arc::new(chronik_console::History::default());
-        let entrances = entrances(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
+        let listener_contexts =
+            listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
         tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
@@ -248,14 +261,15 @@ impl Node {
                 address_of_nodes,
             )));
         }
-        let identity = Arc::new(IdentityFile::new(place.identity, path, durable));
+        let identity = Arc::new(IdentityFile::new(node_membership.identity, path, durable));
         tasks.push(tokio::spawn(remember_cluster(broker.clone(), identity.clone())));
-        let sockets = listeners.iter().zip(&entrances).flat_map(|(listener, entrance)| {
-            listener.sockets.iter().map(|socket| (socket.clone(), entrance.clone()))
+        let sockets = listeners.iter().zip(&listener_contexts).flat_map(|(listener, listener_context)| {
+            listener.sockets.iter().map(|socket| (socket.clone(), listener_context.clone()))
         });
-        let accept =
-            sockets.map(|(socket, entrance)| tokio::spawn(listener::accept(socket, entrance))).collect();
-        startup.hand_over(entrances);
+        let accept = sockets
+            .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
+            .collect();
+        startup.hand_over(listener_contexts);
         Ok(RunningNode {
             address,
             listeners,
@@ -293,7 +307,7 @@ impl RunningNode {
     ///
     /// # Errors
     /// The membership could not be persisted, or another process has this node's id and this one must exit.
-    pub async fn restart_wanted(&mut self) -> Result<(), StartError> {
+    pub async fn restart_requested(&mut self) -> Result<(), StartError> {
         let how = tokio::select! {
             how = self.restart.recv() => how,
             error = id_in_use(&self.broker, self.address) => return Err(error),
@@ -320,8 +334,8 @@ impl RunningNode {
     }
 
     /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::restart`]. New connections wait until then.
-    pub async fn stop_to_restart(mut self) -> Kept {
-        let kept = Kept { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
+    pub async fn stop_to_restart(mut self) -> RestartState {
+        let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
         self.broker.leave().await;
         self.end().await;
         kept
@@ -335,9 +349,9 @@ impl RunningNode {
         while !self.shared.registry.is_free_of_clients() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        let unanswered = self.shared.registry.abort();
-        if unanswered > 0 {
-            tracing::warn!(connections = unanswered, timeout = ?DRAIN_TIMEOUT, "closed connections with in-flight requests after the shutdown timeout");
+        let aborted = self.shared.registry.abort();
+        if aborted > 0 {
+            tracing::warn!(connections = aborted, timeout = ?DRAIN_TIMEOUT, "closed connections with in-flight requests after the shutdown timeout");
         }
         self.tasks.iter().for_each(JoinHandle::abort);
         if let Some(export) = self.export {
@@ -423,8 +437,8 @@ pub(crate) fn not_kafkas(path: &Path) -> Result<(), StartError> {
 /// file or the environment, where it is meant for other runs.
 fn excludes_data_dir(settings: &Settings, config: &NodeConfig) -> Result<(), StartError> {
     let (dir, ephemeral) = (settings.source("data.dir"), settings.source("ephemeral"));
-    let is_overridden = *ephemeral == Source::Flag && *dir != Source::Flag;
-    if !config.ephemeral || *dir == Source::Default || is_overridden {
+    let is_overridden = *ephemeral == SettingSource::Flag && *dir != SettingSource::Flag;
+    if !config.ephemeral || *dir == SettingSource::Default || is_overridden {
         return Ok(());
     }
     Err(StartError::Config(format!(
@@ -467,11 +481,14 @@ fn log_start(
     // The main listener comes last: its line signals that the node is ready, and programs parse it.
     for (at, listener) in listeners.iter().enumerate().rev() {
         let (address, settings) = (listener.address, &listener.settings);
-        let told =
+        let advertised =
             settings.advertise.as_deref().map(|to| format!(", advertised as {to}")).unwrap_or_default();
         let served = match at {
-            0 => format!("serving Kafka and HTTP on {address}{told}, ready after {} ms", elapsed.as_millis()),
-            _ => format!("listener {} is open on {address}{told}", settings.title()),
+            0 => format!(
+                "serving Kafka and HTTP on {address}{advertised}, ready after {} ms",
+                elapsed.as_millis()
+            ),
+            _ => format!("listener {} is open on {address}{advertised}", settings.title()),
         };
         tracing::info!("{served}");
         let signs_in = settings.protocol.is_some_and(Protocol::signs_in);

@@ -8,7 +8,7 @@ use chronik_broker::Broker;
 use chronik_config::NodeConfig;
 
 use crate::start_error::StartError;
-use crate::status::Status;
+use crate::status::NodeStatusSource;
 
 /// Exports traces and metrics until it is stopped.
 pub(crate) struct Export {
@@ -22,13 +22,13 @@ impl Export {
     pub(crate) fn start(
         config: &NodeConfig,
         broker: &Arc<Broker>,
-        status: &Arc<Status>,
+        status: &Arc<NodeStatusSource>,
     ) -> Result<Option<Self>, StartError> {
         let variable = |name: &str| std::env::var(name).ok();
         let endpoints = chronik_otlp::Endpoints::find(config.otlp_endpoint.as_deref(), variable);
-        let said = endpoints.iter().map(|endpoint| format!("{} ({})", endpoint.url, endpoint.from));
-        let said = said.collect::<Vec<_>>().join(" and ");
-        if said.is_empty() {
+        let destinations = endpoints.iter().map(|endpoint| format!("{} ({})", endpoint.url, endpoint.from));
+        let destinations = destinations.collect::<Vec<_>>().join(" and ");
+        if destinations.is_empty() {
             return Ok(None);
         }
         let status = status.clone();
@@ -55,9 +55,9 @@ impl Export {
             }
         };
         if has_traces {
-            broker.set_traces(Arc::new(Traces(exporter.clone())), config.otlp_trace_every);
+            broker.set_traces(Arc::new(OtlpTraceSink(exporter.clone())), config.otlp_trace_every);
         }
-        tracing::info!(endpoint = %said, trace_every = config.otlp_trace_every, "exporting metrics and sampled produce traces over OTLP");
+        tracing::info!(endpoint = %destinations, trace_every = config.otlp_trace_every, "exporting metrics and sampled produce traces over OTLP");
         Ok(Some(Self { exporter }))
     }
 
@@ -69,10 +69,10 @@ impl Export {
 
 /// Receives the traced produce requests.
 #[cfg(feature = "otlp")]
-struct Traces(Arc<chronik_otlp::Exporter>);
+struct OtlpTraceSink(Arc<chronik_otlp::Exporter>);
 
 #[cfg(feature = "otlp")]
-impl chronik_broker::TraceSink for Traces {
+impl chronik_broker::TraceSink for OtlpTraceSink {
     fn produced(&self, trace: chronik_broker::ProduceTrace) {
         let stages = chronik_broker::STAGES.into_iter().zip(trace.ends_us);
         self.0.produced(trace.began, trace.peer, stages);
@@ -85,7 +85,7 @@ impl Export {
     pub(crate) fn start(
         config: &NodeConfig,
         _: &Arc<Broker>,
-        _: &Arc<Status>,
+        _: &Arc<NodeStatusSource>,
     ) -> Result<Option<Self>, StartError> {
         match &config.otlp_endpoint {
             None => {

@@ -7,14 +7,14 @@ use chronik_access::Principal;
 
 /// The party that a connection and its memory are charged to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Owner {
+pub enum ConnectionOwner {
     /// An authenticated client.
     Principal(Arc<Principal>),
     /// All anonymous clients at one address.
     Address(IpAddr),
 }
 
-impl Owner {
+impl ConnectionOwner {
     /// The owner of a connection from `address` whose requests are made by `principal`.
     pub fn new(principal: Arc<Principal>, address: IpAddr) -> Self {
         if *principal == Principal::anonymous() { Self::Address(address) } else { Self::Principal(principal) }

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::entrance::Entrance;
+use crate::listener_context::ListenerContext;
 use crate::serve::{Origin, canonical};
 use crate::{listener, sniff};
 
@@ -71,7 +71,12 @@ pub(crate) struct PendingHeaders {
 
 impl PendingHeaders {
     /// Reads the header of a connection from a trusted proxy in the background, and admits the connection then.
-    pub(crate) async fn add(&mut self, stream: TcpStream, proxy: Origin, entrance: &Arc<Entrance>) {
+    pub(crate) async fn add(
+        &mut self,
+        stream: TcpStream,
+        proxy: Origin,
+        listener_context: &Arc<ListenerContext>,
+    ) {
         loop {
             while self.tasks.try_join_next().is_some() {}
             self.by_age.retain(|(_, task)| !task.is_finished());
@@ -81,18 +86,18 @@ impl PendingHeaders {
                 && let Some((_, oldest)) = self.by_age.pop_front()
             {
                 oldest.abort();
-                warn(entrance, proxy, &too_many());
+                warn(listener_context, proxy, &too_many());
             }
         }
-        let entrance = entrance.clone();
+        let listener_context = listener_context.clone();
         let task = self.tasks.spawn(async move {
             let mut stream = stream;
             match read_origin(&mut stream, proxy).await {
                 Ok(Some(origin)) => {
-                    listener::admit(stream, origin, &entrance);
+                    listener::admit(stream, origin, &listener_context);
                 }
                 Ok(None) => {}
-                Err(reason) => warn(&entrance, proxy, &reason),
+                Err(reason) => warn(&listener_context, proxy, &reason),
             }
         });
         self.by_age.push_back((Instant::now(), task));
@@ -108,8 +113,8 @@ fn too_many() -> CloseReason {
     }
 }
 
-fn warn(entrance: &Entrance, proxy: Origin, reason: &CloseReason) {
-    let shared = &entrance.shared;
+fn warn(listener_context: &ListenerContext, proxy: Origin, reason: &CloseReason) {
+    let shared = &listener_context.shared;
     if let Some(suppressed) = shared.log_limit.admit(reason.kind, shared.clock.now_ms()) {
         tracing::warn!(proxy = %proxy.peer, %reason, suppressed, "closed a connection from a trusted proxy");
     }

@@ -146,14 +146,14 @@ pub(crate) fn start(
     let options = Options {
         dir: data_dir.join(DIRECTORY),
         memory: config.search_memory,
-        answer_bytes: config.search_answer_max_bytes,
+        answer_bytes: config.search_response_max_bytes,
         timeout_ms: config.search_timeout_ms,
         max_decompressed: config.max_decompressed_bytes,
     };
     let host = BrokerHost { broker: broker.clone(), schemas: schemas.clone(), runtime: Handle::current() };
     let search = Search::start(config.search_enabled, options, Arc::new(host))?;
-    let asked: Weak<Search> = Arc::downgrade(&search);
-    ear.set_beside(Box::new(move |payload| match asked.upgrade() {
+    let weak_search: Weak<Search> = Arc::downgrade(&search);
+    ear.set_beside(Box::new(move |payload| match weak_search.upgrade() {
         Some(search) => search.answer(&payload),
         None => Box::pin(std::future::ready(Err("the node is shutting down".to_owned()))),
     }));

@@ -11,11 +11,11 @@ use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::connection::{Connection, Ending};
+use crate::connection::{Connection, ConnectionEnd};
 use crate::control::{Control, Phase};
-use crate::entrance::Entrance;
 use crate::http;
 use crate::http_memory::HttpMemory;
+use crate::listener_context::ListenerContext;
 use crate::registry::RegisteredConnection;
 use crate::service::BrokerService;
 use crate::sniff;
@@ -46,12 +46,12 @@ pub(crate) async fn serve(
     stream: TcpStream,
     control: Arc<Control>,
     registered: RegisteredConnection,
-    entrance: Arc<Entrance>,
+    listener_context: Arc<ListenerContext>,
     origin: Origin,
 ) {
     // Responses are small, and the client waits for each.
     let _ = stream.set_nodelay(true);
-    let throttle = entrance.shared.broker.admit_connection(control.peer().ip()).err();
+    let throttle = listener_context.shared.broker.admit_connection(control.peer().ip()).err();
     if let Some(wait) = throttle {
         // `connection_creation_rate` is a quota for clients: nodes and probes at the same address are exempt.
         let is_exempt = async {
@@ -70,27 +70,29 @@ pub(crate) async fn serve(
         }
     }
     let Ok(local) = origin.local.map_or_else(|| stream.local_addr(), Ok) else { return };
-    let served = Served {
+    let served = ServedConnection {
         control,
         registered: Arc::new(registered),
-        entrance,
+        listener_context,
         local: canonical(local),
         is_local: origin.is_local,
         is_probe_only: origin.is_probe_only || throttle.is_some(),
     };
     match served.serve(PlainSocket::new(stream), Arc::new(served.context())).await {
-        Some((socket, Opened::Tls(read))) => Box::pin(served.serve_tls(socket.into_inner(), read)).await,
-        Some((_, Opened::Peer(_))) if let Some(detail) = &served.entrance.nodes_refused => {
+        Some((socket, ProtocolHandoff::Tls(read))) => {
+            Box::pin(served.serve_tls(socket.into_inner(), read)).await
+        }
+        Some((_, ProtocolHandoff::Peer(_))) if let Some(detail) = &served.listener_context.nodes_refused => {
             served.refused(&CloseReason {
                 kind: "a node connected to a client listener",
                 detail: detail.clone(),
             });
         }
-        Some((socket, Opened::Peer(read))) => {
+        Some((socket, ProtocolHandoff::Peer(read))) => {
             // Inter-broker connections do their own liveness checks, so the sweep ignores them.
             served.control.set_phase(Phase::Peer);
             let on_authenticated = || served.registered.exempt_as_node();
-            let peers = &served.entrance.shared.peers;
+            let peers = &served.listener_context.shared.peers;
             Box::pin(peers.serve_with(socket.into_inner(), origin.peer, read, on_authenticated)).await;
         }
         None => {}
@@ -98,10 +100,10 @@ pub(crate) async fn serve(
 }
 
 /// The state needed to serve a connection.
-struct Served {
+struct ServedConnection {
     control: Arc<Control>,
     registered: Arc<RegisteredConnection>,
-    entrance: Arc<Entrance>,
+    listener_context: Arc<ListenerContext>,
     local: SocketAddr,
     is_local: bool,
     /// The connection exceeds a quota or lacks a PROXY protocol header, so HTTP ends after the first response.
@@ -109,21 +111,25 @@ struct Served {
 }
 
 /// A connection that turned out to use another protocol, with the bytes already read.
-enum Opened {
+enum ProtocolHandoff {
     Tls(Bytes),
     Peer(Bytes),
 }
 
-impl Served {
+impl ServedConnection {
     /// Builds the broker's initial context for the connection.
     fn context(&self) -> ConnectionContext {
-        ConnectionContext::new(self.control.peer(), self.local).by(self.entrance.listener.clone())
+        ConnectionContext::new(self.control.peer(), self.local).by(self.listener_context.listener.clone())
     }
 
     /// Serves a Kafka or HTTP connection until it closes. Returns the socket if it uses another protocol.
-    async fn serve<T: Socket>(&self, socket: T, context: Arc<ConnectionContext>) -> Option<(T, Opened)> {
-        let (control, entrance, peer) = (&self.control, &self.entrance, self.control.peer());
-        let shared = &entrance.shared;
+    async fn serve<T: Socket>(
+        &self,
+        socket: T,
+        context: Arc<ConnectionContext>,
+    ) -> Option<(T, ProtocolHandoff)> {
+        let (control, listener_context, peer) = (&self.control, &self.listener_context, self.control.peer());
+        let shared = &listener_context.shared;
         let service = BrokerService::new(
             shared.broker.clone(),
             context.clone(),
@@ -131,10 +137,10 @@ impl Served {
             shared.large_requests.clone(),
         );
         let mut limits = shared.limits;
-        limits.tls_required = entrance.tls_required && !context.is_over_tls();
+        limits.tls_required = listener_context.tls_required && !context.is_over_tls();
         let mut connection = Connection::new(socket, service, control.clone(), shared.memory.clone(), limits);
         match (&mut connection).await {
-            Ending::Http(read) => {
+            ConnectionEnd::Http(read) => {
                 control.set_phase(Phase::Http);
                 let socket = connection.into_socket();
                 let (is_over_tls, certified) = (context.is_over_tls(), context.certified());
@@ -149,16 +155,18 @@ impl Served {
                 };
                 // Boxed, so that the tasks of Kafka connections don't need the memory for it.
                 if let Err(reason) =
-                    Box::pin(http::serve(socket, read, entrance.routes.clone(), connection)).await
+                    Box::pin(http::serve(socket, read, listener_context.routes.clone(), connection)).await
                 {
                     self.refused(&reason);
                 }
             }
-            Ending::Refused(reason) => self.refused(&reason),
-            Ending::Tls(read) => return Some((connection.into_socket(), Opened::Tls(read))),
-            Ending::Peer(read) => return Some((connection.into_socket(), Opened::Peer(read))),
-            Ending::Socket(error) => tracing::debug!(%peer, %error, "connection failed"),
-            Ending::Client | Ending::Answered | Ending::Draining => {
+            ConnectionEnd::Refused(reason) => self.refused(&reason),
+            ConnectionEnd::Tls(read) => return Some((connection.into_socket(), ProtocolHandoff::Tls(read))),
+            ConnectionEnd::Peer(read) => {
+                return Some((connection.into_socket(), ProtocolHandoff::Peer(read)));
+            }
+            ConnectionEnd::Socket(error) => tracing::debug!(%peer, %error, "connection failed"),
+            ConnectionEnd::Client | ConnectionEnd::ClosedByResponse | ConnectionEnd::Draining => {
                 let _ = connection.socket_mut().shutdown().await;
             }
         }
@@ -167,7 +175,7 @@ impl Served {
 
     async fn serve_tls(&self, stream: TcpStream, read: Bytes) {
         let refuse = |kind, detail| self.refused(&CloseReason { kind, detail });
-        let Some(tls) = &self.entrance.tls else {
+        let Some(tls) = &self.listener_context.tls else {
             let detail = "set security.protocol=PLAINTEXT in the client, or use http:// instead of https://; or \
                  configure a certificate (tls.certificate) and a TLS protocol for the listener \
                  (listener.security.protocol.map)";
@@ -198,7 +206,7 @@ impl Served {
 
     fn refused(&self, reason: &CloseReason) {
         let (peer, local) = (self.control.peer(), self.local);
-        self.entrance
+        self.listener_context
             .shared
             .warn(reason.kind, || format!("closed the connection from {peer} to {local}: {reason}"));
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_broker::{Broker, CloseReason, ConnectionContext, Outcome};
 use tokio::sync::Semaphore;
 
-use crate::owner::Owner;
+use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
 
 /// Handles the request frames of one connection, in order.
@@ -25,7 +25,7 @@ pub trait Service: Send + Unpin + 'static {
     ///
     /// # Errors
     /// A connection limit is reached.
-    fn admit(&self) -> Result<Owner, CloseReason>;
+    fn admit(&self) -> Result<ConnectionOwner, CloseReason>;
 
     /// Signals that all frames of one read, `bytes` in total, were handled.
     fn end_of_read(&mut self, bytes: usize);
@@ -107,8 +107,8 @@ impl Service for BrokerService {
         self.broker.serves(&self.context)
     }
 
-    fn admit(&self) -> Result<Owner, CloseReason> {
-        let owner = Owner::new(self.context.principal(), self.context.peer.ip());
+    fn admit(&self) -> Result<ConnectionOwner, CloseReason> {
+        let owner = ConnectionOwner::new(self.context.principal(), self.context.peer.ip());
         match self.registered.identify(&owner, false) {
             Ok(()) => Ok(owner),
             Err(limit) => Err(CloseReason { kind: "connection limit", detail: limit.to_string() }),

@@ -16,10 +16,10 @@ use crate::http_guard::PendingExchanges;
 const SESSIONS_MAX: usize = 10_000;
 
 /// The authenticated HTTP sessions.
-pub(crate) struct Sessions {
+pub(crate) struct HttpSessions {
     /// The idle timeout of a session (`http.session.timeout.ms`).
     timeout: Duration,
-    by_id: Mutex<HashMap<String, Session>>,
+    by_id: Mutex<HashMap<String, HttpSession>>,
     /// Clients that are in the middle of authenticating with SCRAM.
     pub(crate) scram: PendingExchanges,
     /// HTTP requests in progress, over all listeners.
@@ -28,14 +28,14 @@ pub(crate) struct Sessions {
     pub(crate) consumers: Arc<Slots>,
 }
 
-struct Session {
+struct HttpSession {
     principal: Arc<Principal>,
     /// The user's passwords when the session was created.
     passwords: Passwords,
     used: Instant,
 }
 
-impl Sessions {
+impl HttpSessions {
     pub(crate) fn new(timeout: Duration) -> Self {
         Self {
             timeout,
@@ -54,11 +54,12 @@ impl Sessions {
         if sessions.len() >= SESSIONS_MAX {
             let mut counts = HashMap::<&Principal, usize>::new();
             sessions.values().for_each(|session| *counts.entry(&session.principal).or_default() += 1);
-            let rank = |session: &Session| (counts.get(&*session.principal).copied(), Reverse(session.used));
+            let rank =
+                |session: &HttpSession| (counts.get(&*session.principal).copied(), Reverse(session.used));
             let oldest = sessions.iter().max_by_key(|(_, session)| rank(session)).map(|(id, _)| id.clone());
             oldest.map(|id| sessions.remove(&id));
         }
-        sessions.insert(id.clone(), Session { principal, passwords, used: Instant::now() });
+        sessions.insert(id.clone(), HttpSession { principal, passwords, used: Instant::now() });
         id
     }
 
@@ -103,7 +104,7 @@ mod tests {
     #[test]
     fn a_session_ends_with_the_user_and_with_the_password() {
         let alice = Arc::new(Principal::user("alice"));
-        let sessions = Sessions::new(Duration::from_secs(60));
+        let sessions = HttpSessions::new(Duration::from_secs(60));
         for now in [passwords(b"new"), [None, None]] {
             let id = sessions.begin(alice.clone(), passwords(b"old"));
             let of = |found: Passwords| {
@@ -121,26 +122,27 @@ mod tests {
     #[test]
     fn a_session_ends_when_it_is_told_to_and_when_nobody_uses_it() {
         let alice = Arc::new(Principal::user("alice"));
-        let sessions = Sessions::new(Duration::from_secs(60));
-        let begin = |sessions: &Sessions| sessions.begin(alice.clone(), passwords(b"salt"));
-        let principal = |sessions: &Sessions, id: &str| sessions.principal(id, |_| passwords(b"salt"));
+        let sessions = HttpSessions::new(Duration::from_secs(60));
+        let begin = |sessions: &HttpSessions| sessions.begin(alice.clone(), passwords(b"salt"));
+        let principal = |sessions: &HttpSessions, id: &str| sessions.principal(id, |_| passwords(b"salt"));
         let (one, other) = (begin(&sessions), begin(&sessions));
         assert!(one != other && one.len() >= 25, "{one}");
         assert_eq!(principal(&sessions, &one), Some(alice.clone()));
         sessions.end(&one);
         assert_eq!((principal(&sessions, &one), principal(&sessions, "")), (None, None));
         assert_eq!(principal(&sessions, &other), Some(alice.clone()));
-        let sessions = Sessions::new(Duration::ZERO);
+        let sessions = HttpSessions::new(Duration::ZERO);
         assert_eq!(principal(&sessions, &begin(&sessions)), None);
     }
 
     #[test]
     fn one_principal_can_not_end_the_sessions_of_others() {
-        let sessions = Sessions::new(Duration::from_secs(3_600));
+        let sessions = HttpSessions::new(Duration::from_secs(3_600));
         let begin = |user: &str| sessions.begin(Arc::new(Principal::user(user)), passwords(b"salt"));
         let (of_admin, first) = (begin("admin"), begin("alice"));
         let alice = Arc::new(Principal::user("alice"));
-        let session = || Session { principal: alice.clone(), passwords: [None, None], used: Instant::now() };
+        let session =
+            || HttpSession { principal: alice.clone(), passwords: [None, None], used: Instant::now() };
         sessions.by_id.lock().unwrap().extend((2..SESSIONS_MAX).map(|id| (id.to_string(), session())));
         begin("alice");
         assert!(sessions.used(&of_admin).is_some() && sessions.used(&first).is_none());

@@ -10,7 +10,7 @@ use crate::proxy_protocol;
 
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Opening {
+pub(crate) enum DetectedProtocol {
     /// Too few bytes to decide.
     Undecided,
     /// A Kafka protocol request.
@@ -26,18 +26,18 @@ pub(crate) enum Opening {
 }
 
 /// Detects the protocol of a connection that accepts requests of up to `request_bytes_max` bytes.
-pub(crate) fn opening(bytes: &[u8], request_bytes_max: usize) -> Opening {
+pub(crate) fn detect_protocol(bytes: &[u8], request_bytes_max: usize) -> DetectedProtocol {
     if let Some(reason) = proxy_protocol::unexpected_header(bytes) {
-        return Opening::Refused(reason);
+        return DetectedProtocol::Refused(reason);
     }
     let limit = u32::try_from(request_bytes_max).unwrap_or(u32::MAX);
     match first_bytes(bytes, limit) {
-        FirstBytes::TooFew => Opening::Undecided,
-        FirstBytes::Kafka { .. } => Opening::Kafka,
-        FirstBytes::Http => Opening::Http,
-        FirstBytes::Peer => Opening::Peer,
-        FirstBytes::TlsClientHello => Opening::Tls,
-        FirstBytes::Unknown { length } => Opening::Refused(CloseReason {
+        FirstBytes::TooFew => DetectedProtocol::Undecided,
+        FirstBytes::Kafka { .. } => DetectedProtocol::Kafka,
+        FirstBytes::Http => DetectedProtocol::Http,
+        FirstBytes::Peer => DetectedProtocol::Peer,
+        FirstBytes::TlsClientHello => DetectedProtocol::Tls,
+        FirstBytes::Unknown { length } => DetectedProtocol::Refused(CloseReason {
             kind: "unrecognised protocol: neither Kafka nor HTTP",
             detail: format!(
                 "the first bytes are \"{}\"; as a Kafka request length they would be {length}, but the \

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::entrance::{Certificates, Entrance};
+use crate::listener_context::{Certificates, ListenerContext};
 use crate::listeners::OpenListener;
 use crate::serve::Origin;
 use crate::socket::PlainSocket;
@@ -38,16 +38,16 @@ const HOLD_TIME: Duration = Duration::from_secs(5);
 const CONNECTIONS_MAX: usize = 128;
 
 #[derive(Clone)]
-enum Progress {
+enum StartupPhase {
     /// With the reason why the node is not ready.
     Starting(String),
     /// With the context of each listener.
-    Started(Vec<Arc<Entrance>>),
+    Started(Vec<Arc<ListenerContext>>),
 }
 
 /// Serves the listeners until [`StartupServer::hand_over`], or until it is dropped.
 pub(crate) struct StartupServer {
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<StartupPhase>,
     _accept: JoinSet<()>,
 }
 
@@ -57,7 +57,7 @@ struct StartupListener {
     tls: Option<Arc<Tls>>,
     tls_required: bool,
     trusted_proxies: Vec<IpRange>,
-    progress: watch::Receiver<Progress>,
+    progress: watch::Receiver<StartupPhase>,
 }
 
 impl StartupServer {
@@ -66,7 +66,7 @@ impl StartupServer {
         settings: &Settings,
         certificates: &Certificates,
     ) -> Self {
-        let progress = watch::Sender::new(Progress::Starting("the node is starting".to_owned()));
+        let progress = watch::Sender::new(StartupPhase::Starting("the node is starting".to_owned()));
         let mut accept = JoinSet::new();
         for (index, open) in listeners.iter().enumerate() {
             let by_protocol = open.settings.protocol.map(Protocol::is_over_tls);
@@ -89,12 +89,12 @@ impl StartupServer {
 
     /// Sets the reason that `/health/ready` gives.
     pub(crate) fn set_reason(&self, reason: String) {
-        self.progress.send_replace(Progress::Starting(reason));
+        self.progress.send_replace(StartupPhase::Starting(reason));
     }
 
     /// Stops accepting, and passes the kept connections on.
-    pub(crate) fn hand_over(self, entrances: Vec<Arc<Entrance>>) {
-        self.progress.send_replace(Progress::Started(entrances));
+    pub(crate) fn hand_over(self, listener_contexts: Vec<Arc<ListenerContext>>) {
+        self.progress.send_replace(StartupPhase::Started(listener_contexts));
     }
 }
 
@@ -132,9 +132,9 @@ impl StartupListener {
         // Only the handshake shows whether a TLS connection is a probe, and it can't be passed on after that.
         let hold_time = if is_tls { QUICK_START } else { HOLD_TIME };
         if !sniff::is_health_probe(&first)
-            && let Ok(Some(entrance)) = timeout(hold_time, self.started()).await
+            && let Ok(Some(listener_context)) = timeout(hold_time, self.started()).await
         {
-            listener::admit(stream, origin, &entrance);
+            listener::admit(stream, origin, &listener_context);
             return;
         }
         let respond = async {
@@ -150,18 +150,18 @@ impl StartupListener {
     }
 
     /// Waits until the node has started; `None` if it failed to.
-    async fn started(&self) -> Option<Arc<Entrance>> {
+    async fn started(&self) -> Option<Arc<ListenerContext>> {
         let mut progress = self.progress.clone();
-        match &*progress.wait_for(|progress| matches!(progress, Progress::Started(_))).await.ok()? {
-            Progress::Started(entrances) => entrances.get(self.index).cloned(),
-            Progress::Starting(_) => None,
+        match &*progress.wait_for(|progress| matches!(progress, StartupPhase::Started(_))).await.ok()? {
+            StartupPhase::Started(listener_contexts) => listener_contexts.get(self.index).cloned(),
+            StartupPhase::Starting(_) => None,
         }
     }
 
     fn routes(&self) -> Router {
         let reason = match &*self.progress.borrow() {
-            Progress::Starting(reason) => reason.clone(),
-            Progress::Started(_) => "the node is starting".to_owned(),
+            StartupPhase::Starting(reason) => reason.clone(),
+            StartupPhase::Started(_) => "the node is starting".to_owned(),
         };
         let not_ready = json!({ "status": "not ready", "reason": reason });
         let not_in_sync = json!({ "status": "not in sync", "reason": reason });

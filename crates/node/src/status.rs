@@ -12,20 +12,20 @@ use chronik_status::{
 };
 
 use crate::memory::RequestMemory;
-use crate::metrics::NodeFigures;
-use crate::registry::Registry;
+use crate::metrics::NodeMetrics;
+use crate::registry::ConnectionRegistry;
 use crate::tls::Tls;
 
 /// The node's components that report a status.
-pub(crate) struct Status {
+pub(crate) struct NodeStatusSource {
     pub(crate) broker: Arc<Broker>,
-    pub(crate) registry: Arc<Registry>,
+    pub(crate) registry: Arc<ConnectionRegistry>,
     pub(crate) memory: Arc<RequestMemory>,
     pub(crate) search: Arc<Search>,
     pub(crate) certificates: Vec<Arc<Tls>>,
 }
 
-impl NodeStatus for Status {
+impl NodeStatus for NodeStatusSource {
     fn not_ready(&self) -> Option<String> {
         self.broker.not_ready()
     }
@@ -42,7 +42,7 @@ impl NodeStatus for Status {
 
     fn metrics(&self) -> String {
         let mut page = Page::new();
-        let node = NodeFigures {
+        let node = NodeMetrics {
             is_ready: self.broker.not_ready().is_none(),
             connections: self.registry.count(),
             queued_bytes: self.memory.held(),

@@ -35,7 +35,7 @@ const SLEEP_BYTES_MAX: usize = 64 << 10;
 
 /// Tracks the record boundaries in a stream.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Records {
+struct TlsRecordTracker {
     /// Bytes of the next header seen so far.
     header: usize,
     /// The length of the current record.
@@ -44,7 +44,7 @@ struct Records {
     missing: usize,
 }
 
-impl Records {
+impl TlsRecordTracker {
     /// Advances over these bytes.
     fn pass(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
@@ -74,9 +74,9 @@ impl Records {
         }
         let further = |wanted: usize| if wanted == 0 { 0 } else { HEADER_BYTES + wanted + TAG_BYTES };
         let bytes = match self {
-            Records { missing: 0, header: 0, .. } => further(wanted),
-            Records { missing: 0, header, .. } => further(wanted) - header,
-            Records { missing, length, .. } => missing + further(wanted.saturating_sub(*length)),
+            TlsRecordTracker { missing: 0, header: 0, .. } => further(wanted),
+            TlsRecordTracker { missing: 0, header, .. } => further(wanted) - header,
+            TlsRecordTracker { missing, length, .. } => missing + further(wanted.saturating_sub(*length)),
         };
         bytes.min(SLEEP_BYTES_MAX)
     }
@@ -86,14 +86,14 @@ impl Records {
 #[derive(Debug)]
 pub(crate) struct RecordStream {
     stream: ReadAhead<TcpStream>,
-    records: Records,
+    records: TlsRecordTracker,
     /// The number of bytes that wake the task.
     wakes_from: usize,
 }
 
 impl RecordStream {
     pub(crate) fn new(stream: ReadAhead<TcpStream>) -> Self {
-        Self { stream, records: Records::default(), wakes_from: 1 }
+        Self { stream, records: TlsRecordTracker::default(), wakes_from: 1 }
     }
 
     /// Signals that all available data was read, and that the task is about to wait for the given number of plaintext
@@ -153,8 +153,8 @@ mod tests {
 
     #[test]
     fn without_a_request_anything_wakes() {
-        assert_eq!(Records::default().before(0), 1);
-        assert_eq!(Records { header: 0, length: 100, missing: 50 }.before(0), 1);
+        assert_eq!(TlsRecordTracker::default().before(0), 1);
+        assert_eq!(TlsRecordTracker { header: 0, length: 100, missing: 50 }.before(0), 1);
     }
 
     proptest! {
@@ -171,7 +171,7 @@ mod tests {
             };
             let sent: Vec<u8> = sizes.iter().flat_map(record).collect();
             let read = read % sent.len();
-            let mut records = Records::default();
+            let mut records = TlsRecordTracker::default();
             // In two pieces, as it may come.
             let (first, second) = sent[..read].split_at(read / 2);
             records.pass(first);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::NodeId;
 
-use crate::problem::{Advice, Kind, Problem, Severity};
+use crate::problem::{Advice, Problem, ProblemKind, Severity};
 use crate::text::{advice, bytes, count, duration, names, nodes};
 use crate::{BrokerStatus, ClusterStatus, Mode, PartitionStatus, PeerState};
 
@@ -55,7 +55,7 @@ impl ClusterStatus {
             (None, _) => (Severity::AtRisk, reason, Advice::Wait, wait_for(self.node_id)),
         };
         let what = format!("node {} is not ready: {cause}", self.node_id);
-        Some(Problem { severity, kind: Kind::NotReady, what, action, advice })
+        Some(Problem { severity, kind: ProblemKind::NotReady, what, action, advice })
     }
 
     /// Without a quorum, no advice may include a command that changes the metadata.
@@ -117,7 +117,7 @@ impl ClusterStatus {
                 count(metadata.voters.len() as u64, "voter", "voters")
             )
         };
-        Some(Problem { severity: Severity::Failing, kind: Kind::NoQuorum, what, action, advice })
+        Some(Problem { severity: Severity::Failing, kind: ProblemKind::NoQuorum, what, action, advice })
     }
 
     /// Returns true if the responding node, or one that it was merged with, reports `id` as unreachable.
@@ -171,7 +171,7 @@ impl ClusterStatus {
         };
         Some(Problem {
             severity: Severity::Failing,
-            kind: Kind::OfflinePartitions,
+            kind: ProblemKind::OfflinePartitions,
             what: format!(
                 "{} no leader (offline), so reads and writes fail: {}",
                 has(self.totals.offline.max(offline.len() as u64)),
@@ -199,7 +199,7 @@ impl ClusterStatus {
         let total = self.totals.under_min_isr.saturating_sub(self.totals.offline).max(under.len() as u64);
         Some(Problem {
             severity: Severity::Failing,
-            kind: Kind::UnderMinIsr,
+            kind: ProblemKind::UnderMinIsr,
             what: format!(
                 "{} fewer in-sync replicas than min.insync.replicas, so acks=all writes are rejected: {}",
                 has(total),
@@ -220,7 +220,7 @@ impl ClusterStatus {
         if broker.shutting_down && !broker.fenced {
             return Some(Problem {
                 severity: Severity::Notice,
-                kind: Kind::ShuttingDown,
+                kind: ProblemKind::ShuttingDown,
                 what: format!("node {} at {} is shutting down", broker.id, broker.address),
                 action: "no action needed: its partition leadership is transferred first".to_owned(),
                 advice: Advice::Wait,
@@ -233,7 +233,7 @@ impl ClusterStatus {
         if peers().any(|peer| peer.state == PeerState::Connected) || broker.id == self.node_id {
             return Some(Problem {
                 severity: Severity::AtRisk,
-                kind: Kind::FencedBroker,
+                kind: ProblemKind::FencedBroker,
                 what: format!(
                     "node {} at {} is up but still fenced: its metadata has not caught up",
                     broker.id, broker.address
@@ -260,7 +260,7 @@ impl ClusterStatus {
         let (advice, if_gone) = self.if_gone(broker);
         Some(Problem {
             severity: Severity::AtRisk,
-            kind: Kind::FencedBroker,
+            kind: ProblemKind::FencedBroker,
             what,
             action: format!("{first}{if_gone}"),
             advice,
@@ -302,7 +302,7 @@ impl ClusterStatus {
             |id: NodeId| self.has_quorum() && self.broker(id).is_none() && !self.is_unreached(id);
         self.metadata.voters.iter().filter(move |voter| is_missing(voter.id)).map(|voter| Problem {
             severity: Severity::AtRisk,
-            kind: Kind::FencedBroker,
+            kind: ProblemKind::FencedBroker,
             what: format!("voter {} at {} has not registered as a broker yet", voter.id, voter.address),
             action: wait_for(voter.id),
             advice: Advice::Wait,
@@ -323,7 +323,7 @@ impl ClusterStatus {
             Problem {
                 severity: Severity::Notice,
                 // A new kind would make the status unreadable for earlier versions of the CLI.
-                kind: Kind::UnreachablePeer,
+                kind: ProblemKind::UnreachablePeer,
                 what: what.to_owned(),
                 action: action.unwrap_or("check the log of that process").to_owned(),
                 advice: Advice::Inspect,
@@ -348,7 +348,7 @@ impl ClusterStatus {
             if let Some(id) = id.filter(|id| self.is_outside(*id) && !is_foreign) {
                 return Problem {
                     severity: Severity::Notice,
-                    kind: Kind::UnreachablePeer,
+                    kind: ProblemKind::UnreachablePeer,
                     what: format!(
                         "node {id} at {address} is not a member of the cluster, but is in the peers of {}",
                         nodes(&from)
@@ -358,7 +358,7 @@ impl ClusterStatus {
                 };
             }
             let (cause, advised) = advice(problem);
-            let who = match id {
+            let target = match id {
                 Some(id) => named(id, address, cause),
                 None if cause.contains(address) => "a node".to_owned(),
                 None => address.to_owned(),
@@ -367,8 +367,8 @@ impl ClusterStatus {
                 "the address comes from peers, join, replication.followers, or that node's advertise";
             Problem {
                 severity: Severity::AtRisk,
-                kind: Kind::UnreachablePeer,
-                what: format!("{} cannot reach {who}: {cause}", nodes(&from)),
+                kind: ProblemKind::UnreachablePeer,
+                what: format!("{} cannot reach {target}: {cause}", nodes(&from)),
                 action: format!(
                     "{} ({where_named})",
                     advised.unwrap_or("start the node there, or correct the address")
@@ -399,7 +399,7 @@ impl ClusterStatus {
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             Problem {
                 severity: Severity::AtRisk,
-                kind: Kind::UnderReplicated,
+                kind: ProblemKind::UnderReplicated,
                 what: format!(
                     "node {id} is out of the ISR of {}{cause}",
                     count(number, "partition", "partitions")
@@ -416,7 +416,7 @@ impl ClusterStatus {
             |f: &&crate::FollowerTotal| f.in_sync == f.partitions && f.lag_ms_max >= FOLLOWER_LAG_MS;
         let problem = |follower: &crate::FollowerTotal| Problem {
             severity: Severity::AtRisk,
-            kind: Kind::LaggingFollower,
+            kind: ProblemKind::LaggingFollower,
             what: format!(
                 "node {} is {} behind node {} ({}, {}){}",
                 follower.id,
@@ -453,7 +453,7 @@ impl ClusterStatus {
             };
             problems.push(Problem {
                 severity: Severity::AtRisk,
-                kind: Kind::LaggingVoter,
+                kind: ProblemKind::LaggingVoter,
                 what: format!("voter {} at {} {how}", voter.id, voter.address),
                 action: format!("check the disk and the log of node {}", voter.id),
                 advice: Advice::Inspect,
@@ -476,7 +476,7 @@ impl ClusterStatus {
         }
         notice(
             self.totals.reassigning,
-            Kind::Reassigning,
+            ProblemKind::Reassigning,
             "being reassigned",
             Advice::WatchReassignment,
             "`chronik topic reassign --watch` shows the progress; `chronik topic reassign --cancel` \
@@ -486,7 +486,7 @@ impl ClusterStatus {
         let estimate = if self.totals.under_replicated == 0 { self.totals.not_led_by_preferred } else { 0 };
         notice(
             self.totals.preferred_leader_electable.unwrap_or(estimate),
-            Kind::NotLedByPreferred,
+            ProblemKind::NotLedByPreferred,
             "not on the preferred leader",
             Advice::ElectPreferred,
             "auto.leader.rebalance.enable restores the preferred leaders; `chronik cluster rebalance \

@@ -29,7 +29,7 @@ pub use cluster::{
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
 };
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
-pub use problem::{Advice, Kind, Problem, Severity};
+pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteAnswer, PromoteRequest, Refusal};
 pub use stop::StopCheck;
 pub use storage::{DAMAGED_MAX, DamagedLog, StorageStatus};

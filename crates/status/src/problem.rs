@@ -9,7 +9,7 @@ pub struct Problem {
     /// The severity.
     pub severity: Severity,
     /// The machine-readable kind of problem.
-    pub kind: Kind,
+    pub kind: ProblemKind,
     /// A one-line description.
     pub what: String,
     /// A one-line remedy.
@@ -86,7 +86,7 @@ pub enum Severity {
 /// The kinds of problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum ProblemKind {
     /// The metadata quorum has no leader.
     NoQuorum,
     /// Partitions without a leader.

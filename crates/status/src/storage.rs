@@ -4,7 +4,7 @@ use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Advice, Kind, Problem, Severity};
+use crate::problem::{Advice, Problem, ProblemKind, Severity};
 use crate::text::count;
 
 /// The maximum number of entries in [`StorageStatus::damaged`].
@@ -47,7 +47,7 @@ impl StorageStatus {
         if self.damaged_left_out > 0 {
             problems.push(Problem {
                 severity: Severity::AtRisk,
-                kind: Kind::NotReady,
+                kind: ProblemKind::NotReady,
                 what: format!(
                     "node {node} has corrupt data in {}",
                     count(self.damaged_left_out, "more place", "more places")
@@ -103,6 +103,6 @@ impl DamagedLog {
             Some(_) => Advice::RestoreOrSkip,
             None => Advice::RestoreOrDelete,
         };
-        Problem { severity, kind: Kind::NotReady, what, action, advice }
+        Problem { severity, kind: ProblemKind::NotReady, what, action, advice }
     }
 }

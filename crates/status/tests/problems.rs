@@ -1,8 +1,8 @@
 //! The exact texts about clusters with one problem or another.
 
 use chronik_status::{
-    BrokerStatus, ClusterStatus, DamagedLog, FollowerTotal, Kind, MetadataRole, MetadataStatus,
-    PartitionStatus, PeerState, PeerStatus, Severity, Totals, VoterStatus,
+    BrokerStatus, ClusterStatus, DamagedLog, FollowerTotal, MetadataRole, MetadataStatus, PartitionStatus,
+    PeerState, PeerStatus, ProblemKind, Severity, Totals, VoterStatus,
 };
 
 /// Three nodes, one topic with three partitions, all well.
@@ -64,7 +64,7 @@ fn nobody_listens(address: &str) -> String {
     format!("nobody listens at {address} (connection refused): start the node there, or correct the address")
 }
 
-fn problems(status: &ClusterStatus) -> Vec<(Severity, Kind, String, String)> {
+fn problems(status: &ClusterStatus) -> Vec<(Severity, ProblemKind, String, String)> {
     let problems = status.find_problems();
     problems
         .into_iter()
@@ -91,7 +91,7 @@ fn one_node_down_is_told_once() {
         problems(&status),
         [(
             Severity::AtRisk,
-            Kind::FencedBroker,
+            ProblemKind::FencedBroker,
             "node 3 is down: nobody listens at 127.0.0.1:9094 (connection refused); it was last heard of 12 s ago; 3 replicas are there".to_owned(),
             "start it; if it is gone for good, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)".to_owned()
         )]
@@ -111,7 +111,7 @@ fn two_of_three_nodes_down() {
     status.partitions = vec![partition(0, Some(1), &[1], &[], 2)];
     status.totals.under_min_isr = 1;
     let problems = problems(&status);
-    assert_eq!(problems[0].1, Kind::NoQuorum);
+    assert_eq!(problems[0].1, ProblemKind::NoQuorum);
     assert_eq!(
         problems[0].2,
         "the metadata has no leader (1 of 3 voters is reached): 2 of 3 voters are needed. Topics, settings and leaders can't change; \
@@ -120,7 +120,7 @@ fn two_of_three_nodes_down() {
     assert!(
         problems[0].3.starts_with("start node 2 at 127.0.0.1:9093, node 3 at 127.0.0.1:9094; if a majority")
     );
-    assert_eq!(problems[1].1, Kind::UnderMinIsr);
+    assert_eq!(problems[1].1, ProblemKind::UnderMinIsr);
     assert!(problems[1].2.ends_with("so acks=all is refused: orders-0"), "{}", problems[1].2);
     assert_eq!(
         problems[2].2,
@@ -140,13 +140,13 @@ fn offline_partitions_name_who_has_what_was_acknowledged() {
     status.totals.offline = 20;
     status.totals.under_min_isr = 20;
     let problems = problems(&status);
-    assert_eq!(problems[0].1, Kind::OfflinePartitions);
+    assert_eq!(problems[0].1, ProblemKind::OfflinePartitions);
     assert_eq!(
         problems[0].2,
         "20 partitions have no leader, so nobody can read or write: orders-0, orders-1, orders-2, orders-3 and 16 more"
     );
     assert!(problems[0].3.starts_with("start node 2: what was acknowledged is there."), "{}", problems[0].3);
-    assert_eq!(problems.iter().filter(|problem| problem.1 == Kind::UnderMinIsr).count(), 0);
+    assert_eq!(problems.iter().filter(|problem| problem.1 == ProblemKind::UnderMinIsr).count(), 0);
 }
 
 #[test]
@@ -206,7 +206,10 @@ fn a_full_disk_is_a_failure_with_a_remedy() {
     status.not_ready = Some("the disk is full".to_owned());
     status.storage.remedy = Some("delete topics".to_owned());
     let what = "node 1 doesn't serve everything: the disk is full".to_owned();
-    assert_eq!(problems(&status), [(Severity::Failing, Kind::NotReady, what, "delete topics".to_owned())]);
+    assert_eq!(
+        problems(&status),
+        [(Severity::Failing, ProblemKind::NotReady, what, "delete topics".to_owned())]
+    );
 }
 
 #[test]
@@ -241,8 +244,16 @@ fn what_is_worth_knowing_comes_last() {
     status.brokers[1].shutting_down = true;
     status.metadata.voters[2].lag = Some(5_000);
     let problems = problems(&status);
-    let kinds: Vec<Kind> = problems.iter().map(|problem| problem.1).collect();
-    assert_eq!(kinds, [Kind::LaggingVoter, Kind::ShuttingDown, Kind::Reassigning, Kind::NotLedByPreferred]);
+    let kinds: Vec<ProblemKind> = problems.iter().map(|problem| problem.1).collect();
+    assert_eq!(
+        kinds,
+        [
+            ProblemKind::LaggingVoter,
+            ProblemKind::ShuttingDown,
+            ProblemKind::Reassigning,
+            ProblemKind::NotLedByPreferred
+        ]
+    );
     assert_eq!(problems[0].2, "voter 3 at 127.0.0.1:9094 is 5,000 entries behind");
     assert_eq!(problems[3].2, "14 partitions are led by another replica than the first");
 }

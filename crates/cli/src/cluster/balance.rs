@@ -89,9 +89,13 @@ async fn with_another_mode(client: &Client, mode: &str) -> anyhow::Result<Vec<No
 
 async fn leaders_report(connect: &ConnectArgs) -> anyhow::Result<BalanceReport> {
     let (security, servers) = (connect.security()?, connect.servers()?);
-    let responses =
-        view::ask_everyone::<BalanceReport>(&security, &servers, "/v1/cluster/balance", connect.http_limit())
-            .await?;
+    let responses = view::query_cluster::<BalanceReport>(
+        &security,
+        &servers,
+        "/v1/cluster/balance",
+        connect.http_limit(),
+    )
+    .await?;
     let mut failures = String::new();
     for (id, (_, response)) in responses {
         match response {

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::rebalance::elect_preferred;
 use super::status::poll;
 use crate::connect::ConnectArgs;
-use crate::{output, typed};
+use crate::{arg_parsers, output};
 
 const MAINTENANCE_MODE: &str = "maintenance.mode";
 
@@ -20,7 +20,7 @@ const MAINTENANCE_MODE: &str = "maintenance.mode";
 pub struct MaintenanceArgs {
     action: MaintenanceAction,
     /// The node id
-    #[arg(value_name = "NODE", value_parser = typed::node)]
+    #[arg(value_name = "NODE", value_parser = arg_parsers::node)]
     node: NodeId,
 }
 
@@ -57,7 +57,8 @@ pub async fn maintenance(connect: &ConnectArgs, args: &MaintenanceArgs) -> anyho
         return elect_preferred(connect, &client).await;
     }
     client.alter_configs(owner, &[(name, "true".to_owned())], &[], false).await?;
-    let is_done = |led: &Result<Led, ClientError>| led.as_ref().is_ok_and(|led| led.movable == 0);
+    let is_done =
+        |led: &Result<LeadershipCounts, ClientError>| led.as_ref().is_ok_and(|led| led.movable == 0);
     let led = poll(Some(connect.timeout()), async || led_by(&client, node).await, is_done).await?;
     anyhow::ensure!(
         led.movable == 0,
@@ -80,17 +81,17 @@ pub async fn maintenance(connect: &ConnectArgs, args: &MaintenanceArgs) -> anyho
 
 /// Counts of the partitions that a node leads.
 #[derive(Default)]
-struct Led {
+struct LeadershipCounts {
     /// Partitions with another in-sync replica.
     movable: u64,
     /// Partitions whose only in-sync replica is the leader.
     sole: u64,
 }
 
-async fn led_by(client: &Client, node: NodeId) -> Result<Led, ClientError> {
+async fn led_by(client: &Client, node: NodeId) -> Result<LeadershipCounts, ClientError> {
     let metadata = client.metadata(None, false).await?;
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut led = Led::default();
+    let mut led = LeadershipCounts::default();
     for partition in partitions.filter(|partition| partition.leader_id == node) {
         if partition.isr_nodes.len() > 1 {
             led.movable += 1;

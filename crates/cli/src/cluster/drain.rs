@@ -12,8 +12,8 @@ use clap::Args;
 use super::status::poll;
 use super::voters::{self, REPLACE};
 use crate::connect::ConnectArgs;
-use crate::moving::{self, MoveArgs};
-use crate::{output, typed};
+use crate::reassignment::{self, MoveArgs};
+use crate::{arg_parsers, output};
 
 /// How long a node that was just stopped may take to be fenced.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Args)]
 pub struct DrainArgs {
     /// The node id
-    #[arg(value_name = "NODE", value_parser = typed::node)]
+    #[arg(value_name = "NODE", value_parser = arg_parsers::node)]
     node: NodeId,
     /// Unregister the node afterwards, if it is permanently stopped. It must no longer be a voter (`remove-voter`)
     #[arg(long, conflicts_with = "no_wait")]
@@ -34,7 +34,7 @@ pub struct DrainArgs {
 /// Reassigns all replicas of the node.
 pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
-    let mut cluster = moving::read(&client, None).await?;
+    let mut cluster = reassignment::read(&client, None).await?;
     let node = args.node;
     anyhow::ensure!(
         cluster.knows(node),
@@ -43,7 +43,7 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
     );
     if args.unregister {
         check_unregister(connect, &client, node).await?;
-        cluster = moving::read(&client, None).await?;
+        cluster = reassignment::read(&client, None).await?;
     }
     let mut moves = match cluster.drain(node) {
         Err(error @ PlanError::TooFewNodes { .. }) if cluster.down.contains(&node) => {
@@ -56,9 +56,9 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
         set_cordoned(&client, node, true).await?;
         output::note(&format!("node {node} is cordoned; `chronik cluster uncordon {node}` reverts that"));
         // Partitions may have been created in the meantime.
-        moves = moving::read(&client, None).await?.drain(node)?;
+        moves = reassignment::read(&client, None).await?.drain(node)?;
     }
-    let code = moving::carry_out(connect, &client, &moves, &args.moves).await?;
+    let code = reassignment::execute_plan(connect, &client, &moves, &args.moves).await?;
     if args.unregister && !args.moves.dry_run && code == ExitCode::SUCCESS {
         unregister(&client, node).await?;
         if !connect.json {
@@ -90,6 +90,6 @@ async fn check_unregister(connect: &ConnectArgs, client: &Client, node: NodeId) 
 }
 
 async fn unregister(client: &Client, node: NodeId) -> anyhow::Result<()> {
-    let answer = client.send(To::Controller, &UnregisterBrokerRequest { broker_id: node }).await?;
-    Ok(ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("node {node}"))?)
+    let response = client.send(To::Controller, &UnregisterBrokerRequest { broker_id: node }).await?;
+    Ok(ClientError::check(response.error_code, response.error_message.as_deref(), || format!("node {node}"))?)
 }

@@ -13,9 +13,9 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::render::{self, Speeds};
-use super::view::{self, Answer, NodeView};
+use super::view::{self, NodeResult, NodeView};
 use crate::connect::ConnectArgs;
-use crate::{names, output, typed};
+use crate::{arg_parsers, names, output};
 
 /// Arguments of `chronik cluster lag`.
 #[derive(Args)]
@@ -27,18 +27,18 @@ pub struct LagArgs {
     #[arg(long)]
     all: bool,
     /// Maximum number of partitions to show
-    #[arg(long, value_name = "N", default_value = "20", value_parser = typed::number::<usize>)]
+    #[arg(long, value_name = "N", default_value = "20", value_parser = arg_parsers::number::<usize>)]
     limit: usize,
     /// Refresh continuously, and show how fast followers catch up
     #[arg(long)]
     watch: bool,
     /// Refresh interval: seconds, or a duration such as 500ms
-    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = typed::wait, requires = "watch")]
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = arg_parsers::wait, requires = "watch")]
     interval: Duration,
 }
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct LagOutput<'a> {
     #[serde(flatten)]
     report: &'a LagReport,
     /// Nodes that did not respond. The partitions that they lead are missing from the report.
@@ -55,20 +55,20 @@ pub async fn run(connect: &ConnectArgs, args: &LagArgs) -> anyhow::Result<ExitCo
     }
     let mut before: Option<(LagReport, Instant)> = None;
     loop {
-        let answers =
-            view::ask_everyone::<LagReport>(&connect.security()?, &servers, &path, connect.http_limit())
+        let responses =
+            view::query_cluster::<LagReport>(&connect.security()?, &servers, &path, connect.http_limit())
                 .await?;
-        let asked = Instant::now();
-        let (report, silent) = merge(answers, args.limit);
+        let sampled_at = Instant::now();
+        let (report, silent) = merge(responses, args.limit);
         match (connect.json, args.watch) {
-            (true, false) => output::json(&Shown { report: &report, silent: &silent }),
+            (true, false) => output::json(&LagOutput { report: &report, silent: &silent }),
             // One JSON document per line.
             (true, true) => {
-                output::line(&serde_json::to_string(&Shown { report: &report, silent: &silent })?)
+                output::line(&serde_json::to_string(&LagOutput { report: &report, silent: &silent })?)
             }
             (false, _) => {
                 let speeds = before.as_ref().map_or_else(Speeds::new, |(was, at)| {
-                    let elapsed = u64::try_from((asked - *at).as_millis()).unwrap_or(u64::MAX);
+                    let elapsed = u64::try_from((sampled_at - *at).as_millis()).unwrap_or(u64::MAX);
                     render::speeds(was, &report, elapsed)
                 });
                 let clear = if args.watch && std::io::stdout().is_terminal() { CLEAR } else { "" };
@@ -78,7 +78,7 @@ pub async fn run(connect: &ConnectArgs, args: &LagArgs) -> anyhow::Result<ExitCo
         if !args.watch {
             return Ok(ExitCode::SUCCESS);
         }
-        before = Some((report, asked));
+        before = Some((report, sampled_at));
         tokio::time::sleep(args.interval).await;
     }
 }
@@ -100,9 +100,9 @@ pub async fn of_moves(connect: &ConnectArgs, ongoing: &Ongoing) -> Option<u64> {
     let servers = connect.servers().ok()?;
     let path = format!("/v1/cluster/lag?limit={}", ongoing.len().saturating_mul(2).max(1_000));
     let security = connect.security().ok()?;
-    let answers =
-        view::ask_everyone::<LagReport>(&security, &servers, &path, connect.http_limit()).await.ok()?;
-    let reports = answers.into_values().filter_map(|(_, answer)| answer.ok());
+    let responses =
+        view::query_cluster::<LagReport>(&security, &servers, &path, connect.http_limit()).await.ok()?;
+    let reports = responses.into_values().filter_map(|(_, response)| response.ok());
     Some(
         reports
             .flat_map(|report| report.partitions)
@@ -119,13 +119,13 @@ fn bytes_to_copy(partition: &PartitionLag, ongoing: &Ongoing) -> u64 {
 
 /// Merges the leaders' reports into at most `limit` partitions, largest lag first.
 pub fn merge(
-    answers: BTreeMap<NodeId, (String, Answer<LagReport>)>,
+    responses: BTreeMap<NodeId, (String, NodeResult<LagReport>)>,
     limit: usize,
 ) -> (LagReport, Vec<NodeView>) {
     let mut whole = LagReport::default();
     let mut silent = Vec::new();
-    for (id, (address, answer)) in answers {
-        match answer {
+    for (id, (address, response)) in responses {
+        match response {
             Ok(report) => {
                 whole.leads += report.leads;
                 whole.followers.extend(report.followers);

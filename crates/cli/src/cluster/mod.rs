@@ -22,8 +22,8 @@ use std::process::ExitCode;
 use chronik_config::Peer;
 use clap::{Args, Subcommand};
 
+use crate::arg_parsers;
 use crate::connect::{self, ConnectArgs};
-use crate::typed;
 
 const EXAMPLES: &str = "Examples:
   chronik cluster status                      show cluster health, problems and remedies
@@ -50,11 +50,11 @@ pub struct ClusterArgs {
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(subcommand)]
-    action: Action,
+    action: ClusterCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum ClusterCommand {
     /// Show cluster health, with problems and their remedies
     Status(status::StatusArgs),
     /// Exit with 0 only if every partition and the metadata quorum stay available without a node
@@ -70,7 +70,7 @@ enum Action {
     /// Remove a voter from the metadata quorum
     RemoveVoter {
         /// The node id
-        #[arg(value_name = "ID", value_parser = typed::node)]
+        #[arg(value_name = "ID", value_parser = arg_parsers::node)]
         id: i32,
         /// Remove one of three voters although it is down. The remaining two cannot tolerate a failure
         #[arg(long)]
@@ -79,13 +79,13 @@ enum Action {
     /// Place no new replicas on a node
     Cordon {
         /// The node id
-        #[arg(value_name = "NODE", value_parser = typed::node)]
+        #[arg(value_name = "NODE", value_parser = arg_parsers::node)]
         node: i32,
     },
     /// Allow new replicas on a cordoned or drained node again
     Uncordon {
         /// The node id
-        #[arg(value_name = "NODE", value_parser = typed::node)]
+        #[arg(value_name = "NODE", value_parser = arg_parsers::node)]
         node: i32,
     },
     /// Keep partition leadership off a node, even across restarts; its replicas stay in place
@@ -109,20 +109,20 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
     let connect = &args.connect;
     connect::run(async {
         match &args.action {
-            Action::Status(args) => status::run(connect, args).await,
-            Action::SafeToStop(args) => safe_to_stop::run(connect, args).await,
-            Action::Lag(args) => lag::run(connect, args).await,
-            Action::AddVoter { voter } => voters::add(connect, voter).await,
-            Action::RemoveVoter { id, force } => voters::remove(connect, *id, *force).await,
-            Action::Cordon { node } => cordon::run(connect, *node, true).await,
-            Action::Uncordon { node } => cordon::run(connect, *node, false).await,
-            Action::Maintenance(args) => cordon::maintenance(connect, args).await,
-            Action::Drain(args) => drain::run(connect, args).await,
-            Action::Rebalance(args) => rebalance::run(connect, args).await,
-            Action::Balance(args) => balance::run(connect, args).await,
-            Action::Promote(args) => promote::run(connect, args).await,
-            Action::Recover(args) => offline::recover(args, connect.json),
-            Action::NewId(args) => offline::new_id(args, connect.json),
+            ClusterCommand::Status(args) => status::run(connect, args).await,
+            ClusterCommand::SafeToStop(args) => safe_to_stop::run(connect, args).await,
+            ClusterCommand::Lag(args) => lag::run(connect, args).await,
+            ClusterCommand::AddVoter { voter } => voters::add(connect, voter).await,
+            ClusterCommand::RemoveVoter { id, force } => voters::remove(connect, *id, *force).await,
+            ClusterCommand::Cordon { node } => cordon::run(connect, *node, true).await,
+            ClusterCommand::Uncordon { node } => cordon::run(connect, *node, false).await,
+            ClusterCommand::Maintenance(args) => cordon::maintenance(connect, args).await,
+            ClusterCommand::Drain(args) => drain::run(connect, args).await,
+            ClusterCommand::Rebalance(args) => rebalance::run(connect, args).await,
+            ClusterCommand::Balance(args) => balance::run(connect, args).await,
+            ClusterCommand::Promote(args) => promote::run(connect, args).await,
+            ClusterCommand::Recover(args) => offline::recover(args, connect.json),
+            ClusterCommand::NewId(args) => offline::new_id(args, connect.json),
         }
     })
 }

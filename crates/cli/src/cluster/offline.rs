@@ -63,7 +63,7 @@ struct AtRisk {
 }
 
 #[derive(Serialize)]
-struct Recovery {
+struct QuorumRecoveryReport {
     done: bool,
     node_id: NodeId,
     cluster_id: String,
@@ -119,7 +119,7 @@ pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
         anyhow::bail!("node {node_id} is a standalone node and has no quorum to recover: start it normally");
     }
     let [not_in_sync, without_replica, damaged] = at_risk(&metadata.image, node_id, &damaged);
-    let recovery = Recovery {
+    let recovery = QuorumRecoveryReport {
         done: args.voters_are_gone,
         node_id,
         cluster_id: metadata.image.cluster_id().to_string(),
@@ -142,8 +142,8 @@ pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn recovery_text(recovery: &Recovery) -> String {
-    let Recovery { node_id, cluster_id, metadata_offset, committed_offset, .. } = recovery;
+fn recovery_text(recovery: &QuorumRecoveryReport) -> String {
+    let QuorumRecoveryReport { node_id, cluster_id, metadata_offset, committed_offset, .. } = recovery;
     let is = if recovery.done { "is now" } else { "would become" };
     let mut lines = vec![
         format!("node {node_id} {is} the only voter of cluster {cluster_id}"),

@@ -31,44 +31,44 @@ pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<Ex
     };
     connect.name_cluster(None)?;
     let request = PromoteRequest { voters_are_gone: args.voters_are_gone, unclean: args.unclean };
-    let answer: PromoteAnswer =
+    let response: PromoteAnswer =
         post_json(&connect.security()?, server, "/v1/cluster/promote", &request, connect.timeout())
             .await
             .context("promotion failed")?;
     if connect.json {
-        output::json(&answer);
+        output::json(&response);
     } else {
-        output::print(&text(&answer));
+        output::print(&text(&response));
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Describes the result of a promotion or of its dry run.
-pub fn text(answer: &PromoteAnswer) -> String {
+pub fn text(response: &PromoteAnswer) -> String {
     let (goes_on, leads) =
-        if answer.done { ("continues", "leads") } else { ("would continue", "would lead") };
+        if response.done { ("continues", "leads") } else { ("would continue", "would lead") };
     let mut text = format!(
         "node {} {goes_on} as the only voter, without {}; it {leads} {}",
-        answer.node_id,
-        match answer.former_voters.as_slice() {
+        response.node_id,
+        match response.former_voters.as_slice() {
             [one] => format!("voter {one}"),
             several => format!("voters {}", listed(several)),
         },
-        count(answer.leads, "partition", "partitions")
+        count(response.leads, "partition", "partitions")
     );
-    if answer.led_unclean > 0 {
+    if response.led_unclean > 0 {
         text.push_str(&format!(
             ", {} of them by unclean election: records that only other replicas had are lost",
-            count(answer.led_unclean, "partition", "partitions")
+            count(response.led_unclean, "partition", "partitions")
         ));
     }
-    if answer.offline > 0 {
+    if response.offline > 0 {
         text.push_str(&format!(
             "\n{} no leader: no in-sync replica remains (--unclean elects an out-of-sync replica)",
-            count(answer.offline, "partition has", "partitions have")
+            count(response.offline, "partition has", "partitions have")
         ));
     }
-    text.push_str(if answer.done {
+    text.push_str(if response.done {
         "\na former voter that returns follows this node as soon as the two connect, and discards \
          records that only it has; until then, clients must not be able to reach it\n"
     } else {

@@ -7,9 +7,9 @@ use chronik_status::count;
 use clap::Args;
 use serde_json::json;
 
-use crate::connect::{ConnectArgs, Refusals};
-use crate::moving::{self, MoveArgs};
+use crate::connect::{ConnectArgs, RejectionCounter};
 use crate::output;
+use crate::reassignment::{self, MoveArgs};
 
 /// Arguments of `chronik cluster rebalance`.
 #[derive(Args)]
@@ -25,8 +25,8 @@ pub struct RebalanceArgs {
 pub async fn run(connect: &ConnectArgs, args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     if !args.leaders_only {
-        let moves = moving::read(&client, None).await?.rebalance();
-        let code = moving::carry_out(connect, &client, &moves, &args.moves).await?;
+        let moves = reassignment::read(&client, None).await?.rebalance();
+        let code = reassignment::execute_plan(connect, &client, &moves, &args.moves).await?;
         if code != ExitCode::SUCCESS || args.moves.dry_run {
             return Ok(code);
         }
@@ -37,13 +37,13 @@ pub async fn run(connect: &ConnectArgs, args: &RebalanceArgs) -> anyhow::Result<
 /// Elects every preferred leader that is available.
 pub async fn elect_preferred(connect: &ConnectArgs, client: &Client) -> anyhow::Result<ExitCode> {
     let done = chronik_placement::elect_preferred(client).await?;
-    let mut refusals = Refusals::default();
-    done.refusals.iter().for_each(|refusal| refusals.note(refusal));
+    let mut rejections = RejectionCounter::default();
+    done.rejections.iter().for_each(|refusal| rejections.note(refusal));
     if connect.json {
         output::json(
             &json!({ "elected": done.elected, "not_needed": done.not_needed, "unavailable": done.unavailable }),
         );
-        return Ok(refusals.exit_code());
+        return Ok(rejections.exit_code());
     }
     output::line(&format!("{} a new leader", count(done.elected, "partition has", "partitions have")));
     if done.unavailable > 0 {
@@ -52,5 +52,5 @@ pub async fn elect_preferred(connect: &ConnectArgs, client: &Client) -> anyhow::
             "skipped {skipped} whose preferred leader is down, out of sync or in maintenance"
         ));
     }
-    Ok(refusals.exit_code())
+    Ok(rejections.exit_code())
 }

@@ -10,11 +10,11 @@ use chronik_status::{
     Problem, Severity, bytes, count, duration, names,
 };
 
-use super::view::{NodeView, View};
+use super::view::{ClusterView, NodeView};
 use crate::output::table_text;
 
 /// Renders the status: problems and their remedies, then the nodes.
-pub fn status(view: &View) -> String {
+pub fn status(view: &ClusterView) -> String {
     let status = &view.status;
     let mut text = String::new();
     let mode = match status.mode {
@@ -123,7 +123,7 @@ fn problems(problems: &[Problem]) -> String {
     text
 }
 
-fn nodes(view: &View) -> String {
+fn nodes(view: &ClusterView) -> String {
     let status = &view.status;
     let mut ids: Vec<NodeId> = status.brokers.iter().map(|broker| broker.id).collect();
     ids.extend(status.metadata.voters.iter().map(|voter| voter.id));

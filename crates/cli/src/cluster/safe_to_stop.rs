@@ -11,16 +11,16 @@ use clap::Args;
 
 use super::status::{DEFAULT_WAIT, DENIAL_GRACE, poll};
 use crate::connect::ConnectArgs;
-use crate::{output, typed};
+use crate::{arg_parsers, output};
 
 /// Arguments of `chronik cluster safe-to-stop`.
 #[derive(Args)]
 pub struct SafeToStopArgs {
     /// The node id
-    #[arg(value_name = "NODE", value_parser = typed::node)]
+    #[arg(value_name = "NODE", value_parser = arg_parsers::node)]
     node: NodeId,
     /// Wait until it is safe, for at most TIME [default: 2m]
-    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = typed::wait)]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = arg_parsers::wait)]
     wait: Option<Duration>,
 }
 

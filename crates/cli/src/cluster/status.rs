@@ -7,9 +7,9 @@ use chronik_client::HttpError;
 use clap::Args;
 
 use super::render;
-use super::view::{self, View};
+use super::view::{self, ClusterView};
 use crate::connect::ConnectArgs;
-use crate::{output, typed};
+use crate::{arg_parsers, output};
 
 /// The timeout of `--wait` without a value.
 pub const DEFAULT_WAIT: &str = "2m";
@@ -26,7 +26,7 @@ pub struct StatusArgs {
     #[arg(long)]
     check: bool,
     /// Wait until the cluster is healthy, for at most TIME [default: 2m]. Implies --check
-    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = typed::wait)]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = arg_parsers::wait)]
     wait: Option<Duration>,
 }
 
@@ -35,7 +35,7 @@ pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<Exi
     let (security, servers) = (connect.security()?, connect.servers()?);
     let gather = async || view::gather(&security, &servers, connect.http_limit()).await;
     let started = Instant::now();
-    let is_done = |view: &anyhow::Result<View>| match view {
+    let is_done = |view: &anyhow::Result<ClusterView>| match view {
         Ok(view) => view.is_healthy(),
         Err(error) => {
             error.downcast_ref().is_some_and(HttpError::is_denial) && started.elapsed() > DENIAL_GRACE

@@ -10,7 +10,7 @@ use chronik_status::{
     ObserverStatus, PartitionLag, PartitionStatus, PeerState, PeerStatus, PromoteAnswer, Totals, VoterStatus,
 };
 
-use super::view::{self, Answer, View};
+use super::view::{self, ClusterView, NodeResult};
 use super::{lag, promote, render};
 
 fn check(name: &str, text: &str) {
@@ -28,7 +28,7 @@ fn address(id: NodeId) -> String {
 }
 
 /// The status of node `id` in a healthy cluster of three. Node 1 leads the metadata.
-fn says(id: NodeId) -> ClusterStatus {
+fn status_of(id: NodeId) -> ClusterStatus {
     let leads = id == 1;
     let voter = |voter| VoterStatus {
         id: voter,
@@ -94,19 +94,19 @@ fn nobody_listens(address: &str) -> String {
     format!("nobody listens at {address} (connection refused): start the node there, or correct the address")
 }
 
-fn refused() -> Answer<ClusterStatus> {
+fn refused() -> NodeResult<ClusterStatus> {
     Err("Connection refused (os error 111)".to_owned())
 }
 
-fn merged(answers: Vec<(NodeId, Answer<ClusterStatus>)>) -> View {
-    let answers: BTreeMap<_, _> =
-        answers.into_iter().map(|(id, answer)| (id, (address(id), answer))).collect();
-    view::merge(answers)
+fn merged(responses: Vec<(NodeId, NodeResult<ClusterStatus>)>) -> ClusterView {
+    let responses: BTreeMap<_, _> =
+        responses.into_iter().map(|(id, response)| (id, (address(id), response))).collect();
+    view::merge(responses)
 }
 
 /// The status of node `id` after node 3 is gone.
-fn says_without_3(id: NodeId) -> ClusterStatus {
-    let mut status = says(id);
+fn status_without_3(id: NodeId) -> ClusterStatus {
+    let mut status = status_of(id);
     status.brokers[2].fenced = true;
     status.brokers[2].leaders = 0;
     status.brokers[0].leaders = 15;
@@ -142,20 +142,20 @@ fn says_without_3(id: NodeId) -> ClusterStatus {
 
 #[test]
 fn all_is_well() {
-    let view = merged(vec![(1, Ok(says(1))), (2, Ok(says(2))), (3, Ok(says(3)))]);
+    let view = merged(vec![(1, Ok(status_of(1))), (2, Ok(status_of(2))), (3, Ok(status_of(3)))]);
     assert_eq!(view.status.problems, []);
     check("status_well", &render::status(&view));
 }
 
 #[test]
 fn a_node_is_down() {
-    let view = merged(vec![(1, Ok(says_without_3(1))), (2, Ok(says_without_3(2))), (3, refused())]);
+    let view = merged(vec![(1, Ok(status_without_3(1))), (2, Ok(status_without_3(2))), (3, refused())]);
     check("status_node_down", &render::status(&view));
 }
 
 #[test]
 fn a_node_has_left() {
-    let mut status = says(1);
+    let mut status = status_of(1);
     status.brokers.retain(|broker| broker.id != 3);
     status.metadata.voters.retain(|voter| voter.id != 3);
     status.followers.retain(|follower| follower.id != 3);
@@ -163,13 +163,13 @@ fn a_node_has_left() {
         peer.state = PeerState::Failed;
         peer.problem = Some(nobody_listens(&peer.address));
     }
-    let view = merged(vec![(1, Ok(status)), (2, Ok(says(2))), (3, refused())]);
+    let view = merged(vec![(1, Ok(status)), (2, Ok(status_of(2))), (3, refused())]);
     check("status_node_left", &render::status(&view));
 }
 
 #[test]
 fn two_of_three_are_down() {
-    let mut status = says(2);
+    let mut status = status_of(2);
     status.metadata.leader = None;
     status.metadata.role = MetadataRole::Candidate;
     status.metadata.term = 9;
@@ -207,7 +207,7 @@ fn two_of_three_are_down() {
 
 #[test]
 fn a_follower_named_at_a_port_where_nobody_listens() {
-    let mut status = says(1);
+    let mut status = status_of(1);
     status.mode = Mode::Standalone;
     status.brokers.truncate(1);
     status.brokers[0].rack = None;
@@ -225,7 +225,7 @@ fn a_follower_named_at_a_port_where_nobody_listens() {
 
 #[test]
 fn a_node_joins_while_another_lags() {
-    let mut leader = says(1);
+    let mut leader = status_of(1);
     let mut joining = BrokerStatus { id: 4, address: address(4), fenced: true, ..Default::default() };
     joining.last_heartbeat_ms = Some(90);
     leader.brokers.push(joining);
@@ -261,29 +261,32 @@ fn a_node_joins_while_another_lags() {
         })
         .collect();
     leader.totals.under_replicated = 2;
-    let mut newcomer =
-        ClusterStatus { node_id: 4, not_ready: Some("the metadata is being copied".to_owned()), ..says(2) };
+    let mut newcomer = ClusterStatus {
+        node_id: 4,
+        not_ready: Some("the metadata is being copied".to_owned()),
+        ..status_of(2)
+    };
     newcomer.metadata.role = MetadataRole::Observer;
     newcomer.metadata.applied_offset = 800;
     newcomer.uptime_ms = 2_000;
     newcomer.peers.clear();
     newcomer.followers.clear();
-    let view = merged(vec![(1, Ok(leader)), (2, Ok(says(2))), (3, Ok(says(3))), (4, Ok(newcomer))]);
+    let view = merged(vec![(1, Ok(leader)), (2, Ok(status_of(2))), (3, Ok(status_of(3))), (4, Ok(newcomer))]);
     check("status_joining_and_lagging", &render::status(&view));
 }
 
 #[test]
 fn the_node_that_leads_now_is_believed() {
-    let mut deposed = says(1);
+    let mut deposed = status_of(1);
     deposed.metadata.commit_offset = 1_000;
-    let mut leader = says(2);
+    let mut leader = status_of(2);
     leader.metadata.role = MetadataRole::Leader;
     leader.metadata.leader = Some(2);
     leader.metadata.term = 4;
     let view = merged(vec![(1, Ok(deposed.clone())), (2, Ok(leader))]);
     assert_eq!((view.status.node_id, view.status.metadata.leader), (2, Some(2)));
     // Without a leader, the node with the newest metadata counts.
-    let mut follower = says(3);
+    let mut follower = status_of(3);
     follower.metadata.term = 4;
     deposed.metadata.role = MetadataRole::Follower;
     let view = merged(vec![(1, Ok(deposed)), (3, Ok(follower)), (2, refused())]);
@@ -297,13 +300,13 @@ fn the_node_that_leads_now_is_believed() {
 
 #[test]
 fn a_node_that_answers_as_another_is_not_believed() {
-    let view = merged(vec![(1, Ok(says(1))), (2, Ok(says(3)))]);
+    let view = merged(vec![(1, Ok(status_of(1))), (2, Ok(status_of(3)))]);
     assert_eq!(view.nodes[1].silent.as_deref(), Some("answers as node 3"));
 }
 
 #[test]
 fn programs_get_the_same() {
-    let view = merged(vec![(1, Ok(says_without_3(1))), (2, Ok(says_without_3(2))), (3, refused())]);
+    let view = merged(vec![(1, Ok(status_without_3(1))), (2, Ok(status_without_3(2))), (3, refused())]);
     let json = serde_json::to_value(&view).unwrap();
     assert_eq!(json["metadata"]["leader"], 1);
     assert_eq!(json["totals"]["under_replicated"], 30);
@@ -353,12 +356,12 @@ fn report(leader: NodeId, follower: NodeId, records: u64) -> LagReport {
 }
 
 fn reports(records: u64, limit: usize) -> (LagReport, Vec<super::view::NodeView>) {
-    let answers = BTreeMap::from([
+    let responses = BTreeMap::from([
         (1, (address(1), Ok(report(1, 2, 0)))),
         (2, (address(2), Ok(report(2, 3, records)))),
         (3, (address(3), Err("Connection refused (os error 111)".to_owned()))),
     ]);
-    lag::merge(answers, limit)
+    lag::merge(responses, limit)
 }
 
 #[test]

@@ -6,14 +6,14 @@ use std::time::Duration;
 use chronik_base::NodeId;
 use chronik_client::{HttpError, Security, get_json};
 use chronik_placement::listed;
-use chronik_status::{Advice, ClusterStatus, Kind, MetadataRole, Problem, Severity, count};
+use chronik_status::{Advice, ClusterStatus, MetadataRole, Problem, ProblemKind, Severity, count};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 /// The merged status of all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct View {
+pub struct ClusterView {
     /// The status of the most up-to-date node (the metadata leader, otherwise the node with the newest metadata). It
     /// includes the peers and followers of all nodes, and the problems that any of them reports.
     #[serde(flatten)]
@@ -22,7 +22,7 @@ pub struct View {
     pub nodes: Vec<NodeView>,
 }
 
-impl View {
+impl ClusterView {
     /// True if nothing is failing or at risk, and every broker responds and is not stopping.
     pub fn is_healthy(&self) -> bool {
         let responds = |id: NodeId| self.nodes.iter().any(|node| node.id == id && node.silent.is_none());
@@ -53,19 +53,19 @@ pub struct NodeView {
 }
 
 /// A node's response, or the reason why there is none.
-pub type Answer<T> = Result<T, String>;
+pub type NodeResult<T> = Result<T, String>;
 
 /// Queries one of `servers`, then every node that it reports.
 ///
 /// # Errors
 /// None of `servers` responds.
-pub async fn gather(security: &Security, servers: &[String], limit: Duration) -> anyhow::Result<View> {
-    let (first, others) = first_answer(security, servers, limit).await?;
-    let mut answers = ask_all(security, &others, "/v1/cluster/status", limit).await;
-    let asked = first.cluster_id.clone();
-    answers.insert(first.node_id, (own_address(&first, servers), Ok(first)));
-    let split = keep_one_cluster(asked, &mut answers);
-    let mut view = merge(answers);
+pub async fn gather(security: &Security, servers: &[String], limit: Duration) -> anyhow::Result<ClusterView> {
+    let (first, others) = first_status(security, servers, limit).await?;
+    let mut responses = query_nodes(security, &others, "/v1/cluster/status", limit).await;
+    let bootstrap_cluster = first.cluster_id.clone();
+    responses.insert(first.node_id, (own_address(&first, servers), Ok(first)));
+    let split = keep_one_cluster(bootstrap_cluster, &mut responses);
+    let mut view = merge(responses);
     view.status.problems.splice(..0, split);
     view.status.problems.sort_by_key(|problem| problem.severity);
     Ok(view)
@@ -74,18 +74,18 @@ pub async fn gather(security: &Security, servers: &[String], limit: Duration) ->
 /// Drops the responses of nodes outside the bootstrap node's cluster, whose metadata cannot be merged with its own. If
 /// there are any, returns a problem that describes each cluster.
 fn keep_one_cluster(
-    asked: Option<String>,
-    answers: &mut BTreeMap<NodeId, (String, Answer<ClusterStatus>)>,
+    bootstrap_cluster: Option<String>,
+    responses: &mut BTreeMap<NodeId, (String, NodeResult<ClusterStatus>)>,
 ) -> Option<Problem> {
     let mut clusters: BTreeMap<String, (Vec<NodeId>, u64)> = BTreeMap::new();
-    let mut kept = asked;
-    for (node, (_, answer)) in answers {
-        let Ok(ClusterStatus { cluster_id: Some(cluster), totals, .. }) = answer else { continue };
+    let mut kept = bootstrap_cluster;
+    for (node, (_, response)) in responses {
+        let Ok(ClusterStatus { cluster_id: Some(cluster), totals, .. }) = response else { continue };
         let (nodes, topics) = clusters.entry(cluster.clone()).or_default();
         nodes.push(*node);
         *topics = totals.topics.max(*topics);
         if kept.get_or_insert_with(|| cluster.clone()) != cluster {
-            *answer = Err(format!("belongs to cluster {cluster}"));
+            *response = Err(format!("belongs to cluster {cluster}"));
         }
     }
     let described = clusters.iter().map(|(cluster, (nodes, topics))| {
@@ -95,7 +95,7 @@ fn keep_one_cluster(
     (clusters.len() > 1).then(|| Problem {
         severity: Severity::AtRisk,
         // A new kind would make the status unreadable for earlier versions of the CLI.
-        kind: Kind::UnreachablePeer,
+        kind: ProblemKind::UnreachablePeer,
         what: format!("the nodes belong to different clusters: {}", described.collect::<Vec<_>>().join("; ")),
         action: "do not delete any data yet, because clients may have written to each cluster: follow \
              docs/guides/scaling.md#two-clusters. If the nodes are one restored copy, stop them and \
@@ -109,19 +109,19 @@ fn keep_one_cluster(
 ///
 /// # Errors
 /// None of `servers` responds.
-pub async fn ask_everyone<T: DeserializeOwned + Send + 'static>(
+pub async fn query_cluster<T: DeserializeOwned + Send + 'static>(
     security: &Security,
     servers: &[String],
     path: &str,
     limit: Duration,
-) -> anyhow::Result<BTreeMap<NodeId, (String, Answer<T>)>> {
-    let (first, mut nodes) = first_answer(security, servers, limit).await?;
+) -> anyhow::Result<BTreeMap<NodeId, (String, NodeResult<T>)>> {
+    let (first, mut nodes) = first_status(security, servers, limit).await?;
     nodes.insert(first.node_id, own_address(&first, servers));
-    Ok(ask_all(security, &nodes, path, limit).await)
+    Ok(query_nodes(security, &nodes, path, limit).await)
 }
 
 /// Returns the status of the first server that responds, and the other nodes that it knows.
-async fn first_answer(
+async fn first_status(
     security: &Security,
     servers: &[String],
     limit: Duration,
@@ -172,40 +172,40 @@ fn addresses(status: &ClusterStatus) -> BTreeMap<NodeId, String> {
 }
 
 /// Queries all nodes concurrently.
-async fn ask_all<T: DeserializeOwned + Send + 'static>(
+async fn query_nodes<T: DeserializeOwned + Send + 'static>(
     security: &Security,
     nodes: &BTreeMap<NodeId, String>,
     path: &str,
     limit: Duration,
-) -> BTreeMap<NodeId, (String, Answer<T>)> {
-    let mut asking = JoinSet::new();
+) -> BTreeMap<NodeId, (String, NodeResult<T>)> {
+    let mut requests = JoinSet::new();
     for (id, address) in nodes {
         let (id, address, path, security) = (*id, address.clone(), path.to_owned(), security.clone());
-        asking.spawn(async move {
-            let answer =
+        requests.spawn(async move {
+            let response =
                 get_json(&security, &address, &path, limit).await.map_err(|error: HttpError| match error {
                     HttpError::Unreachable { source, .. } => source.to_string(),
                     other => other.to_string(),
                 });
-            (id, (address, answer))
+            (id, (address, response))
         });
     }
-    let mut answers = BTreeMap::new();
-    while let Some(answered) = asking.join_next().await {
-        if let Ok((id, answer)) = answered {
-            answers.insert(id, answer);
+    let mut responses = BTreeMap::new();
+    while let Some(joined) = requests.join_next().await {
+        if let Ok((id, response)) = joined {
+            responses.insert(id, response);
         }
     }
-    answers
+    responses
 }
 
 /// Merges the nodes' responses.
-pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View {
+pub fn merge(responses: BTreeMap<NodeId, (String, NodeResult<ClusterStatus>)>) -> ClusterView {
     let mut nodes = Vec::new();
     let mut statuses: Vec<ClusterStatus> = Vec::new();
-    for (id, (address, answer)) in answers {
+    for (id, (address, response)) in responses {
         let mut node = NodeView { id, address, ..NodeView::default() };
-        match answer {
+        match response {
             Ok(status) if status.node_id != id => {
                 node.silent = Some(format!("responded as node {}", status.node_id))
             }
@@ -231,27 +231,28 @@ pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View
     best.problems = best.find_problems();
     let others = statuses.iter().filter(|status| status.node_id != best.node_id);
     best.problems.extend(others.flat_map(of_the_node_alone));
-    let unasked: Vec<Problem> = nodes.iter().filter_map(|node| unasked(node, &best)).collect();
-    best.problems.extend(unasked);
+    let unreachable_member: Vec<Problem> =
+        nodes.iter().filter_map(|node| unreachable_member(node, &best)).collect();
+    best.problems.extend(unreachable_member);
     best.problems.sort_by_key(|problem| problem.severity);
-    View { status: best, nodes }
+    ClusterView { status: best, nodes }
 }
 
 /// Returns the problems that only the node itself can report.
 fn of_the_node_alone(status: &ClusterStatus) -> Vec<Problem> {
     let mut problems = status.find_problems();
-    problems.retain(|problem| problem.kind == Kind::NotReady);
+    problems.retain(|problem| problem.kind == ProblemKind::NotReady);
     problems
 }
 
 /// Returns a problem for an active cluster member that is unreachable from this client.
-fn unasked(node: &NodeView, status: &ClusterStatus) -> Option<Problem> {
+fn unreachable_member(node: &NodeView, status: &ClusterStatus) -> Option<Problem> {
     let reason = node.silent.as_ref()?;
-    let is_told_already = status.broker(node.id).is_none_or(|broker| broker.fenced)
+    let is_already_reported = status.broker(node.id).is_none_or(|broker| broker.fenced)
         || status.peers.iter().any(|peer| peer.id == Some(node.id) && peer.problem.is_some());
-    (!is_told_already).then(|| Problem {
+    (!is_already_reported).then(|| Problem {
         severity: Severity::Notice,
-        kind: Kind::UnreachablePeer,
+        kind: ProblemKind::UnreachablePeer,
         what: format!(
             "node {} at {} is active in the cluster but unreachable from here: {reason}",
             node.id, node.address

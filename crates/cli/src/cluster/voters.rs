@@ -29,7 +29,7 @@ pub const REPLACE: &str =
     "start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)";
 
 #[derive(Serialize)]
-struct Changed {
+struct VoterChangeOutput {
     node: NodeId,
     done: &'static str,
     voters: Vec<NodeId>,
@@ -59,8 +59,8 @@ pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode
         listeners: vec![listener],
         ack_when_committed: true,
     };
-    let answer = client.send(To::Controller, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("voter {voter}"))?;
+    let response = client.send(To::Controller, &request).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || format!("voter {voter}"))?;
     report(connect, &client, voter.id, "votes").await
 }
 
@@ -92,8 +92,8 @@ pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::R
         voter_id: id,
         voter_directory_id: directory(&before.current_voters, id),
     };
-    let answer = client.send(To::Controller, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("voter {id}"))?;
+    let response = client.send(To::Controller, &request).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || format!("voter {id}"))?;
     report(connect, &client, id, "is no longer a voter").await
 }
 
@@ -131,11 +131,11 @@ async fn quorum(client: &Client) -> anyhow::Result<PartitionDataResponse> {
         topic_name: Str::from_static(METADATA_TOPIC),
         partitions: vec![PartitionData { partition_index: 0 }],
     };
-    let answer = client.send(To::Controller, &DescribeQuorumRequest { topics: vec![topic] }).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+    let response = client.send(To::Controller, &DescribeQuorumRequest { topics: vec![topic] }).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || {
         "the metadata quorum".to_owned()
     })?;
-    let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let Some(partition) = partition else {
         anyhow::bail!("the response contains no quorum for {METADATA_TOPIC}")
     };
@@ -153,7 +153,7 @@ async fn report(
 ) -> anyhow::Result<ExitCode> {
     let voters = current(client).await?;
     if connect.json {
-        output::json(&Changed { node, done, voters });
+        output::json(&VoterChangeOutput { node, done, voters });
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!("node {node} {done}; voters are {}", listed(&voters)));

@@ -14,8 +14,8 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::consume::as_json;
-use crate::{output, typed};
-use topics::{Partition, Topics};
+use crate::{arg_parsers, output};
+use topics::{StoredPartition, StoredTopics};
 
 const EXAMPLES: &str = "The node must be stopped. Nothing is written: log recovery runs in memory only.
 
@@ -36,24 +36,24 @@ pub struct LogArgs {
     #[arg(long, value_name = "TOPIC", global = true)]
     topic: Option<String>,
     /// The partition [default: all partitions]
-    #[arg(long, short, value_name = "N", global = true, value_parser = typed::number::<i32>)]
+    #[arg(long, short, value_name = "N", global = true, value_parser = arg_parsers::number::<i32>)]
     partition: Option<i32>,
     /// Print JSON
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    action: Action,
+    action: LogCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum LogCommand {
     /// Print record batches, or the records in them
     Dump {
         /// Print individual records
         #[arg(long)]
         records: bool,
         #[command(flatten)]
-        offsets: Offsets,
+        offsets: OffsetRangeArgs,
     },
     /// Check every CRC, every length and every record
     Verify,
@@ -61,21 +61,21 @@ enum Action {
     /// batches entirely within that range are included
     Digest {
         #[command(flatten)]
-        offsets: Offsets,
+        offsets: OffsetRangeArgs,
     },
 }
 
 #[derive(Args)]
-struct Offsets {
+struct OffsetRangeArgs {
     /// Start offset (inclusive)
-    #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = typed::number::<i64>)]
+    #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = arg_parsers::number::<i64>)]
     from: i64,
     /// End offset (exclusive)
-    #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = typed::number::<i64>)]
+    #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = arg_parsers::number::<i64>)]
     to: i64,
 }
 
-impl Offsets {
+impl OffsetRangeArgs {
     fn range(&self) -> Range<i64> {
         self.from..self.to
     }
@@ -95,12 +95,12 @@ pub fn run(args: &LogArgs) -> ExitCode {
 
 fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
     let (logs, recovery) = OfflineLogs::open(&args.data_dir)?;
-    let topics = Topics::read(&args.data_dir)?;
+    let topics = StoredTopics::read(&args.data_dir)?;
     let partitions = topics.select(&logs, args.topic.as_deref(), args.partition)?;
     match &args.action {
-        Action::Dump { records, offsets } => dump(args, &logs, &partitions, *records, &offsets.range()),
-        Action::Verify => verify(args, &logs, &recovery, &partitions),
-        Action::Digest { offsets } => digest(args, &logs, &partitions, &offsets.range()),
+        LogCommand::Dump { records, offsets } => dump(args, &logs, &partitions, *records, &offsets.range()),
+        LogCommand::Verify => verify(args, &logs, &recovery, &partitions),
+        LogCommand::Digest { offsets } => digest(args, &logs, &partitions, &offsets.range()),
     }
 }
 
@@ -131,7 +131,7 @@ struct DumpedBatch<'a> {
 fn dump(
     args: &LogArgs,
     logs: &OfflineLogs,
-    partitions: &[Partition],
+    partitions: &[StoredPartition],
     records: bool,
     offsets: &Range<i64>,
 ) -> anyhow::Result<ExitCode> {
@@ -156,7 +156,7 @@ fn dump(
 fn dump_batch(
     args: &LogArgs,
     out: &mut impl Write,
-    partition: &Partition,
+    partition: &StoredPartition,
     batch: &Batch<'_>,
 ) -> anyhow::Result<()> {
     let header = batch.header();
@@ -195,7 +195,7 @@ fn dump_batch(
 fn dump_records(
     args: &LogArgs,
     out: &mut impl Write,
-    partition: &Partition,
+    partition: &StoredPartition,
     batch: &Batch<'_>,
     offsets: &Range<i64>,
 ) -> anyhow::Result<()> {
@@ -242,7 +242,7 @@ struct VerifiedPartition<'a> {
 }
 
 #[derive(Serialize)]
-struct Verification<'a> {
+struct LogVerificationReport<'a> {
     clean_shutdown: bool,
     cut: &'a [String],
     partitions: Vec<VerifiedPartition<'a>>,
@@ -252,7 +252,7 @@ fn verify(
     args: &LogArgs,
     logs: &OfflineLogs,
     recovery: &RecoverySummary,
-    partitions: &[Partition],
+    partitions: &[StoredPartition],
 ) -> anyhow::Result<ExitCode> {
     let mut verified = Vec::new();
     for partition in partitions {
@@ -271,7 +271,7 @@ fn verify(
     }
     let is_sound = verified.iter().all(|partition| partition.problem.is_none());
     let verification =
-        Verification { clean_shutdown: recovery.clean, cut: &recovery.cut, partitions: verified };
+        LogVerificationReport { clean_shutdown: recovery.clean, cut: &recovery.cut, partitions: verified };
     if args.json {
         output::json(&verification);
     } else {
@@ -309,7 +309,7 @@ struct DigestedPartition<'a> {
 fn digest(
     args: &LogArgs,
     logs: &OfflineLogs,
-    partitions: &[Partition],
+    partitions: &[StoredPartition],
     offsets: &Range<i64>,
 ) -> anyhow::Result<ExitCode> {
     let mut digested = Vec::new();

@@ -10,10 +10,10 @@ use chronik_log::offline::OfflineLogs;
 use chronik_meta::{Identity, IdentityRole, MetaStore, StoreOptions};
 
 /// The ids of the topics, by name.
-pub struct Topics(BTreeMap<String, Uuid>);
+pub struct StoredTopics(BTreeMap<String, Uuid>);
 
 /// A partition that has a log, with the name of its topic.
-pub struct Partition {
+pub struct StoredPartition {
     /// The topic name, or its id if the name is no longer known.
     pub topic: String,
     /// The partition.
@@ -38,7 +38,7 @@ fn copy(directory: &Path) -> anyhow::Result<Option<tempfile::TempDir>> {
     Ok(Some(copy))
 }
 
-impl Topics {
+impl StoredTopics {
     /// Reads the topics from a copy, because opening the metadata truncates torn writes.
     pub fn read(data_dir: &Path) -> anyhow::Result<Self> {
         let identity = Identity::find(data_dir)?;
@@ -65,17 +65,17 @@ impl Topics {
         logs: &OfflineLogs,
         topic: Option<&str>,
         partition: Option<i32>,
-    ) -> anyhow::Result<Vec<Partition>> {
+    ) -> anyhow::Result<Vec<StoredPartition>> {
         let wanted = topic.map(|topic| self.id(topic)).transpose()?;
         let names: BTreeMap<Uuid, &String> = self.0.iter().map(|(name, id)| (*id, name)).collect();
-        let mut found: Vec<Partition> = logs
+        let mut found: Vec<StoredPartition> = logs
             .partitions()
             .into_iter()
             .filter(|key| wanted.is_none_or(|wanted| wanted == key.topic_id))
             .filter(|key| partition.is_none_or(|wanted| wanted == key.partition))
             .map(|key| {
                 let topic = names.get(&key.topic_id);
-                Partition {
+                StoredPartition {
                     topic: topic.map_or_else(|| key.topic_id.to_string(), |name| (*name).clone()),
                     key,
                 }

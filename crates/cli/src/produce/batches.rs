@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_client::{Client, partition_for_key};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 
-use super::{ProduceArgs, Sent};
+use super::{ProduceArgs, ProduceSummary};
 use crate::{timestamp, topic_describe};
 
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
@@ -18,7 +18,7 @@ const AROUND_RECORD: usize = 64;
 const AROUND_HEADER: usize = 10;
 
 /// Accumulates records and sends them.
-pub struct Batches<'a> {
+pub struct RecordAccumulator<'a> {
     args: &'a ProduceArgs,
     client: &'a Client,
     acks: i16,
@@ -40,7 +40,7 @@ struct PartitionBatch {
     longest: usize,
 }
 
-impl<'a> Batches<'a> {
+impl<'a> RecordAccumulator<'a> {
     /// Fetches the topic's batch size limit.
     pub async fn new(
         args: &'a ProduceArgs,
@@ -59,7 +59,7 @@ impl<'a> Batches<'a> {
         line: u64,
         key: Option<&[u8]>,
         value: &[u8],
-        sent: &mut Sent,
+        sent: &mut ProduceSummary,
     ) -> anyhow::Result<()> {
         let args = self.args;
         let headers: Vec<(&[u8], Option<&[u8]>)> =
@@ -106,7 +106,7 @@ impl<'a> Batches<'a> {
     }
 
     /// Sends all pending batches.
-    pub async fn send(&mut self, sent: &mut Sent) -> anyhow::Result<()> {
+    pub async fn send(&mut self, sent: &mut ProduceSummary) -> anyhow::Result<()> {
         self.turn = self.turn.wrapping_add(usize::from(!self.waiting.is_empty()));
         for (partition, mut batch) in std::mem::take(&mut self.waiting) {
             let count = batch.records.count() as u64;

@@ -10,7 +10,7 @@ use chronik_client::{HttpError, HttpUrl, RegisteredSchema, SchemaRegistry};
 use chronik_schemas::{ParsedSchema, Referred, SchemaType};
 
 use crate::connect::ConnectArgs;
-pub use read::{Meaning, SchemaReader, record_part};
+pub use read::{DecodedPart, SchemaReader, record_part};
 pub use write::SchemaArgs;
 
 /// Parses a schema registry URL.
@@ -52,7 +52,7 @@ fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaReg
 }
 
 /// Adds a remedy to the error of a failed registry request.
-fn unanswered(error: HttpError) -> anyhow::Error {
+fn registry_error(error: HttpError) -> anyhow::Error {
     let hint = match error {
         HttpError::NotHttp { .. } | HttpError::NotFound { .. } => {
             "; specify the schema registry with --schema-registry"
@@ -77,10 +77,10 @@ fn parse(found: &RegisteredSchema) -> anyhow::Result<ParsedSchema> {
 
 /// Blocks on a registry request, on a separate thread. Records are printed in order, so there is no other work in the
 /// meantime.
-fn wait<T: Send>(answer: impl Future<Output = T> + Send) -> anyhow::Result<T> {
+fn wait<T: Send>(response: impl Future<Output = T> + Send) -> anyhow::Result<T> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        Ok(runtime.block_on(answer))
+        Ok(runtime.block_on(response))
     };
     let ended = std::thread::scope(|scope| scope.spawn(run).join());
     ended.unwrap_or_else(|_| Err(anyhow!("the schema registry request failed")))

@@ -11,7 +11,7 @@ use chronik_schemas::ParsedSchema;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::Value;
 
-use super::{parse, registry, unanswered, wait};
+use super::{parse, registry, registry_error, wait};
 use crate::connect::ConnectArgs;
 use crate::output;
 
@@ -28,14 +28,14 @@ pub fn record_part() -> impl TypedValueParser<Value = RecordPart> {
 }
 
 /// A decoded key or value.
-pub struct Meaning {
+pub struct DecodedPart {
     /// The schema's id.
     pub schema_id: i32,
     /// The value as JSON.
     pub value: Value,
 }
 
-struct Fetched {
+struct FetchedSchema {
     id: i32,
     schema: ParsedSchema,
 }
@@ -46,7 +46,7 @@ pub struct SchemaReader {
     topic: String,
     parts: Vec<RecordPart>,
     /// The fetched schemas, or why they are unusable.
-    schemas: HashMap<SchemaName, Result<Fetched, String>>,
+    schemas: HashMap<SchemaName, Result<FetchedSchema, String>>,
     unread: u64,
 }
 
@@ -77,7 +77,7 @@ impl SchemaReader {
         part: RecordPart,
         partition: i32,
         record: &Record<'_>,
-    ) -> anyhow::Result<Option<Meaning>> {
+    ) -> anyhow::Result<Option<DecodedPart>> {
         if !self.parts.contains(&part) {
             return Ok(None);
         }
@@ -88,20 +88,20 @@ impl SchemaReader {
             Entry::Vacant(new) => {
                 let subject = format!("{}-{name}", self.topic);
                 let found = wait(self.registry.by_name(named, &subject))?
-                    .map_err(unanswered)
+                    .map_err(registry_error)
                     .with_context(|| format!("failed to fetch {named}"))?;
                 new.insert(match found {
                     Some(found) => parse(&found)
-                        .map(|schema| Fetched { id: found.id, schema })
+                        .map(|schema| FetchedSchema { id: found.id, schema })
                         .map_err(|problem| format!("{problem:#}")),
                     None => Err(format!("the registry has no {named}")),
                 })
             }
         };
         let meaning = match fetched {
-            Ok(Fetched { id, schema }) => schema
+            Ok(FetchedSchema { id, schema }) => schema
                 .decode(&written.bytes)
-                .map(|value| Meaning { schema_id: *id, value })
+                .map(|value| DecodedPart { schema_id: *id, value })
                 .map_err(|misfit| misfit.to_string()),
             Err(problem) => Err(problem.clone()),
         };

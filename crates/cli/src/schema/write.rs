@@ -11,15 +11,15 @@ use chronik_schemas::{ParsedSchema, SchemaType, frame};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use super::{parse, registry, registry_url, unanswered};
+use super::{parse, registry, registry_error, registry_url};
+use crate::arg_parsers;
 use crate::connect::ConnectArgs;
-use crate::typed;
 
 /// Flags that select the key and value schemas.
 #[derive(Args)]
 pub struct SchemaArgs {
     /// Read each value as JSON and encode it with the schema that has this id
-    #[arg(long, value_name = "N", value_parser = typed::positive::<i32>)]
+    #[arg(long, value_name = "N", value_parser = arg_parsers::positive::<i32>)]
     value_schema_id: Option<i32>,
     /// Encode values with the latest schema of this subject
     #[arg(long, value_name = "SUBJECT", conflicts_with = "value_schema_id")]
@@ -29,14 +29,14 @@ pub struct SchemaArgs {
     value_schema_file: Option<PathBuf>,
     /// The type of the value schema file [default: by extension: .avsc, .proto or .json (JSON Schema)]
     #[arg(long, value_name = "TYPE", requires = "value_schema_file", conflicts_with = "value_schema_id")]
-    value_schema_type: Option<Kind>,
+    value_schema_type: Option<SchemaTypeArg>,
     /// A registered schema that the file references, by its name in the file: an import, a type name or a URL. Defaults
     /// to the latest version of the subject with that name
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "value_schema_file")]
     #[arg(conflicts_with = "value_schema_id")]
     value_schema_reference: Vec<SchemaReference>,
     /// Read each key as JSON and encode it with the schema that has this id
-    #[arg(long, value_name = "N", value_parser = typed::positive::<i32>, requires = "keys")]
+    #[arg(long, value_name = "N", value_parser = arg_parsers::positive::<i32>, requires = "keys")]
     key_schema_id: Option<i32>,
     /// Encode keys with the latest schema of this subject
     #[arg(long, value_name = "SUBJECT", conflicts_with = "key_schema_id", requires = "keys")]
@@ -46,7 +46,7 @@ pub struct SchemaArgs {
     key_schema_file: Option<PathBuf>,
     /// The type of the key schema file
     #[arg(long, value_name = "TYPE", requires = "key_schema_file", conflicts_with = "key_schema_id")]
-    key_schema_type: Option<Kind>,
+    key_schema_type: Option<SchemaTypeArg>,
     /// A registered schema that the key schema file references
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "key_schema_file")]
     #[arg(conflicts_with = "key_schema_id")]
@@ -57,19 +57,19 @@ pub struct SchemaArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Kind {
+enum SchemaTypeArg {
     Avro,
     Json,
     Protobuf,
 }
 
 /// The schema flags for either the key or the value.
-struct Chosen<'a> {
+struct SchemaSelection<'a> {
     part: RecordPart,
     id: Option<i32>,
     subject: Option<&'a str>,
     file: Option<&'a Path>,
-    kind: Option<Kind>,
+    kind: Option<SchemaTypeArg>,
     references: &'a [SchemaReference],
 }
 
@@ -89,7 +89,7 @@ struct PartWriter {
 impl SchemaArgs {
     /// Creates the encoder for a topic's records.
     pub async fn writer(&self, cluster: &ConnectArgs, topic: &str) -> anyhow::Result<SchemaWriter> {
-        let key = Chosen {
+        let key = SchemaSelection {
             part: RecordPart::Key,
             id: self.key_schema_id,
             subject: self.key_schema_subject.as_deref(),
@@ -97,7 +97,7 @@ impl SchemaArgs {
             kind: self.key_schema_type,
             references: &self.key_schema_reference,
         };
-        let value = Chosen {
+        let value = SchemaSelection {
             part: RecordPart::Value,
             id: self.value_schema_id,
             subject: self.value_schema_subject.as_deref(),
@@ -121,7 +121,7 @@ impl SchemaArgs {
     }
 }
 
-impl Chosen<'_> {
+impl SchemaSelection<'_> {
     fn is_any(&self) -> bool {
         self.id.is_some() || self.subject.is_some() || self.file.is_some()
     }
@@ -139,13 +139,13 @@ impl Chosen<'_> {
             let subject = self.subject.unwrap_or(&of_topic);
             let registered = registry.register(subject, kind, &text, self.references).await;
             registered
-                .map_err(unanswered)
+                .map_err(registry_error)
                 .with_context(|| format!("failed to register {}", path.display()))?
         } else if let Some(id) = self.id {
-            let found = registry.by_id(id, &of_topic).await.map_err(unanswered)?;
+            let found = registry.by_id(id, &of_topic).await.map_err(registry_error)?;
             found.with_context(|| format!("the registry has no schema {id} (--{part}-schema-id)"))?
         } else if let Some(subject) = self.subject {
-            let found = registry.latest(subject).await.map_err(unanswered)?;
+            let found = registry.latest(subject).await.map_err(registry_error)?;
             found.with_context(|| {
                 format!(
                     "the registry has no subject {subject} (--{part}-schema-subject): the topic's \
@@ -161,9 +161,9 @@ impl Chosen<'_> {
     fn kind(&self, path: &Path) -> anyhow::Result<SchemaType> {
         let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         match (self.kind, extension.as_str()) {
-            (Some(Kind::Avro), _) | (None, "avsc") => Ok(SchemaType::Avro),
-            (Some(Kind::Json), _) | (None, "json") => Ok(SchemaType::Json),
-            (Some(Kind::Protobuf), _) | (None, "proto") => Ok(SchemaType::Protobuf),
+            (Some(SchemaTypeArg::Avro), _) | (None, "avsc") => Ok(SchemaType::Avro),
+            (Some(SchemaTypeArg::Json), _) | (None, "json") => Ok(SchemaType::Json),
+            (Some(SchemaTypeArg::Protobuf), _) | (None, "proto") => Ok(SchemaType::Protobuf),
             _ => bail!(
                 "cannot infer the schema type from the name of {}: add --{}-schema-type avro, json or \
                  protobuf",

@@ -17,7 +17,7 @@ const ANY_DIRECTORY: &str = "any";
 
 /// The target replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct Target {
+pub struct TargetAssignment {
     /// The topic.
     pub topic: String,
     /// The partition's index.
@@ -27,16 +27,16 @@ pub struct Target {
 }
 
 #[derive(Deserialize)]
-struct Plan {
+struct PlanFile {
     #[serde(default = "version")]
     version: i64,
-    partitions: Vec<Planned>,
+    partitions: Vec<PlanFileEntry>,
 }
 
 #[derive(Deserialize)]
-struct Planned {
+struct PlanFileEntry {
     #[serde(flatten)]
-    target: Target,
+    target: TargetAssignment,
     #[serde(default)]
     log_dirs: Vec<String>,
 }
@@ -49,14 +49,14 @@ fn version() -> i64 {
 ///
 /// # Errors
 /// The plan is unreadable or invalid.
-pub fn read(path: &Path) -> anyhow::Result<Vec<Target>> {
+pub fn read(path: &Path) -> anyhow::Result<Vec<TargetAssignment>> {
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
     let text =
         input::read_text(path).with_context(|| format!("failed to read the plan {}", path.display()))?;
     parse(&text).with_context(|| format!("invalid plan {}", path.display()))
 }
 
-fn parse(text: &str) -> anyhow::Result<Vec<Target>> {
+fn parse(text: &str) -> anyhow::Result<Vec<TargetAssignment>> {
     const EXPECTED: &str =
         r#"expected {"partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2, 3]}]}"#;
     ensure!(
@@ -64,14 +64,16 @@ fn parse(text: &str) -> anyhow::Result<Vec<Target>> {
         "the file contains the full output of kafka-reassign-partitions: keep only the JSON below \
          \"Proposed partition reassignment configuration\""
     );
-    let plan: Plan = serde_json::from_str(text).with_context(|| EXPECTED)?;
+    let plan: PlanFile = serde_json::from_str(text).with_context(|| EXPECTED)?;
     ensure!(
         plan.version == VERSION,
         "unsupported version {}; only version {VERSION} is supported",
         plan.version
     );
     let mut seen = BTreeSet::new();
-    for Planned { target: Target { topic, partition, replicas }, log_dirs } in &plan.partitions {
+    for PlanFileEntry { target: TargetAssignment { topic, partition, replicas }, log_dirs } in
+        &plan.partitions
+    {
         if !are_replicas(replicas) {
             bail!(
                 "invalid replicas {replicas:?} for {topic}-{partition}: expected at least one node and \
@@ -103,8 +105,11 @@ mod tests {
     fn plans_of_kafkas_tool_are_read() {
         let text = r#"{"version":1,"partitions":[
             {"topic":"a","partition":0,"replicas":[3,1],"log_dirs":["any","any"]},{"topic":"b","partition":7,"replicas":[2]}]}"#;
-        let target =
-            |topic: &str, partition, replicas| Target { topic: topic.to_owned(), partition, replicas };
+        let target = |topic: &str, partition, replicas| TargetAssignment {
+            topic: topic.to_owned(),
+            partition,
+            replicas,
+        };
         assert_eq!(parse(text).unwrap(), [target("a", 0, vec![3, 1]), target("b", 7, vec![2])]);
     }
 

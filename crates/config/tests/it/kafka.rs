@@ -1,6 +1,6 @@
 //! Compares the settings with those of an Apache Kafka, whose list `cargo xtask kafka-settings` makes.
 
-use chronik_config::{Change, Kind, Settings, Unit, departs_from_kafka, setting, topic_setting};
+use chronik_config::{Kind, Settings, Unit, UpdateMode, departs_from_kafka, setting, topic_setting};
 
 /// One of Kafka's settings.
 struct Theirs<'a> {
@@ -107,7 +107,7 @@ fn settings_are_kafkas_or_say_why_not() {
             _ => match setting(theirs.name) {
                 Some(own) => {
                     let mut found = theirs.differences(own.kind, own.unit, own.default);
-                    if theirs.is_alterable && own.change == Change::AtStart {
+                    if theirs.is_alterable && own.change == UpdateMode::AtStart {
                         found.push("alterable, here not".to_owned());
                     }
                     (found, theirs.name)

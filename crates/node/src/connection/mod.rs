@@ -29,12 +29,12 @@ use chronik_peer::SendQueue;
 use tokio::time::{Instant, Sleep};
 
 use crate::control::{Control, Phase};
-use crate::memory::{ALLOWANCE_BYTES, Lease, RequestMemory, Usage, WaitsFor};
-use crate::owner::Owner;
+use crate::memory::{ALLOWANCE_BYTES, Lease, LeaseUsage, RequestMemory, WaitsFor};
+use crate::owner::ConnectionOwner;
 use crate::service::Service;
-use crate::sniff::{self, Opening};
+use crate::sniff::{self, DetectedProtocol};
 use crate::socket::Socket;
-use reader::{BadLength, Filled, FrameReader};
+use reader::{BadLength, FillResult, FrameReader};
 
 /// No more requests are accepted while more than this many bytes of unsent responses are in memory: 512 KiB.
 const UNSENT_BYTES_MAX: usize = 512 << 10;
@@ -64,7 +64,7 @@ pub struct ConnectionLimits {
 
 /// Why a connection ended.
 #[derive(Debug)]
-pub enum Ending {
+pub enum ConnectionEnd {
     /// The client closed it.
     Client,
     /// The socket failed.
@@ -72,7 +72,7 @@ pub enum Ending {
     /// The node closes it because of what the client sent.
     Refused(CloseReason),
     /// A response required closing the connection.
-    Answered,
+    ClosedByResponse,
     /// The node is shutting down.
     Draining,
     /// The client speaks HTTP. These bytes have already been read.
@@ -84,12 +84,12 @@ pub enum Ending {
 }
 
 /// A request whose response has not been sent yet.
-struct Waiting {
+struct InFlightRequest {
     request_bytes: usize,
-    answer: Answer,
+    pending: PendingResponse,
 }
 
-enum Answer {
+enum PendingResponse {
     Ready(Response),
     Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
     /// No further request is accepted until this one has been sequenced.
@@ -105,7 +105,7 @@ pub struct Connection<T, S> {
     lease: Lease,
     limits: ConnectionLimits,
     reader: FrameReader,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<InFlightRequest>,
     /// Bytes of the requests in `waiting`.
     waiting_bytes: usize,
     /// In-memory bytes of the ready responses in `waiting`.
@@ -118,9 +118,9 @@ pub struct Connection<T, S> {
     /// Whether the connection has a slot, and is charged to its owner in the clients' memory pool.
     is_admitted: bool,
     /// While a quota throttles the client, no request is accepted until this timer fires.
-    held_back: Option<Pin<Box<Sleep>>>,
+    throttle_timer: Option<Pin<Box<Sleep>>>,
     /// Why reading has stopped. The connection ends once all responses are sent.
-    ending: Option<Ending>,
+    ending: Option<ConnectionEnd>,
     is_registered: bool,
     /// Bytes received and sent in this turn.
     moved_bytes: usize,
@@ -140,7 +140,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         Self {
             socket,
             service,
-            lease: Lease::new(memory.unauthenticated.account(Owner::Address(control.peer().ip()))),
+            lease: Lease::new(memory.unauthenticated.account(ConnectionOwner::Address(control.peer().ip()))),
             control,
             memory,
             limits,
@@ -152,7 +152,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             is_kafka: false,
             is_served: false,
             is_admitted: false,
-            held_back: None,
+            throttle_timer: None,
             ending: None,
             is_registered: false,
             moved_bytes: 0,
@@ -160,7 +160,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         }
     }
 
-    fn drive(&mut self, cx: &mut Context<'_>) -> Poll<Ending> {
+    fn drive(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionEnd> {
         if !self.is_registered {
             self.is_registered = true;
             self.control.set_waker(cx.waker());
@@ -168,9 +168,9 @@ impl<T: Socket, S: Service> Connection<T, S> {
         let mut read_bytes = 0;
         loop {
             if self.control.is_draining() && self.ending.is_none() {
-                self.ending = Some(Ending::Draining);
+                self.ending = Some(ConnectionEnd::Draining);
             }
-            let is_held_up = self.collect_answers(cx);
+            let is_held_up = self.collect_responses(cx);
             if !self.is_served && self.service.serves_client() {
                 self.is_served = true;
                 self.reader.set_limit(self.limits.request_bytes_max);
@@ -188,7 +188,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             match sent {
                 Poll::Ready(Ok(())) if is_held_up => continue,
                 Poll::Ready(Ok(())) | Poll::Pending => {}
-                Poll::Ready(Err(error)) => return Poll::Ready(Ending::Socket(error)),
+                Poll::Ready(Err(error)) => return Poll::Ready(ConnectionEnd::Socket(error)),
             }
             let is_done = is_sent && self.waiting.is_empty() && self.output.is_empty();
             if let Some(ending) = self.ending.take_if(|_| is_done) {
@@ -206,7 +206,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             }
             let room = ready!(self.lease.poll_room(self.request_bytes(), self.reader.missing(), cx));
             match self.reader.poll_fill(&mut self.socket, room, cx) {
-                Poll::Ready(Ok(Filled::Bytes(count))) => {
+                Poll::Ready(Ok(FillResult::Bytes(count))) => {
                     self.moved_bytes += count;
                     self.lease.received(count);
                     if !self.is_kafka {
@@ -216,8 +216,8 @@ impl<T: Socket, S: Service> Connection<T, S> {
                     self.take_requests();
                     read_bytes += count;
                 }
-                Poll::Ready(Ok(Filled::End)) => self.ending = Some(Ending::Client),
-                Poll::Ready(Err(error)) => return Poll::Ready(Ending::Socket(error)),
+                Poll::Ready(Ok(FillResult::End)) => self.ending = Some(ConnectionEnd::Client),
+                Poll::Ready(Err(error)) => return Poll::Ready(ConnectionEnd::Socket(error)),
                 Poll::Pending => {
                     self.is_socket_empty = true;
                     self.socket.sleep_for(if self.is_kafka { self.reader.missing() } else { 0 });
@@ -235,7 +235,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         self.is_admitted = true;
         match self.service.admit() {
             Ok(owner) => self.lease = Lease::new(self.memory.clients.account(owner)),
-            Err(reason) => self.ending = Some(Ending::Refused(reason)),
+            Err(reason) => self.ending = Some(ConnectionEnd::Refused(reason)),
         }
     }
 
@@ -246,27 +246,31 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     /// Moves responses from the front of the queue to the output, up to the first one that is not ready. Returns true
     /// if it stopped earlier because the client must first read some responses.
-    fn collect_answers(&mut self, cx: &mut Context<'_>) -> bool {
+    fn collect_responses(&mut self, cx: &mut Context<'_>) -> bool {
         while self.output.memory_bytes() < UNSENT_BYTES_MAX {
             let response = match self.waiting.front_mut() {
                 None => return false,
-                Some(Waiting { answer: Answer::Pending(future), .. }) => match future.as_mut().poll(cx) {
-                    Poll::Ready(response) => {
-                        hold_back(&mut self.held_back, &response);
-                        response
+                Some(InFlightRequest { pending: PendingResponse::Pending(future), .. }) => {
+                    match future.as_mut().poll(cx) {
+                        Poll::Ready(response) => {
+                            apply_throttle(&mut self.throttle_timer, &response);
+                            response
+                        }
+                        Poll::Pending => return false,
                     }
-                    Poll::Pending => return false,
-                },
-                Some(Waiting { answer: Answer::Later(future), .. }) => match future.as_mut().poll(cx) {
-                    Poll::Ready(outcome) => {
-                        let request_bytes = self.waiting.pop_front().map_or(0, |done| done.request_bytes);
-                        self.waiting_bytes -= request_bytes;
-                        self.settle_outcome(request_bytes, outcome);
-                        continue;
+                }
+                Some(InFlightRequest { pending: PendingResponse::Later(future), .. }) => {
+                    match future.as_mut().poll(cx) {
+                        Poll::Ready(outcome) => {
+                            let request_bytes = self.waiting.pop_front().map_or(0, |done| done.request_bytes);
+                            self.waiting_bytes -= request_bytes;
+                            self.settle_outcome(request_bytes, outcome);
+                            continue;
+                        }
+                        Poll::Pending => return false,
                     }
-                    Poll::Pending => return false,
-                },
-                Some(Waiting { answer: Answer::Ready(response), .. }) => {
+                }
+                Some(InFlightRequest { pending: PendingResponse::Ready(response), .. }) => {
                     let response = std::mem::take(response);
                     self.ready_bytes -= memory_bytes(&response);
                     response
@@ -281,7 +285,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 self.waiting.clear();
                 self.waiting_bytes = 0;
                 self.ready_bytes = 0;
-                self.ending = Some(Ending::Answered);
+                self.ending = Some(ConnectionEnd::ClosedByResponse);
             }
         }
         true
@@ -293,19 +297,19 @@ impl<T: Socket, S: Service> Connection<T, S> {
         if self.ending.is_some() || self.is_full() || self.waits_for_order() {
             return false;
         }
-        if let Some(held_back) = &mut self.held_back {
-            if held_back.as_mut().poll(cx).is_pending() {
+        if let Some(throttle_timer) = &mut self.throttle_timer {
+            if throttle_timer.as_mut().poll(cx).is_pending() {
                 self.lease.leave_queue();
                 return false;
             }
-            self.held_back = None;
+            self.throttle_timer = None;
         }
         self.service.poll_unpressured(cx).is_ready()
     }
 
     /// Returns whether the latest request has not been sequenced yet.
     fn waits_for_order(&self) -> bool {
-        matches!(self.waiting.back(), Some(Waiting { answer: Answer::Later(_), .. }))
+        matches!(self.waiting.back(), Some(InFlightRequest { pending: PendingResponse::Later(_), .. }))
     }
 
     fn is_full(&self) -> bool {
@@ -320,7 +324,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         while self.is_kafka
             && self.ending.is_none()
             && !self.is_full()
-            && self.held_back.is_none()
+            && self.throttle_timer.is_none()
             && !self.waits_for_order()
         {
             match self.reader.next_frame() {
@@ -335,7 +339,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                         true => "raise socket.request.max.bytes to allow it",
                         false => "sasl.server.max.receive.size, until the client has authenticated",
                     };
-                    self.ending = Some(Ending::Refused(bad_length(bad, setting)));
+                    self.ending = Some(ConnectionEnd::Refused(bad_length(bad, setting)));
                 }
             }
         }
@@ -353,40 +357,40 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     /// Records the outcome of the latest request.
     fn settle_outcome(&mut self, request_bytes: usize, outcome: Outcome) {
-        let answer = match outcome {
+        let pending = match outcome {
             Outcome::Ready(response) => {
                 self.ready_bytes += memory_bytes(&response);
-                hold_back(&mut self.held_back, &response);
-                Answer::Ready(response)
+                apply_throttle(&mut self.throttle_timer, &response);
+                PendingResponse::Ready(response)
             }
-            Outcome::Pending(future) => Answer::Pending(future),
-            Outcome::Later(future) => Answer::Later(future),
+            Outcome::Pending(future) => PendingResponse::Pending(future),
+            Outcome::Later(future) => PendingResponse::Later(future),
             Outcome::NoAnswer => return,
             Outcome::Close(reason) => {
-                self.ending = Some(Ending::Refused(reason));
+                self.ending = Some(ConnectionEnd::Refused(reason));
                 return;
             }
         };
         self.waiting_bytes += request_bytes;
-        self.waiting.push_back(Waiting { request_bytes, answer });
+        self.waiting.push_back(InFlightRequest { request_bytes, pending });
     }
 
     fn look_at_first_bytes(&mut self) {
-        match sniff::opening(self.reader.buffered(), self.limits.request_bytes_max) {
-            Opening::Undecided => self.control.set_phase(Phase::FirstBytes),
-            Opening::Kafka | Opening::Http if self.limits.tls_required => {
-                self.ending = Some(Ending::Refused(CloseReason {
+        match sniff::detect_protocol(self.reader.buffered(), self.limits.request_bytes_max) {
+            DetectedProtocol::Undecided => self.control.set_phase(Phase::FirstBytes),
+            DetectedProtocol::Kafka | DetectedProtocol::Http if self.limits.tls_required => {
+                self.ending = Some(ConnectionEnd::Refused(CloseReason {
                     kind: "the client does not use TLS",
                     detail: "tls.required is set: set security.protocol=SSL or SASL_SSL in the client, or \
                          use https:// instead of http://"
                         .to_owned(),
                 }));
             }
-            Opening::Kafka => self.is_kafka = true,
-            Opening::Tls => self.ending = Some(Ending::Tls(self.reader.take_buffered())),
-            Opening::Http => self.ending = Some(Ending::Http(self.reader.take_buffered())),
-            Opening::Peer => self.ending = Some(Ending::Peer(self.reader.take_buffered())),
-            Opening::Refused(reason) => self.ending = Some(Ending::Refused(reason)),
+            DetectedProtocol::Kafka => self.is_kafka = true,
+            DetectedProtocol::Tls => self.ending = Some(ConnectionEnd::Tls(self.reader.take_buffered())),
+            DetectedProtocol::Http => self.ending = Some(ConnectionEnd::Http(self.reader.take_buffered())),
+            DetectedProtocol::Peer => self.ending = Some(ConnectionEnd::Peer(self.reader.take_buffered())),
+            DetectedProtocol::Refused(reason) => self.ending = Some(ConnectionEnd::Refused(reason)),
         }
     }
 
@@ -412,7 +416,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             });
         }
         let lacks_bytes = std::mem::take(&mut self.is_socket_empty) && !self.reader.buffered().is_empty();
-        let usage = Usage {
+        let usage = LeaseUsage {
             request_bytes: self.request_bytes(),
             response_bytes: self.output.memory_bytes() + self.ready_bytes,
             moved_bytes,
@@ -440,26 +444,26 @@ impl<T, S> Connection<T, S> {
 }
 
 impl<T: Socket, S: Service> Future for Connection<T, S> {
-    type Output = Ending;
+    type Output = ConnectionEnd;
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ending> {
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<ConnectionEnd> {
         let this = self.get_mut();
         let poll = this.drive(cx);
         match (poll, this.settle()) {
-            (Poll::Pending, Err(reason)) => Poll::Ready(Ending::Refused(reason)),
+            (Poll::Pending, Err(reason)) => Poll::Ready(ConnectionEnd::Refused(reason)),
             (poll, _) => poll,
         }
     }
 }
 
 /// Throttles the client for the response's throttle time, unless it is already throttled for longer.
-fn hold_back(held_back: &mut Option<Pin<Box<Sleep>>>, response: &Response) {
+fn apply_throttle(throttle_timer: &mut Option<Pin<Box<Sleep>>>, response: &Response) {
     if response.hold_back_ms == 0 {
         return;
     }
     let until = Instant::now() + Duration::from_millis(response.hold_back_ms.into());
-    if held_back.as_ref().is_none_or(|held_back| held_back.deadline() < until) {
-        *held_back = Some(Box::pin(tokio::time::sleep_until(until)));
+    if throttle_timer.as_ref().is_none_or(|throttle_timer| throttle_timer.deadline() < until) {
+        *throttle_timer = Some(Box::pin(tokio::time::sleep_until(until)));
     }
 }
 

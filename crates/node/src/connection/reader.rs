@@ -44,7 +44,7 @@ pub(crate) struct BadLength {
 
 /// The result of one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Filled {
+pub(crate) enum FillResult {
     /// End of stream.
     End,
     /// This many bytes, at least one.
@@ -120,7 +120,7 @@ impl FrameReader {
         socket: &mut T,
         room: usize,
         cx: &mut Context<'_>,
-    ) -> Poll<io::Result<Filled>> {
+    ) -> Poll<io::Result<FillResult>> {
         let (received, missing) = (self.buffer.len(), self.missing());
         // A read into the shared buffer may include the start of the next frame, for which a large buffer would have to
         // grow.
@@ -135,7 +135,7 @@ impl FrameReader {
         } else {
             ready!(self.poll_fill_shared(socket, room, cx))?
         };
-        Poll::Ready(Ok(if read == 0 { Filled::End } else { Filled::Bytes(read) }))
+        Poll::Ready(Ok(if read == 0 { FillResult::End } else { FillResult::Bytes(read) }))
     }
 
     fn grow(&mut self, missing: usize) {

@@ -17,19 +17,19 @@ use crate::control::CoarseClock;
 
 /// What the service has received, and the answers that it delays.
 #[derive(Default)]
-struct Seen {
+struct ServiceProbe {
     requests: AtomicUsize,
     reads: AtomicUsize,
     is_pressured: AtomicBool,
-    must_sign_in: AtomicBool,
+    must_authenticate: AtomicBool,
     reader: Mutex<Option<Waker>>,
-    held_back: Mutex<Vec<(u8, oneshot::Sender<()>)>>,
+    throttle_timer: Mutex<Vec<(u8, oneshot::Sender<()>)>>,
 }
 
 /// The first byte of a request (its kind) and the second (its number) say how it is answered: `r`eady,
 /// `p`ending until the test releases it, `o`rdered only then (and answered as the rest of it says), `n`ot at
 /// all, `c`lose, `l`ast answer, `b`ig answer, `f`ile.
-struct Echo(Arc<Seen>);
+struct Echo(Arc<ServiceProbe>);
 
 const BIG: usize = 100_000;
 
@@ -49,7 +49,7 @@ impl Service for Echo {
         match request.first() {
             Some(b'p') => {
                 let (release, released) = oneshot::channel();
-                self.0.held_back.lock().unwrap().push((request[1], release));
+                self.0.throttle_timer.lock().unwrap().push((request[1], release));
                 Outcome::Pending(Box::pin(async move {
                     let _ = released.await;
                     response(&request)
@@ -57,7 +57,7 @@ impl Service for Echo {
             }
             Some(b'o') => {
                 let (release, released) = oneshot::channel();
-                self.0.held_back.lock().unwrap().push((request[1], release));
+                self.0.throttle_timer.lock().unwrap().push((request[1], release));
                 let (service, rest) = (Self(self.0.clone()), request.slice(2..));
                 Outcome::Later(Box::pin(async move {
                     let _ = released.await;
@@ -94,11 +94,11 @@ impl Service for Echo {
     }
 
     fn serves_client(&self) -> bool {
-        !self.0.must_sign_in.load(Ordering::SeqCst)
+        !self.0.must_authenticate.load(Ordering::SeqCst)
     }
 
-    fn admit(&self) -> Result<Owner, CloseReason> {
-        Ok(Owner::Address([127, 0, 0, 1].into()))
+    fn admit(&self) -> Result<ConnectionOwner, CloseReason> {
+        Ok(ConnectionOwner::Address([127, 0, 0, 1].into()))
     }
 
     fn end_of_read(&mut self, _: usize) {
@@ -113,10 +113,10 @@ impl Service for Echo {
 
 struct Fixture {
     client: DuplexStream,
-    seen: Arc<Seen>,
+    seen: Arc<ServiceProbe>,
     memory: Arc<RequestMemory>,
     control: Arc<Control>,
-    task: JoinHandle<Ending>,
+    task: JoinHandle<ConnectionEnd>,
 }
 
 const LIMITS: ConnectionLimits = ConnectionLimits {
@@ -133,7 +133,7 @@ fn start(pipe_bytes: usize, limits: ConnectionLimits) -> Fixture {
 
 fn start_as(is_kafka: bool, pipe_bytes: usize, limits: ConnectionLimits) -> Fixture {
     let (client, server) = tokio::io::duplex(pipe_bytes);
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(ServiceProbe::default());
     let memory =
         Arc::new(RequestMemory::new(1_000_000, limits.request_bytes_max, limits.first_request_bytes_max, 0));
     let control = Arc::new(Control::new(([127, 0, 0, 1], 1).into(), Arc::new(CoarseClock::default())));
@@ -156,9 +156,9 @@ impl Fixture {
     }
 
     fn release(&self, number: u8) {
-        let mut held_back = self.seen.held_back.lock().unwrap();
-        let at = held_back.iter().position(|(n, _)| *n == number).unwrap();
-        let _ = held_back.remove(at).1.send(());
+        let mut throttle_timer = self.seen.throttle_timer.lock().unwrap();
+        let at = throttle_timer.iter().position(|(n, _)| *n == number).unwrap();
+        let _ = throttle_timer.remove(at).1.send(());
     }
 
     /// Lets the connection do everything that it can do now.
@@ -172,7 +172,7 @@ impl Fixture {
         self.seen.requests.load(Ordering::SeqCst)
     }
 
-    async fn end(self) -> Ending {
+    async fn end(self) -> ConnectionEnd {
         timeout(Duration::from_secs(5), self.task).await.unwrap().unwrap()
     }
 }
@@ -196,7 +196,7 @@ async fn answers_go_out_in_the_order_of_the_requests() {
     assert_eq!(fixture.memory.held(), 0);
     assert_eq!(fixture.control.phase(), Phase::Kafka);
     fixture.client.shutdown().await.unwrap();
-    assert!(matches!(fixture.end().await, Ending::Client));
+    assert!(matches!(fixture.end().await, ConnectionEnd::Client));
 }
 
 #[tokio::test]
@@ -228,7 +228,7 @@ async fn nothing_is_taken_after_a_request_without_a_place_in_the_order() {
     fixture.send(b"o1c").await;
     fixture.quiesce().await;
     fixture.release(b'1');
-    assert!(matches!(fixture.end().await, Ending::Refused(_)));
+    assert!(matches!(fixture.end().await, ConnectionEnd::Refused(_)));
 }
 
 #[tokio::test]
@@ -280,7 +280,7 @@ async fn a_bad_length_ends_the_connection_after_earlier_answers() {
         fixture.quiesce().await;
         fixture.release(b'1');
         assert_eq!(fixture.receive().await, b"p1");
-        let Ending::Refused(reason) = fixture.end().await else { panic!("not refused") };
+        let ConnectionEnd::Refused(reason) = fixture.end().await else { panic!("not refused") };
         assert_eq!(reason.kind, "bad request length");
         assert!(reason.detail.contains(&bad.to_string()), "{reason}");
     }
@@ -289,17 +289,17 @@ async fn a_bad_length_ends_the_connection_after_earlier_answers() {
 #[tokio::test]
 async fn who_has_not_signed_in_sends_only_small_requests() {
     let mut fixture = start(1 << 20, LIMITS);
-    fixture.seen.must_sign_in.store(true, Ordering::SeqCst);
+    fixture.seen.must_authenticate.store(true, Ordering::SeqCst);
     fixture.send(b"r1").await;
     assert_eq!(fixture.receive().await, b"r1");
-    fixture.seen.must_sign_in.store(false, Ordering::SeqCst);
+    fixture.seen.must_authenticate.store(false, Ordering::SeqCst);
     fixture.send(&[b'r'; 1_001]).await;
     assert_eq!(fixture.receive().await, [b'r'; 1_001]);
 
     let mut fixture = start(1 << 20, LIMITS);
-    fixture.seen.must_sign_in.store(true, Ordering::SeqCst);
+    fixture.seen.must_authenticate.store(true, Ordering::SeqCst);
     fixture.client.write_all(&1_001u32.to_be_bytes()).await.unwrap();
-    let Ending::Refused(reason) = fixture.end().await else { panic!("not refused") };
+    let ConnectionEnd::Refused(reason) = fixture.end().await else { panic!("not refused") };
     assert!(reason.detail.contains("sasl.server.max.receive.size"), "{reason}");
 }
 
@@ -340,9 +340,10 @@ async fn request_bytes_beyond_the_limit_wait_in_the_socket() {
 #[tokio::test]
 async fn requests_complete_one_at_a_time_beyond_the_share() {
     let mut fixture = start(1 << 20, LIMITS);
-    let mut others = Lease::new(fixture.memory.clients.account(Owner::Address([127, 0, 0, 1].into())));
+    let mut others =
+        Lease::new(fixture.memory.clients.account(ConnectionOwner::Address([127, 0, 0, 1].into())));
     let usage =
-        Usage { request_bytes: 600_000, response_bytes: 0, moved_bytes: 0, waits_for: WaitsFor::Broker };
+        LeaseUsage { request_bytes: 600_000, response_bytes: 0, moved_bytes: 0, waits_for: WaitsFor::Broker };
     others.report(usage, 0).unwrap();
     fixture.send(b"r1").await;
     assert_eq!(fixture.receive().await, b"r1");
@@ -377,7 +378,7 @@ async fn nothing_is_read_while_storage_is_behind() {
 #[tokio::test]
 async fn a_client_that_takes_no_answers_is_held_back() {
     let mut fixture = start(10_000, LIMITS);
-    let asked = tokio::spawn(async move {
+    let sender = tokio::spawn(async move {
         for i in 0..100 {
             if timeout(Duration::from_millis(300), fixture.send(&[b'b', i])).await.is_err() {
                 break;
@@ -386,7 +387,7 @@ async fn a_client_that_takes_no_answers_is_held_back() {
         fixture.quiesce().await;
         fixture
     });
-    let mut fixture = asked.await.unwrap();
+    let mut fixture = sender.await.unwrap();
     let taken = fixture.requests();
     assert!(taken <= UNSENT_BYTES_MAX / BIG + 2, "{taken} requests were taken");
     for i in 0..taken.min(100) {
@@ -407,7 +408,7 @@ async fn what_was_asked_before_the_client_stopped_sending_is_answered() {
     assert_eq!(fixture.control.phase(), Phase::Ending);
     fixture.release(b'1');
     assert_eq!(fixture.receive().await, b"p1");
-    assert!(matches!(fixture.end().await, Ending::Client));
+    assert!(matches!(fixture.end().await, ConnectionEnd::Client));
 }
 
 #[tokio::test]
@@ -421,7 +422,7 @@ async fn a_drained_connection_answers_and_ends() {
     fixture.release(b'1');
     assert_eq!(fixture.receive().await, b"p1");
     assert_eq!(fixture.requests(), 1);
-    assert!(matches!(fixture.end().await, Ending::Draining));
+    assert!(matches!(fixture.end().await, ConnectionEnd::Draining));
 }
 
 #[tokio::test]
@@ -431,12 +432,12 @@ async fn the_service_may_close_at_once_or_after_an_answer() {
     fixture.send(b"c2").await;
     fixture.send(b"r3").await;
     assert_eq!(fixture.receive().await, b"r1");
-    assert!(matches!(fixture.end().await, Ending::Refused(_)));
+    assert!(matches!(fixture.end().await, ConnectionEnd::Refused(_)));
 
     let mut fixture = start(1 << 20, LIMITS);
     fixture.send(b"l1").await;
     assert_eq!(fixture.receive().await, b"l1");
-    assert!(matches!(fixture.end().await, Ending::Answered));
+    assert!(matches!(fixture.end().await, ConnectionEnd::ClosedByResponse));
 }
 
 #[tokio::test]
@@ -446,7 +447,7 @@ async fn other_protocols_are_told_apart() {
     fixture.quiesce().await;
     assert_eq!(fixture.control.phase(), Phase::FirstBytes);
     fixture.client.write_all(b"T /metrics HTTP/1.1\r\n").await.unwrap();
-    let Ending::Http(read) = fixture.end().await else { panic!("not HTTP") };
+    let ConnectionEnd::Http(read) = fixture.end().await else { panic!("not HTTP") };
     assert_eq!(&read[..], b"GET /metrics HTTP/1.1\r\n");
 
     let mut fixture = start_as(false, 1 << 20, LIMITS);
@@ -455,17 +456,17 @@ async fn other_protocols_are_told_apart() {
 
     let mut fixture = start_as(false, 1 << 20, LIMITS);
     fixture.client.write_all(b"\xc7CHK\x01\x01").await.unwrap();
-    let Ending::Peer(read) = fixture.end().await else { panic!("not a peer") };
+    let ConnectionEnd::Peer(read) = fixture.end().await else { panic!("not a peer") };
     assert_eq!(&read[..], b"\xc7CHK\x01\x01");
 
     let mut fixture = start_as(false, 1 << 20, LIMITS);
     fixture.client.write_all(b"SSH-2.0-OpenSSH_9.6").await.unwrap();
-    let Ending::Refused(reason) = fixture.end().await else { panic!("not refused") };
+    let ConnectionEnd::Refused(reason) = fixture.end().await else { panic!("not refused") };
     assert!(reason.detail.contains("SSH-"), "{reason}");
 
     let mut fixture = start_as(false, 1 << 20, LIMITS);
     fixture.client.write_all(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]).await.unwrap();
-    let Ending::Tls(read) = fixture.end().await else { panic!("not TLS") };
+    let ConnectionEnd::Tls(read) = fixture.end().await else { panic!("not TLS") };
     assert_eq!(read.len(), 11);
 }
 
@@ -502,10 +503,10 @@ proptest! {
             let releaser = tokio::spawn(async move {
                 loop {
                     {
-                        let mut held_back = seen.held_back.lock().unwrap();
-                        let at = if release_last_first { held_back.len().saturating_sub(1) } else { 0 };
-                        if !held_back.is_empty() {
-                            let _ = held_back.remove(at).1.send(());
+                        let mut throttle_timer = seen.throttle_timer.lock().unwrap();
+                        let at = if release_last_first { throttle_timer.len().saturating_sub(1) } else { 0 };
+                        if !throttle_timer.is_empty() {
+                            let _ = throttle_timer.remove(at).1.send(());
                         }
                     }
                     tokio::time::sleep(Duration::from_micros(200)).await;

@@ -12,7 +12,7 @@ use chronik_client::ScramParameters;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 
-use super::{Authenticated, Proven};
+use super::{Authenticated, VerifiedCredential};
 
 /// The maximum number of exchanges that await their second request. A new one evicts the oldest.
 const PENDING_MAX: usize = 2_048;
@@ -26,19 +26,19 @@ const CHALLENGE_LIFETIME: Duration = Duration::from_secs(30);
 /// The exchanges that wait for their second request, oldest first. Each connection has at most one, so one
 /// connection can't evict those of others.
 #[derive(Default)]
-pub(crate) struct PendingExchanges(Mutex<VecDeque<Pending>>);
+pub(crate) struct PendingExchanges(Mutex<VecDeque<PendingExchange>>);
 
-struct Pending {
+struct PendingExchange {
     connection: SocketAddr,
     sid: String,
     started: Instant,
     server: SaslServer,
     /// The user's credentials when the challenge was made.
-    proven: Proven,
+    credential: VerifiedCredential,
 }
 
 impl PendingExchanges {
-    fn insert(&self, new: Pending) {
+    fn insert(&self, new: PendingExchange) {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         pending.retain(|other| other.connection != new.connection);
         if pending.len() >= PENDING_MAX {
@@ -48,7 +48,7 @@ impl PendingExchanges {
     }
 
     /// Removes the connection's exchange, so that a proof can't be replayed.
-    fn take(&self, connection: SocketAddr, sid: &str, now: Instant) -> Option<Pending> {
+    fn take(&self, connection: SocketAddr, sid: &str, now: Instant) -> Option<PendingExchange> {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let at = pending.iter().rposition(|one| one.connection == connection)?;
         pending
@@ -70,7 +70,7 @@ impl PendingExchanges {
                 data.len()
             )));
         }
-        let Pending { sid, started, server, proven, .. } = match sid {
+        let PendingExchange { sid, started, server, credential, .. } = match sid {
             Some(sid) => self.take(connection, &sid, Instant::now()).ok_or_else(|| {
                 failed("the SCRAM exchange is unknown or has expired")
                     .hint("start again, and send both requests on the same connection")
@@ -79,19 +79,19 @@ impl PendingExchanges {
                 let user = SaslServer::scram_user(&data).unwrap_or_default();
                 broker.wait_for_user(&user).await;
                 let passwords = broker.passwords_of(&user);
-                Pending {
+                PendingExchange {
                     connection,
                     sid: chronik_auth::random_id(),
                     started: Instant::now(),
                     server: SaslServer::new(mechanism),
-                    proven: Proven::Password(user, passwords),
+                    credential: VerifiedCredential::Password(user, passwords),
                 }
             }
         };
         let (server, step) = broker.scram_step(connection.ip(), server, data.into()).await.map_err(failed)?;
         match step {
             Step::Challenge(data) => {
-                self.insert(Pending { connection, sid: sid.clone(), started, server, proven });
+                self.insert(PendingExchange { connection, sid: sid.clone(), started, server, credential });
                 Err(ApiError::new(
                     StatusCode::UNAUTHORIZED,
                     "scram_challenge",
@@ -102,7 +102,7 @@ impl PendingExchanges {
             Step::Done(done) => Ok(Authenticated {
                 principal: done.principal.into(),
                 // Only a delegation token has an expiry.
-                proven: done.expires_ms.map_or(proven, Proven::Until),
+                credential: done.expires_ms.map_or(credential, VerifiedCredential::Until),
                 info: ScramParameters { sid: Some(sid), data: done.answer }.to_string(),
             }),
         }
@@ -126,7 +126,13 @@ mod tests {
     fn start(exchanges: &PendingExchanges, port: usize, started: Instant) {
         let server = SaslServer::new(Mechanism::Scram(ScramMechanism::Sha256));
         let (connection, sid) = (connection(port), "id".to_owned());
-        exchanges.insert(Pending { connection, sid, started, server, proven: Proven::ForGood });
+        exchanges.insert(PendingExchange {
+            connection,
+            sid,
+            started,
+            server,
+            credential: VerifiedCredential::Permanent,
+        });
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(crate) enum WaitsFor {
 
 /// What a connection holds when it goes to sleep.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Usage {
+pub(crate) struct LeaseUsage {
     /// Bytes of requests, complete or not, that have no response yet.
     pub(crate) request_bytes: usize,
     /// Bytes of responses in memory that are not sent yet.
@@ -155,7 +155,7 @@ impl Lease {
     ///
     /// # Errors
     /// The connection has to be closed: it is stalled, and others need its memory.
-    pub(crate) fn report(&mut self, usage: Usage, now_ms: u64) -> Result<Option<u64>, CloseReason> {
+    pub(crate) fn report(&mut self, usage: LeaseUsage, now_ms: u64) -> Result<Option<u64>, CloseReason> {
         self.charge(usage.request_bytes);
         let unsent_bytes = if usage.response_bytes > ALLOWANCE_BYTES { usage.response_bytes } else { 0 };
         update(&[&self.account.pool.unsent_bytes], &mut self.unsent_bytes, unsent_bytes);

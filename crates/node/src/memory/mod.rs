@@ -3,7 +3,7 @@
 //! A connection is charged for the bytes that it has received and not yet responded to. It may read when one of
 //! these holds:
 //!
-//! 1. **Share.** Its [`Owner`] holds less than the pool has free. One owner therefore takes half of the pool at
+//! 1. **Share.** Its [`ConnectionOwner`] holds less than the pool has free. One owner therefore takes half of the pool at
 //!    most, and every other owner finds room.
 //! 2. **Allowance.** The connection holds less than [`ALLOWANCE_BYTES`], so small requests never wait.
 //! 3. **Reservation.** It has reserved the rest of its current request in a reserve beside the pool. There is one
@@ -23,8 +23,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::owner::Owner;
-pub(crate) use lease::{Lease, Usage, WaitsFor};
+use crate::owner::ConnectionOwner;
+pub(crate) use lease::{Lease, LeaseUsage, WaitsFor};
 
 /// What a connection may always hold, whatever the pool has free: 8 KiB.
 pub(crate) const ALLOWANCE_BYTES: usize = 8 << 10;
@@ -89,7 +89,7 @@ pub(crate) struct MemoryPool {
     waiters: AtomicUsize,
     /// One permit is one byte.
     reserves: [Arc<Semaphore>; 3],
-    accounts: Mutex<HashMap<Owner, Weak<Account>>>,
+    accounts: Mutex<HashMap<ConnectionOwner, Weak<Account>>>,
 }
 
 impl MemoryPool {
@@ -118,7 +118,7 @@ impl MemoryPool {
     }
 
     /// The account that all connections of `owner` share.
-    pub(crate) fn account(self: &Arc<Self>, owner: Owner) -> Arc<Account> {
+    pub(crate) fn account(self: &Arc<Self>, owner: ConnectionOwner) -> Arc<Account> {
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(account) = accounts.get(&owner).and_then(Weak::upgrade) {
             return account;
@@ -138,7 +138,7 @@ impl MemoryPool {
 #[derive(Debug)]
 pub(crate) struct Account {
     pool: Arc<MemoryPool>,
-    owner: Owner,
+    owner: ConnectionOwner,
     shared_bytes: AtomicUsize,
     /// Only one connection of an owner at a time queues at each reserve, so that owners take turns.
     turns: [tokio::sync::Mutex<()>; 3],

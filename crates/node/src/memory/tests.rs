@@ -18,7 +18,7 @@ struct Client {
 
 impl Client {
     fn new(pool: &Arc<MemoryPool>, owner: u8, length: usize, available: usize) -> Self {
-        let lease = Lease::new(pool.account(Owner::Address([10, 0, 0, owner].into())));
+        let lease = Lease::new(pool.account(ConnectionOwner::Address([10, 0, 0, owner].into())));
         Self { lease, length, available, held: 0 }
     }
 
@@ -46,7 +46,7 @@ impl Client {
 
     fn is_closed_at(&mut self, now_ms: u64) -> bool {
         let waits_for = if self.is_complete() { WaitsFor::Broker } else { WaitsFor::Client };
-        let usage = Usage { request_bytes: self.held, response_bytes: 0, moved_bytes: 0, waits_for };
+        let usage = LeaseUsage { request_bytes: self.held, response_bytes: 0, moved_bytes: 0, waits_for };
         self.lease.report(usage, now_ms).is_err()
     }
 }
@@ -111,7 +111,7 @@ fn a_trickle_does_not_keep_a_reserve() {
         let pool = MemoryPool::new(MIB, 10 * MIB);
         let mut slow = Client::new(&pool, 1, 10 * MIB, MIB).read_all();
         let _waiting = Client::new(&pool, 2, 10 * MIB, 10 * MIB).read_all();
-        let usage = Usage {
+        let usage = LeaseUsage {
             request_bytes: MIB,
             response_bytes: 0,
             moved_bytes: bytes_per_second,
@@ -132,7 +132,7 @@ fn a_client_that_stopped_sending_reserves_nothing() {
 #[test]
 fn unread_responses_beyond_the_limit_close_their_connections() {
     let pool = MemoryPool::new(MIB, MIB);
-    let unread = |moved_bytes| Usage {
+    let unread = |moved_bytes| LeaseUsage {
         request_bytes: 0,
         response_bytes: 600_000,
         moved_bytes,

@@ -3,7 +3,7 @@
 //! A client connection needs a slot under `max.connections`, and under `http.max.connections` if it speaks HTTP.
 //! A connection that gets none stays in a small overflow for a few seconds. That is enough for a health probe to
 //! get its response, for another node to authenticate (nodes need no slot), and for a client to authenticate and
-//! claim its owner's fair share of the slots (see [`Slots::victim_for`]).
+//! claim its owner's fair share of the slots (see [`ConnectionSlots::victim_for`]).
 
 mod slots;
 
@@ -13,8 +13,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::control::{Control, Phase};
-use crate::owner::Owner;
-use slots::{ConnectionId, Slots};
+use crate::owner::ConnectionOwner;
+use slots::{ConnectionId, ConnectionSlots};
 
 /// A connection that stalls in the middle of a request is closed after this time: 30 s. Before the first byte, it may
 /// be idle for up to `connections.max.idle.ms`.
@@ -63,15 +63,15 @@ pub enum ConnectionLimit {
 
 /// Every open connection.
 #[derive(Debug)]
-pub struct Registry {
-    open: Mutex<Open>,
+pub struct ConnectionRegistry {
+    open: Mutex<OpenConnections>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenConnections {
     connections: HashMap<ConnectionId, Arc<Control>>,
-    clients: Slots,
-    http: Slots,
+    clients: ConnectionSlots,
+    http: ConnectionSlots,
     /// How many slots of `clients` each address has.
     by_address: HashMap<IpAddr, usize>,
     max_per_ip: usize,
@@ -85,7 +85,7 @@ struct Open {
 /// A connection's entry in the registry. Dropping it frees the connection's slots.
 #[derive(Debug)]
 pub struct RegisteredConnection {
-    registry: Arc<Registry>,
+    registry: Arc<ConnectionRegistry>,
     id: ConnectionId,
 }
 
@@ -109,13 +109,13 @@ pub enum Expired {
     WithoutSlot,
 }
 
-impl Registry {
+impl ConnectionRegistry {
     /// A registry without connections.
     pub fn new(counts: ConnectionCounts) -> Self {
-        let open = Open {
+        let open = OpenConnections {
             connections: HashMap::new(),
-            clients: Slots::new(counts.max),
-            http: Slots::new(counts.max_http),
+            clients: ConnectionSlots::new(counts.max),
+            http: ConnectionSlots::new(counts.max_http),
             by_address: HashMap::new(),
             max_per_ip: counts.max_per_ip,
             overflow: Vec::new(),
@@ -141,7 +141,7 @@ impl Registry {
     pub fn admit(
         self: &Arc<Self>,
         control: &Arc<Control>,
-        owner: Option<Owner>,
+        owner: Option<ConnectionOwner>,
     ) -> (RegisteredConnection, Option<ConnectionLimit>) {
         let mut open = self.open();
         let id = open.next_id;
@@ -204,19 +204,19 @@ impl Registry {
         connections.iter().filter(|control| control.phase() != Phase::Peer).count()
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
+impl OpenConnections {
     fn address_of(&self, id: ConnectionId) -> Option<IpAddr> {
         self.connections.get(&id).map(|control| control.peer().ip())
     }
 
     /// The connection that may be closed to free one of `slots`, for a client that has authenticated as `owner`
     /// or, with `None`, for one that has not.
-    fn victim(&self, slots: &Slots, owner: Option<&Owner>) -> Option<ConnectionId> {
+    fn victim(&self, slots: &ConnectionSlots, owner: Option<&ConnectionOwner>) -> Option<ConnectionId> {
         let is_displaceable =
             |id: &ConnectionId| self.connections.get(id).is_some_and(|old| old.age_ms() >= DISPLACEABLE_MS);
         match owner {
@@ -229,7 +229,7 @@ impl Open {
     fn take_client_slot(
         &mut self,
         id: ConnectionId,
-        owner: Option<Owner>,
+        owner: Option<ConnectionOwner>,
         has_request: bool,
     ) -> Result<(), ConnectionLimit> {
         if !self.clients.contains(id) {
@@ -248,7 +248,11 @@ impl Open {
         Ok(())
     }
 
-    fn take_http_slot(&mut self, id: ConnectionId, owner: Option<Owner>) -> Result<(), ConnectionLimit> {
+    fn take_http_slot(
+        &mut self,
+        id: ConnectionId,
+        owner: Option<ConnectionOwner>,
+    ) -> Result<(), ConnectionLimit> {
         if !self.http.has_room_for(id) {
             let victim = self.victim(&self.http, owner.as_ref());
             self.close(victim.ok_or(ConnectionLimit::Http(self.http.limit()))?);
@@ -321,7 +325,7 @@ impl RegisteredConnection {
     ///
     /// # Errors
     /// The connection has no slot and cannot get one, so the request must be rejected.
-    pub fn identify(&self, owner: &Owner, is_http: bool) -> Result<(), ConnectionLimit> {
+    pub fn identify(&self, owner: &ConnectionOwner, is_http: bool) -> Result<(), ConnectionLimit> {
         let mut open = self.registry.open();
         open.take_client_slot(self.id, Some(owner.clone()), true)?;
         if is_http {
@@ -340,7 +344,7 @@ impl RegisteredConnection {
         } else if let Some(address) = open.address_of(self.id) {
             drop(open);
             // Without a slot it stays in the overflow, which closes it.
-            let _ = self.identify(&Owner::Address(address), false);
+            let _ = self.identify(&ConnectionOwner::Address(address), false);
         }
     }
 }

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::owner::Owner;
+use crate::owner::ConnectionOwner;
 
 /// Connections are numbered in the order of their arrival.
 pub(crate) type ConnectionId = u64;
 
 /// The slots under one limit.
 #[derive(Debug)]
-pub(crate) struct Slots {
+pub(crate) struct ConnectionSlots {
     limit: usize,
     /// The owner of each connection that has a slot; `None` until it has authenticated.
-    owners: HashMap<ConnectionId, Option<Owner>>,
-    by_owner: HashMap<Option<Owner>, BTreeSet<ConnectionId>>,
+    owners: HashMap<ConnectionId, Option<ConnectionOwner>>,
+    by_owner: HashMap<Option<ConnectionOwner>, BTreeSet<ConnectionId>>,
 }
 
-impl Slots {
+impl ConnectionSlots {
     pub(crate) fn new(limit: usize) -> Self {
         Self { limit, owners: HashMap::new(), by_owner: HashMap::new() }
     }
@@ -41,7 +41,7 @@ impl Slots {
 
     /// The connection that has to make room for one of `owner`: the oldest unauthenticated one, or else the oldest
     /// one of the largest owner, if that has more than twice as many as `owner` would have then.
-    pub(crate) fn victim_for(&self, owner: &Owner) -> Option<ConnectionId> {
+    pub(crate) fn victim_for(&self, owner: &ConnectionOwner) -> Option<ConnectionId> {
         self.oldest_unauthenticated().or_else(|| {
             let wanted = self.by_owner.get(&Some(owner.clone())).map_or(0, BTreeSet::len) + 1;
             let largest = self.by_owner.values().max_by_key(|ids| ids.len())?;
@@ -50,7 +50,7 @@ impl Slots {
     }
 
     /// Gives `id` a slot, or changes the owner of the one that it has. The caller has checked that there is room.
-    pub(crate) fn insert(&mut self, id: ConnectionId, owner: Option<Owner>) {
+    pub(crate) fn insert(&mut self, id: ConnectionId, owner: Option<ConnectionOwner>) {
         self.remove(id);
         self.by_owner.entry(owner.clone()).or_default().insert(id);
         self.owners.insert(id, owner);

@@ -7,7 +7,7 @@ const TIMEOUTS: ConnectionTimeouts = ConnectionTimeouts { idle_ms: 600_000, auth
 
 struct Fixture {
     clock: Arc<CoarseClock>,
-    registry: Arc<Registry>,
+    registry: Arc<ConnectionRegistry>,
 }
 
 struct Client {
@@ -18,11 +18,11 @@ struct Client {
 
 impl Fixture {
     fn new(max: usize, max_per_ip: usize, max_http: usize) -> Self {
-        let registry = Arc::new(Registry::new(ConnectionCounts { max, max_per_ip, max_http }));
+        let registry = Arc::new(ConnectionRegistry::new(ConnectionCounts { max, max_per_ip, max_http }));
         Self { clock: Arc::default(), registry }
     }
 
-    fn connect(&self, host: u8, owner: Option<Owner>) -> Client {
+    fn connect(&self, host: u8, owner: Option<ConnectionOwner>) -> Client {
         let control = Arc::new(Control::new(([10, 0, 0, host], 5000).into(), self.clock.clone()));
         let (entry, limit) = self.registry.admit(&control, owner);
         Client { control, entry, limit }
@@ -38,8 +38,8 @@ impl Fixture {
     }
 }
 
-fn user(name: &str) -> Owner {
-    Owner::Principal(Arc::new(Principal::user(name)))
+fn user(name: &str) -> ConnectionOwner {
+    ConnectionOwner::Principal(Arc::new(Principal::user(name)))
 }
 
 fn closed(clients: &[Client]) -> Vec<usize> {

@@ -26,7 +26,7 @@ fn free_ports() -> [u16; 2] {
     [first, first + 1]
 }
 
-fn ask<R: Request>(address: SocketAddr, version: i16, request: &R) -> R::Response {
+fn send<R: Request>(address: SocketAddr, version: i16, request: &R) -> R::Response {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     for chunk in request_frame(version, 7, None, request) {
@@ -35,19 +35,19 @@ fn ask<R: Request>(address: SocketAddr, version: i16, request: &R) -> R::Respons
     }
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).unwrap();
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).unwrap();
     let header = if R::KEY.is_flexible(version) { 5 } else { 4 };
-    R::Response::decode(&mut Reader::new(Bytes::from(answer).split_off(header)), version).unwrap()
+    R::Response::decode(&mut Reader::new(Bytes::from(response).split_off(header)), version).unwrap()
 }
 
 fn metrics(address: SocketAddr) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 /// Asks again until it is done, because the nodes have to find each other first.
@@ -69,7 +69,7 @@ fn produce(leader: SocketAddr, topic: &str, records: u8) -> i16 {
     let topic = TopicProduceData { name: Str::from(topic), partition_data, ..TopicProduceData::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..ProduceRequest::default() };
-    ask(leader, 9, &request).responses[0].partition_responses[0].error_code
+    send(leader, 9, &request).responses[0].partition_responses[0].error_code
 }
 
 /// Creates `on-1` and `on-2`, each on one node only, with some records; the group `g` commits offset 1 of
@@ -90,13 +90,13 @@ fn fill(addresses: [SocketAddr; 2]) -> SocketAddr {
         let request =
             CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..CreateTopicsRequest::default() };
         until("both nodes take topics", || {
-            (ask(address, 7, &request).topics[0].error_code == 0).then_some(())
+            (send(address, 7, &request).topics[0].error_code == 0).then_some(())
         });
         until("its leader takes records", || (produce(address, &name, 3 + node) == 0).then_some(()));
     }
     let find = FindCoordinatorRequest { coordinator_keys: vec![Str::from("g")], ..Default::default() };
     let coordinator = until("the group has a coordinator", || {
-        let found = ask(addresses[0], 4, &find).coordinators.remove(0);
+        let found = send(addresses[0], 4, &find).coordinators.remove(0);
         addresses.into_iter().find(|address| found.error_code == 0 && i32::from(address.port()) == found.port)
     });
     let topics = ["on-1", "on-2"].map(|name| OffsetCommitRequestTopic {
@@ -114,8 +114,8 @@ fn fill(addresses: [SocketAddr; 2]) -> SocketAddr {
         ..OffsetCommitRequest::default()
     };
     until("the group commits", || {
-        let answer = ask(coordinator, 8, &commit);
-        answer.topics.iter().all(|topic| topic.partitions[0].error_code == 0).then_some(())
+        let response = send(coordinator, 8, &commit);
+        response.topics.iter().all(|topic| topic.partitions[0].error_code == 0).then_some(())
     });
     coordinator
 }

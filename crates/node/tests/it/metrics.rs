@@ -75,10 +75,10 @@ fn rules_and_dashboard_ask_for_metrics_that_there_are() {
     {
         let text = std::fs::read_to_string(root().join(file)).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-        let asked: BTreeSet<&str> =
+        let referenced: BTreeSet<&str> =
             words.filter(|word| word.starts_with("chronik_") || word.starts_with("process_")).collect();
-        assert!(asked.len() > 5, "{file}");
-        for name in asked {
+        assert!(referenced.len() > 5, "{file}");
+        for name in referenced {
             assert!(names.contains(name), "{file} asks for {name}, which no node shows");
         }
     }
@@ -116,9 +116,9 @@ fn get(address: SocketAddr, accept: &str) -> (String, String) {
     let request =
         format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.to_ascii_lowercase(), body.to_owned())
 }
 
@@ -127,12 +127,12 @@ async fn a_node_shows_what_is_documented_and_nothing_else() {
     let settings = Settings::from_pairs(&[("listen", "127.0.0.1:0"), ("ephemeral", "true")]).unwrap();
     let node = Node::start(settings).await.unwrap();
     let address = node.address();
-    let asked = tokio::task::spawn_blocking(move || {
+    let referenced = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
         let open = get(address, "application/openmetrics-text");
         (open, began.elapsed(), get(address, "text/plain"))
     });
-    let ((head, open), took, (classic_head, classic)) = asked.await.unwrap();
+    let ((head, open), took, (classic_head, classic)) = referenced.await.unwrap();
     assert!(
         head.starts_with("http/1.1 200") && head.contains("application/openmetrics-text; version=1.0.0"),
         "{head}"

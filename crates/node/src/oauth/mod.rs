@@ -31,7 +31,7 @@ const TRUST_STORE_SETTING: &str = "sasl.oauthbearer.jwks.endpoint.truststore.loc
 
 /// The JWKS endpoint.
 #[derive(Clone)]
-enum Endpoint {
+enum JwksEndpoint {
     File(String),
     /// Without a trust store, the operating system's CAs are trusted.
     Http {
@@ -43,7 +43,7 @@ enum Endpoint {
 /// Validates tokens, and maintains the keys for that.
 pub(crate) struct BearerKeys {
     pub(crate) bearers: Arc<Bearers>,
-    endpoint: Endpoint,
+    endpoint: JwksEndpoint,
     url: String,
     clock: SystemClock,
 }
@@ -88,7 +88,7 @@ impl BearerKeys {
                     .as_ref()
                     .map(|password| password.expose().into()),
             });
-        let endpoint = Endpoint::of(&url, trust).map_err(|problem| unusable(&problem))?;
+        let endpoint = JwksEndpoint::of(&url, trust).map_err(|problem| unusable(&problem))?;
         let bearers = Arc::new(Bearers::new(BearerRules {
             issuer: config.sasl_oauthbearer_expected_issuer.clone(),
             audiences: config.sasl_oauthbearer_expected_audience.clone(),
@@ -135,7 +135,7 @@ fn unverified(config: &NodeConfig) -> Vec<&'static str> {
     found.into_iter().filter(|(_, is_open)| *is_open).map(|(what, _)| what).collect()
 }
 
-impl Endpoint {
+impl JwksEndpoint {
     /// Reads the trust store, so that an unusable one fails startup.
     fn of(url: &str, trust: Option<TrustStore>) -> Result<Self, String> {
         if trust.is_some() && !url.starts_with("https://") {
@@ -216,9 +216,9 @@ mod tests {
 
     #[test]
     fn addresses_are_read_as_people_write_them() {
-        let of = |url: &str| match Endpoint::of(url, None) {
-            Ok(Endpoint::File(path)) => path,
-            Ok(Endpoint::Http { url, .. }) => format!("{} {}", url.address, url.path),
+        let of = |url: &str| match JwksEndpoint::of(url, None) {
+            Ok(JwksEndpoint::File(path)) => path,
+            Ok(JwksEndpoint::Http { url, .. }) => format!("{} {}", url.address, url.path),
             Err(problem) => problem,
         };
         assert_eq!(of("file:///etc/keys.json"), "/etc/keys.json");
@@ -321,7 +321,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let url = provider(folder.path()).await;
         let fetch = async |path: &str| {
-            Endpoint::of(&format!("{url}{path}"), store(&folder.path().join("ca.pem"))).unwrap().fetch().await
+            JwksEndpoint::of(&format!("{url}{path}"), store(&folder.path().join("ca.pem")))
+                .unwrap()
+                .fetch()
+                .await
         };
         assert_eq!(fetch("/moved").await.unwrap(), "the keys");
         assert_eq!(fetch("/abrupt").await.unwrap(), "the keys");

@@ -12,11 +12,11 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cluster::lag_of_moves;
-use crate::connect::{ConnectArgs, Refusals};
+use crate::connect::{ConnectArgs, RejectionCounter};
 use crate::{names, output};
 
 /// The polling interval for reassignments in progress.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Flags that control how a plan is executed.
 #[derive(Args)]
@@ -50,7 +50,7 @@ struct PlannedMove<'a> {
 }
 
 /// Prints the moves, submits them and waits for completion, as far as the arguments request.
-pub async fn carry_out(
+pub async fn execute_plan(
     connect: &ConnectArgs,
     client: &Client,
     moves: &[Move],
@@ -82,9 +82,9 @@ pub async fn carry_out(
         return Ok(ExitCode::SUCCESS);
     }
     let targets = moves.iter().map(|one| (one.topic.as_str(), one.partition, Some(&one.to[..])));
-    let refusals = alter(client, targets).await?;
-    if refusals.exit_code() != ExitCode::SUCCESS {
-        return Ok(refusals.exit_code());
+    let rejections = alter(client, targets).await?;
+    if rejections.exit_code() != ExitCode::SUCCESS {
+        return Ok(rejections.exit_code());
     }
     if args.no_wait {
         if !connect.json {
@@ -100,17 +100,17 @@ pub async fn carry_out(
 pub async fn alter<'a>(
     client: &Client,
     targets: impl Iterator<Item = (&'a str, i32, Option<&'a [NodeId]>)>,
-) -> anyhow::Result<Refusals> {
-    let mut refusals = Refusals::default();
+) -> anyhow::Result<RejectionCounter> {
+    let mut rejections = RejectionCounter::default();
     for refusal in chronik_placement::alter(client, targets).await? {
-        refusals.note(&refusal);
+        rejections.note(&refusal);
     }
-    Ok(refusals)
+    Ok(rejections)
 }
 
 /// The progress of a set of reassignments.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub struct Progress {
+pub struct ReassignmentProgress {
     /// Completed partitions.
     pub done: usize,
     /// Total partitions.
@@ -120,7 +120,7 @@ pub struct Progress {
     pub bytes_left: Option<u64>,
 }
 
-impl Progress {
+impl ReassignmentProgress {
     /// Formats the progress for display.
     pub fn text(&self) -> String {
         let left = self.bytes_left.filter(|bytes| *bytes > 0);
@@ -150,7 +150,7 @@ pub async fn watch(
     loop {
         let left = ongoing(client, Some(&partitions)).await?;
         let bytes_left = if left.is_empty() { None } else { lag_of_moves(connect, &left).await };
-        let progress = Progress {
+        let progress = ReassignmentProgress {
             done: partitions.len() - left.len().min(partitions.len()),
             of: partitions.len(),
             bytes_left,
@@ -166,6 +166,6 @@ pub async fn watch(
             return Ok(ExitCode::SUCCESS);
         }
         shown = Some(progress);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

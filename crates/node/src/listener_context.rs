@@ -11,16 +11,16 @@ use chronik_schema_registry::Registry;
 use chronik_search::Search;
 
 use crate::clock::SystemClock;
-use crate::listener::Shared;
+use crate::listener::SharedListenerState;
 use crate::listeners::OpenListener;
-use crate::sessions::Sessions;
+use crate::sessions::HttpSessions;
 use crate::start_error::StartError;
 use crate::tls::Tls;
 use crate::{console, http};
 
 /// The state shared by the connections of one listener.
-pub(crate) struct Entrance {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct ListenerContext {
+    pub(crate) shared: Arc<SharedListenerState>,
     /// Built lazily on the first HTTP request: there are many routes, and a node that serves only Kafka clients never
     /// needs them.
     pub(crate) routes: LazyLock<chronik_http::Router, MakeRoutes>,
@@ -84,19 +84,19 @@ impl Certificates {
 }
 
 /// Builds the contexts of all listeners, in order.
-pub(crate) fn entrances(
+pub(crate) fn listener_contexts(
     open: &[OpenListener],
     settings: &Settings,
     certificates: &Certificates,
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedListenerState>,
     search: &Arc<Search>,
     registry: &Arc<Registry>,
     history: &Arc<History>,
-) -> Vec<Arc<Entrance>> {
+) -> Vec<Arc<ListenerContext>> {
     let session_timeout = Duration::from_millis(NodeConfig::from_settings(settings).http_session_timeout_ms);
-    let sessions = Arc::new(Sessions::new(session_timeout));
+    let sessions = Arc::new(HttpSessions::new(session_timeout));
     let of_nodes = settings.listener_of_nodes().map(chronik_config::Listener::title).unwrap_or_default();
-    let entrance = |(at, open): (usize, &OpenListener)| {
+    let listener_context = |(at, open): (usize, &OpenListener)| {
         let (own, config) = (&open.settings, settings.config_of(&open.settings));
         let listener = own
             .name
@@ -121,7 +121,7 @@ pub(crate) fn entrances(
             routes.extend(chronik_schema_registry::routes(registry));
             chronik_http::router(node.status.clone(), options, routes)
         });
-        Arc::new(Entrance {
+        Arc::new(ListenerContext {
             routes: LazyLock::new(routes),
             shared: shared.clone(),
             listener,
@@ -131,5 +131,5 @@ pub(crate) fn entrances(
             trusted_proxies: config.proxy_protocol_trusted_addresses,
         })
     };
-    open.iter().enumerate().map(entrance).collect()
+    open.iter().enumerate().map(listener_context).collect()
 }

@@ -21,7 +21,7 @@ use super::TRUST_STORE_SETTING;
 /// The maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 5;
 
-enum Response {
+enum DownloadResponse {
     Body(Vec<u8>),
     Redirect(String),
 }
@@ -39,8 +39,8 @@ pub(super) async fn download(
     let mut url = url.clone();
     for _ in 0..=MAX_REDIRECTS {
         match get(tls, &url, max_bytes).await.map_err(|problem| format!("{}: {problem}", url.address))? {
-            Response::Body(body) => return Ok(body),
-            Response::Redirect(location) => {
+            DownloadResponse::Body(body) => return Ok(body),
+            DownloadResponse::Redirect(location) => {
                 url = redirected(&url, &location).ok_or_else(|| {
                     format!("the server redirects to {location:.200}, which has another scheme or is relative: configure the final URL")
                 })?;
@@ -62,7 +62,11 @@ fn host(url: &HttpUrl) -> &str {
     url.address.strip_suffix(if url.is_tls { ":443" } else { ":80" }).unwrap_or(&url.address)
 }
 
-async fn get(tls: Option<&Arc<ClientConfig>>, url: &HttpUrl, max_bytes: usize) -> Result<Response, String> {
+async fn get(
+    tls: Option<&Arc<ClientConfig>>,
+    url: &HttpUrl,
+    max_bytes: usize,
+) -> Result<DownloadResponse, String> {
     let stream = TcpStream::connect(&url.address).await.map_err(|error| error.to_string())?;
     let Some(config) = tls else { return exchange(stream, url, max_bytes).await };
     let name = url.address.rsplit_once(':').map_or("", |(name, _)| name).trim_matches(['[', ']']);
@@ -86,7 +90,7 @@ async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     url: &HttpUrl,
     max_bytes: usize,
-) -> Result<Response, String> {
+) -> Result<DownloadResponse, String> {
     let request = Request::get(&url.path)
         .header(HOST, host(url))
         .header(ACCEPT, "application/json, */*")
@@ -101,12 +105,12 @@ async fn exchange(
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
         if let Some(location) = location.filter(|_| status.is_redirection()) {
-            return Ok(Response::Redirect(location.to_owned()));
+            return Ok(DownloadResponse::Redirect(location.to_owned()));
         }
         if !status.is_success() {
             return Err(format!("the server responded with {status}"));
         }
-        read_body(response.into_body(), max_bytes).await.map(Response::Body)
+        read_body(response.into_body(), max_bytes).await.map(DownloadResponse::Body)
     };
     // The connection must be polled until the response is complete. How it ends afterwards doesn't matter.
     tokio::pin!(exchange);
