@@ -27,7 +27,7 @@ mod tests {
     use super::topic_name;
 
     #[test]
-    fn names_that_no_topic_has_are_refused() {
+    fn invalid_topic_names_are_rejected() {
         assert_eq!(topic_name("my.topic_1-a"), Ok("my.topic_1-a".to_owned()));
         for (name, expected) in [
             ("", "shell variable unset"),

@@ -83,14 +83,14 @@ mod tests {
     use super::parse_servers;
 
     #[test]
-    fn addresses_as_people_write_them() {
+    fn addresses_are_normalized() {
         let given = "localhost, b:9093,[::1]:1,[::2],PLAINTEXT://c:5,http://d:6/ plaintext://e,";
         let read = ["localhost:9092", "b:9093", "[::1]:1", "[::2]:9092", "c:5", "d:6", "e:9092"];
         assert_eq!(parse_servers(given).unwrap(), read);
     }
 
     #[test]
-    fn errors_say_what_to_write() {
+    fn errors_include_the_remedy() {
         for (bad, expected) in [
             ("", "the list is empty"),
             (" , ", "the list is empty"),

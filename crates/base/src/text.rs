@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_windows_are_read_as_what_they_say() {
+    fn windows_files_are_decoded() {
         const TEXT: &str = "größe,€\r\n🦀,ok\r\n";
         let marked = format!("\u{feff}{TEXT}");
         for saved in [
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_marked_is_not_guessed() {
+    fn unmarked_encodings_are_not_guessed() {
         assert_eq!(text(b"gr\xf6\xdfe".to_vec()), Err(TextError::NotUtf8));
         assert_eq!(plain(b"gr\xf6\xdfe".to_vec()), Ok(b"gr\xf6\xdfe".to_vec()));
         let unmarked = |bytes| plain(utf16("a,b\n1,2\n", bytes));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_lose_their_ends() {
+    fn line_endings_are_stripped() {
         for (whole, bare) in [("a\n", "a"), ("a\r\n", "a"), ("a", "a"), ("\r\n", ""), ("a\rb\n", "a\rb")] {
             assert_eq!(line(whole.as_bytes()), bare.as_bytes());
         }

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_removed_unless_it_is_said_which() {
+    fn removal_requires_a_filter() {
         let resources = |topics: &[&str]| Resources {
             topics: topics.iter().map(ToString::to_string).collect(),
             groups: Vec::new(),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_at_the_end_means_all_that_begin_so() {
+    fn a_trailing_star_is_a_prefix_pattern() {
         assert_eq!(pattern("*"), Pattern::Literal("*".to_owned()));
         assert_eq!(pattern("a*"), Pattern::Prefixed("a".to_owned()));
         assert_eq!(pattern("a"), Pattern::Literal("a".to_owned()));

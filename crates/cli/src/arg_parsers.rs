@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_take_units_and_have_an_end() {
+    fn timeouts_accept_units_and_are_bounded() {
         assert_eq!(wait("30"), Ok(Duration::from_secs(30)));
         assert_eq!(wait("500ms"), Ok(Duration::from_millis(500)));
         for wrong in ["", "0", "soon", "-1", "99999999999999999999", "4 weeks"] {

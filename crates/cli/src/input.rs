@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_what_they_say_however_they_were_saved() {
+    fn lines_are_decoded_in_any_supported_encoding() {
         // U+0A0A and U+010A have the byte of a line end in them.
         const LINES: [&str; 5] = ["größe", "", "\u{a0a}\u{10a}", "🦀 a\tb", "last"];
         for end in ["\n", "\r\n"] {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_only_be_guessed_is_refused() {
+    fn ambiguous_input_is_rejected() {
         let error = all(&utf16("a,b\r\n1,2\r\n", u16::to_le_bytes), false).unwrap_err();
         assert!(error.starts_with("line 1 ") && error.contains("iconv -f UTF-16LE"), "{error}");
         let error = all(b"a\rb\rc\r", false).unwrap_err();

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_tried_is_not_done_instead() {
+    fn an_unsupported_dry_run_is_rejected() {
         let parse = |command: &str| super::command().try_get_matches_from(command.split(' '));
         assert!(parse("chronik cluster rebalance --leaders-only").is_ok());
         assert!(parse("chronik cluster rebalance --dry-run").is_ok());

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_is_wrong() {
+    fn errors_name_the_cause() {
         let wrong = |text: &str, what: &str| {
             let error = HostPort::parse(text).unwrap_err();
             assert!(error.contains(what), "{text}: {error}");

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_is_told_as_it_was_set() {
+    fn a_fraction_is_reported_as_it_was_set() {
         let ratio = "min.cleanable.dirty.ratio";
         // As Java, Go with two digits, people and YAML write them.
         for text in ["1.0E-4", "0.50", "0.0001", "0"] {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_says_what_cannot_be_altered() {
+    fn static_settings_are_read_only() {
         let described = describe_node(&Settings::defaults());
         let find = |name| described.iter().find(|entry| entry.name == name).unwrap();
         assert!(find("listen").read_only);

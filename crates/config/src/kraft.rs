@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_take_the_place_of_dedicated_controllers() {
+    fn brokers_replace_dedicated_controllers() {
         let cluster = |text: &str| load(Mode::RaftCluster, "a.properties", text);
         let broker = format!("process.roles=broker\n{NODE}controller.quorum.voters=9@c:9093\n");
         assert!(cluster(&broker).unwrap_err().contains("peers=ID@HOST:PORT"));

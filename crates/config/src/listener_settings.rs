@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_listener_can_have_is_refused_by_name() {
+    fn invalid_listener_overrides_are_rejected_by_name() {
         for (line, what) in [
             ("inner.num.partitions = 1", "it holds for the whole node"),
             ("inner.scram-sha-512.sasl.jaas.config = \"x\"", "`chronik user`"),

@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_at_odds_is_named_on_both_sides() {
+    fn conflicts_name_both_settings() {
         let two = ("listeners", "INNER://0.0.0.0:9092,OUTER://0.0.0.0:9094");
         refused(&[("listeners", "A://a:1,a://b:2")], &["two of the name A", "a:1 and b:2"]);
         refused(

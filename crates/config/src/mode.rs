@@ -251,7 +251,7 @@ mod tests {
     const THREE: &str = "1@127.0.0.1:9092,2@127.0.0.1:9093,3@127.0.0.1:9094";
 
     #[test]
-    fn three_nodes_on_neighbouring_ports() {
+    fn three_nodes_on_adjacent_ports() {
         for (id, listen) in [("1", "127.0.0.1:9092"), ("2", "127.0.0.1:9093"), ("3", "0.0.0.0:9094")] {
             let settings =
                 load(Mode::RaftCluster, &[("node-id", id), ("listen", listen), ("peers", THREE)]).unwrap();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_probably_not_meant_is_warned_of() {
+    fn suspicious_settings_cause_warnings() {
         let warnings = |peers: &str| {
             load(Mode::RaftCluster, &[("node-id", "1"), ("listen", "0.0.0.0:1"), ("peers", peers)])
                 .unwrap()

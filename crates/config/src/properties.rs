@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn text_without_quotes_is_told_to_have_them() {
+    fn unquoted_strings_get_a_hint() {
         assert_eq!(
             lines("chronik.toml", "num.partitions = 3\nlisten = 0.0.0.0:9092\n"),
             ["chronik.toml:2: text stands in quotes: write listen = \"0.0.0.0:9092\""]

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_schemas_name_the_cause() {
         for (text, part) in [("level", "NAME:TYPE"), ("a:number", "\"number\""), (":long", "no field")] {
             let error = SearchSchema::parse(text).unwrap_err();
             assert!(error.contains(part), "{error}");

@@ -624,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn dynamic_entries_lie_on_top_and_come_off_again() {
+    fn dynamic_entries_override_and_can_be_removed() {
         let entry = |value: &str| BTreeMap::from([("num.partitions".to_owned(), value.to_owned())]);
         let base = Settings::from_pairs(&[("num.partitions", "2")]).unwrap();
         let altered = base.with_dynamic(&entry("3"), &entry("4"));

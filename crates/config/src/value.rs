@@ -447,7 +447,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_write_units() {
+    fn human_readable_units_are_parsed() {
         let size = |text| parse(Kind::long_from(0), Unit::Bytes, text, Style::Human);
         assert_eq!(size("64MiB"), Ok(Value::Int(64 << 20)));
         assert_eq!(size("1 kB"), Ok(Value::Int(1_000)));

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_asks_for_proofs_and_has_none_stays_alone() {
+    fn a_node_that_requires_authentication_without_credentials_stays_alone() {
         let needed = ("security", "required");
         assert!(!secret(&[]).unwrap().is_nobody());
         assert!(secret(&[needed]).unwrap().is_nobody());

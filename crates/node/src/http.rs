@@ -277,7 +277,7 @@ mod tests {
     use crate::registry::{ConnectionCounts, ConnectionRegistry, ConnectionTimeouts};
 
     #[tokio::test]
-    async fn who_waits_for_an_answer_is_not_silent() {
+    async fn a_client_awaiting_a_response_is_not_idle() {
         let clock = Arc::new(CoarseClock::default());
         let peer = SocketAddr::from(([127, 0, 0, 1], 5000));
         let control = Arc::new(Control::new(peer, clock.clone()));

@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_without_metadata_are_not_taken_for_nobodys() {
+    fn logs_without_metadata_are_not_treated_as_orphans() {
         let dir = tempfile::tempdir().unwrap();
         assert!(!node_membership(dir.path(), &[]).unwrap().keeps_id);
         assert!(node_membership(dir.path(), &[("node.id", "1")]).unwrap().keeps_id);

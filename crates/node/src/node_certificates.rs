@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_is_missing() {
+    fn errors_name_the_missing_setting() {
         let folder = tempfile::tempdir().unwrap();
         let clock = SystemClock::new();
         let files = chronik_auth::make_dev_certificates(folder.path(), &[], clock.wall_ms()).unwrap();

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_when_it_is_told_to_and_when_nobody_uses_it() {
+    fn a_session_ends_on_logout_and_when_idle() {
         let alice = Arc::new(Principal::user("alice"));
         let sessions = HttpSessions::new(Duration::from_secs(60));
         let begin = |sessions: &HttpSessions| sessions.begin(alice.clone(), passwords(b"salt"));

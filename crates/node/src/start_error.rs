@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn one_line_says_what_to_do() {
+    fn errors_are_one_line_with_a_remedy() {
         let error = StartError::from(LayoutError::Io {
             action: "write",
             path: "/data/format".into(),

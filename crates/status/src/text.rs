@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_is_parted_from_what_is_wrong() {
+    fn advice_is_split_from_the_problem() {
         assert_eq!(
             advice(
                 "nobody listens at a:1 (connection refused): start the node there, or correct the address"

@@ -78,7 +78,7 @@ fn a_healthy_cluster_has_none() {
 }
 
 #[test]
-fn one_node_down_is_told_once() {
+fn one_node_down_is_reported_once() {
     let mut status = healthy();
     status.brokers[2].fenced = true;
     status.brokers[2].last_heartbeat_ms = Some(12_400);
@@ -129,7 +129,7 @@ fn two_of_three_nodes_down() {
 }
 
 #[test]
-fn offline_partitions_name_who_has_what_was_acknowledged() {
+fn offline_partitions_name_the_nodes_with_acknowledged_records() {
     let mut status = healthy();
     status.brokers[1].fenced = true;
     status.brokers[2].fenced = true;
@@ -150,7 +150,7 @@ fn offline_partitions_name_who_has_what_was_acknowledged() {
 }
 
 #[test]
-fn a_follower_named_at_a_port_where_nobody_listens() {
+fn a_follower_configured_at_a_closed_port() {
     let mut status = healthy();
     status.brokers.truncate(1);
     status.metadata.voters.truncate(1);
@@ -237,7 +237,7 @@ fn damage_names_its_offsets_and_what_repairs_it() {
 }
 
 #[test]
-fn what_is_worth_knowing_comes_last() {
+fn notices_come_last() {
     let mut status = healthy();
     status.totals.reassigning = 1;
     status.totals.not_led_by_preferred = 14;
@@ -259,7 +259,7 @@ fn what_is_worth_knowing_comes_last() {
 }
 
 #[test]
-fn nodes_that_disagree_on_a_link_are_both_heard() {
+fn nodes_that_disagree_on_a_link_are_both_reported() {
     let mut status = healthy();
     for from in [2, 1] {
         status.peers.push(PeerStatus {

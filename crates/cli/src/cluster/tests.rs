@@ -141,7 +141,7 @@ fn status_without_3(id: NodeId) -> ClusterStatus {
 }
 
 #[test]
-fn all_is_well() {
+fn a_healthy_cluster() {
     let view = merged(vec![(1, Ok(status_of(1))), (2, Ok(status_of(2))), (3, Ok(status_of(3)))]);
     assert_eq!(view.status.problems, []);
     check("status_well", &render::status(&view));
@@ -206,7 +206,7 @@ fn two_of_three_are_down() {
 }
 
 #[test]
-fn a_follower_named_at_a_port_where_nobody_listens() {
+fn a_follower_configured_at_a_closed_port() {
     let mut status = status_of(1);
     status.mode = Mode::Standalone;
     status.brokers.truncate(1);
@@ -276,7 +276,7 @@ fn a_node_joins_while_another_lags() {
 }
 
 #[test]
-fn the_node_that_leads_now_is_believed() {
+fn the_current_leaders_status_wins() {
     let mut deposed = status_of(1);
     deposed.metadata.commit_offset = 1_000;
     let mut leader = status_of(2);
@@ -299,13 +299,13 @@ fn the_node_that_leads_now_is_believed() {
 }
 
 #[test]
-fn a_node_that_answers_as_another_is_not_believed() {
+fn a_response_with_another_node_id_is_ignored() {
     let view = merged(vec![(1, Ok(status_of(1))), (2, Ok(status_of(3)))]);
     assert_eq!(view.nodes[1].silent.as_deref(), Some("answers as node 3"));
 }
 
 #[test]
-fn programs_get_the_same() {
+fn json_output_has_the_same_content() {
     let view = merged(vec![(1, Ok(status_without_3(1))), (2, Ok(status_without_3(2))), (3, refused())]);
     let json = serde_json::to_value(&view).unwrap();
     assert_eq!(json["metadata"]["leader"], 1);
@@ -390,7 +390,7 @@ fn no_lag() {
 }
 
 #[test]
-fn a_promotion_says_what_it_means() {
+fn a_promotion_explains_its_consequences() {
     let would = PromoteAnswer {
         node_id: 2,
         former_voters: vec![1],

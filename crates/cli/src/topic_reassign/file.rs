@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_plan_is_named() {
+    fn plan_errors_name_the_cause() {
         let one = |rest: &str| format!(r#"{{"partitions":[{{"topic":"a","partition":0,{rest}}}]}}"#);
         for (text, says) in [
             ("topic,partition".to_owned(), "expected {\"partitions\""),

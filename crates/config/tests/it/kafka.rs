@@ -86,7 +86,7 @@ impl<'a> Theirs<'a> {
 
 #[test]
 #[ignore = "needs the list that `cargo xtask kafka-settings LIBS` makes"]
-fn settings_are_kafkas_or_say_why_not() {
+fn settings_match_kafka_or_document_the_difference() {
     let path = std::env::var("KAFKA_SETTINGS").expect("KAFKA_SETTINGS names Kafka's list");
     let list = std::fs::read_to_string(path).unwrap();
     let defaults = Settings::defaults();

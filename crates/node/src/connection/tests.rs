@@ -178,7 +178,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn answers_go_out_in_the_order_of_the_requests() {
+async fn responses_are_sent_in_request_order() {
     let mut fixture = start(1 << 20, LIMITS);
     for body in [b"p1", b"r2", b"p3", b"n4", b"r5"] {
         fixture.send(body).await;
@@ -200,7 +200,7 @@ async fn answers_go_out_in_the_order_of_the_requests() {
 }
 
 #[tokio::test]
-async fn nothing_is_taken_after_a_request_without_a_place_in_the_order() {
+async fn no_request_is_accepted_after_an_unsequenced_one() {
     for (kind, rest) in [(&b"r9"[..], Some(&b"r9"[..])), (b"p9", Some(b"p9")), (b"n9", None)] {
         let mut fixture = start(1 << 20, LIMITS);
         for body in [b"p1", &[b"o2", kind].concat()[..], b"r3", b"r4"] {
@@ -232,7 +232,7 @@ async fn nothing_is_taken_after_a_request_without_a_place_in_the_order() {
 }
 
 #[tokio::test]
-async fn a_client_is_answered_first_and_held_back_after() {
+async fn a_client_gets_its_response_and_is_then_throttled() {
     let mut fixture = start(1 << 20, LIMITS);
     let began = std::time::Instant::now();
     fixture.client.write_all(&[frame(b"p1"), frame(b"h2"), frame(b"r3")].concat()).await.unwrap();
@@ -271,7 +271,7 @@ async fn frames_may_be_split_anywhere() {
 }
 
 #[tokio::test]
-async fn a_bad_length_ends_the_connection_after_earlier_answers() {
+async fn a_bad_length_closes_the_connection_after_earlier_responses() {
     for bad in [-1, i32::MIN, i32::MAX, 200_001] {
         let mut fixture = start(1 << 20, LIMITS);
         let mut bytes = frame(b"p1");
@@ -287,7 +287,7 @@ async fn a_bad_length_ends_the_connection_after_earlier_answers() {
 }
 
 #[tokio::test]
-async fn who_has_not_signed_in_sends_only_small_requests() {
+async fn unauthenticated_clients_are_limited_to_small_requests() {
     let mut fixture = start(1 << 20, LIMITS);
     fixture.seen.must_authenticate.store(true, Ordering::SeqCst);
     fixture.send(b"r1").await;
@@ -376,7 +376,7 @@ async fn nothing_is_read_while_storage_is_behind() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_no_answers_is_held_back() {
+async fn a_client_that_reads_no_responses_gets_backpressure() {
     let mut fixture = start(10_000, LIMITS);
     let sender = tokio::spawn(async move {
         for i in 0..100 {
@@ -398,7 +398,7 @@ async fn a_client_that_takes_no_answers_is_held_back() {
 }
 
 #[tokio::test]
-async fn what_was_asked_before_the_client_stopped_sending_is_answered() {
+async fn requests_before_a_half_close_get_responses() {
     let mut fixture = start(1 << 20, LIMITS);
     fixture.send(b"p1").await;
     fixture.client.write_all(&[0, 0]).await.unwrap();
@@ -412,7 +412,7 @@ async fn what_was_asked_before_the_client_stopped_sending_is_answered() {
 }
 
 #[tokio::test]
-async fn a_drained_connection_answers_and_ends() {
+async fn a_drained_connection_responds_and_closes() {
     let mut fixture = start(1 << 20, LIMITS);
     fixture.send(b"p1").await;
     fixture.quiesce().await;
@@ -426,7 +426,7 @@ async fn a_drained_connection_answers_and_ends() {
 }
 
 #[tokio::test]
-async fn the_service_may_close_at_once_or_after_an_answer() {
+async fn the_service_may_close_immediately_or_after_a_response() {
     let mut fixture = start(1 << 20, LIMITS);
     fixture.send(b"r1").await;
     fixture.send(b"c2").await;
@@ -441,7 +441,7 @@ async fn the_service_may_close_at_once_or_after_an_answer() {
 }
 
 #[tokio::test]
-async fn other_protocols_are_told_apart() {
+async fn other_protocols_are_detected() {
     let mut fixture = start_as(false, 1 << 20, LIMITS);
     fixture.client.write_all(b"GE").await.unwrap();
     fixture.quiesce().await;

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_looked_at_is_said_unless_it_is_meant() {
+    fn unverified_claims_are_reported_unless_allowed() {
         let of = |values: &[(&str, &str)]| {
             unverified(&NodeConfig::from_settings(&Settings::from_pairs(values).unwrap()))
         };

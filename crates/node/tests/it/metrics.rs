@@ -50,7 +50,7 @@ fn metrics_page_is_current() {
 }
 
 #[test]
-fn families_are_called_as_prometheus_would_have_them() {
+fn families_follow_prometheus_naming() {
     let mut seen = BTreeSet::new();
     for family in families() {
         assert!(seen.insert(family.name), "{} is there twice", family.name);
@@ -68,7 +68,7 @@ fn families_are_called_as_prometheus_would_have_them() {
 }
 
 #[test]
-fn rules_and_dashboard_ask_for_metrics_that_there_are() {
+fn rules_and_dashboard_query_existing_metrics() {
     let names = line_names();
     for file in
         ["deploy/prometheus/alerts.yml", "deploy/prometheus/alerts_test.yml", "deploy/grafana/chronik.json"]
@@ -85,7 +85,7 @@ fn rules_and_dashboard_ask_for_metrics_that_there_are() {
 }
 
 #[test]
-fn the_docs_name_metrics_that_there_are() {
+fn the_docs_name_existing_metrics() {
     let names = line_names();
     for page in ["docs/operations.md", "docs/guides/search.md", "docs/security.md"] {
         let text = std::fs::read_to_string(root().join(page)).unwrap();
