@@ -21,7 +21,7 @@ pub struct Rules {
 
 /// An authorization result, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision<'a> {
+pub enum AccessDecision<'a> {
     /// Allowed: the principal is a super user.
     SuperUser,
     /// Allowed or denied by this ACL.
@@ -32,14 +32,14 @@ pub enum Decision<'a> {
     NotAllowed,
 }
 
-impl Decision<'_> {
+impl AccessDecision<'_> {
     /// Returns whether the operation is allowed.
     pub fn is_allowed(self) -> bool {
         match self {
-            Decision::SuperUser => true,
-            Decision::ByAcl(acl) => acl.permission == Permission::Allow,
-            Decision::WithoutAcl(allowed) => allowed,
-            Decision::NotAllowed => false,
+            AccessDecision::SuperUser => true,
+            AccessDecision::ByAcl(acl) => acl.permission == Permission::Allow,
+            AccessDecision::WithoutAcl(allowed) => allowed,
+            AccessDecision::NotAllowed => false,
         }
     }
 }
@@ -48,11 +48,11 @@ impl Decision<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     /// By resource type and [`Pattern::code`]. No inner map or set is empty.
-    by_pattern: BTreeMap<(ResourceKind, i8), ByName>,
+    by_pattern: BTreeMap<(ResourceKind, i8), AclsByName>,
 }
 
 /// ACLs of one resource type and pattern type, by the name in their pattern.
-type ByName = BTreeMap<String, BTreeSet<Acl>>;
+type AclsByName = BTreeMap<String, BTreeSet<Acl>>;
 
 impl Acls {
     /// Adds an ACL. Returns false if it already exists.
@@ -83,12 +83,12 @@ impl Acls {
 
     /// Iterates over all ACLs in a deterministic order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.by_pattern.values().flat_map(ByName::values).flatten()
+        self.by_pattern.values().flat_map(AclsByName::values).flatten()
     }
 
     /// Returns the number of ACLs.
     pub fn len(&self) -> usize {
-        self.by_pattern.values().flat_map(ByName::values).map(BTreeSet::len).sum()
+        self.by_pattern.values().flat_map(AclsByName::values).map(BTreeSet::len).sum()
     }
 
     /// Returns whether there are no ACLs.
@@ -111,9 +111,9 @@ impl Acls {
         operation: Operation,
         kind: ResourceKind,
         name: &str,
-    ) -> Decision<'_> {
+    ) -> AccessDecision<'_> {
         if rules.super_users.contains(principal) {
-            return Decision::SuperUser;
+            return AccessDecision::SuperUser;
         }
         let mut allowed = None;
         let mut has_acls = false;
@@ -121,15 +121,15 @@ impl Acls {
             has_acls = true;
             if acl.is_about(principal, host) && acl.decides(operation) {
                 match acl.permission {
-                    Permission::Deny => return Decision::ByAcl(acl),
+                    Permission::Deny => return AccessDecision::ByAcl(acl),
                     Permission::Allow => allowed = allowed.or(Some(acl)),
                 }
             }
         }
         match allowed {
-            Some(acl) => Decision::ByAcl(acl),
-            None if has_acls => Decision::NotAllowed,
-            None => Decision::WithoutAcl(rules.allow_without_acl),
+            Some(acl) => AccessDecision::ByAcl(acl),
+            None if has_acls => AccessDecision::NotAllowed,
+            None => AccessDecision::WithoutAcl(rules.allow_without_acl),
         }
     }
 

@@ -13,7 +13,7 @@ mod resource;
 mod wanted;
 
 pub use acl::{Acl, AclProblem, Permission};
-pub use acls::{Acls, Decision, Rules};
+pub use acls::{AccessDecision, Acls, Rules};
 pub use credential::{ScramCredential, ScramMechanism};
 pub use filter::{AclFilter, PatternFilter};
 pub use operation::Operation;

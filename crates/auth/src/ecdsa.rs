@@ -13,7 +13,7 @@ pub(crate) enum Curve {
 
 /// How a signature is encoded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Encoding {
+pub(crate) enum SignatureFormat {
     /// An ASN.1 sequence, as in X.509 and TLS.
     Der,
     /// `r` and `s` at their full length, as in a JWT.
@@ -36,15 +36,15 @@ impl Curve {
         point: &[u8],
         hash: &'static digest::Algorithm,
         message: &[u8],
-        (encoding, signature): (Encoding, &[u8]),
+        (encoding, signature): (SignatureFormat, &[u8]),
     ) -> bool {
         let digest = digest::digest(hash, message);
         macro_rules! verify {
             ($curve:ident) => {{
                 use $curve::ecdsa::{Signature, VerifyingKey};
                 let signature = match encoding {
-                    Encoding::Der => Signature::from_der(signature),
-                    Encoding::Fixed => Signature::from_slice(signature),
+                    SignatureFormat::Der => Signature::from_der(signature),
+                    SignatureFormat::Fixed => Signature::from_slice(signature),
                 };
                 let key = VerifyingKey::from_sec1_bytes(point);
                 key.and_then(|key| key.verify_prehash(digest.as_ref(), &signature?)).is_ok()

@@ -65,7 +65,7 @@
 //! [`LinkTls`] serves both ends of an inter-broker connection. Peers authenticate with certificates, or with
 //! SCRAM and a channel [`Binding`].
 //!
-//! [`Loaded`] also holds the validity periods of the certificates, and warnings for the log. [`ClientTls`] is the
+//! [`LoadedTls`] also holds the validity periods of the certificates, and warnings for the log. [`ClientTls`] is the
 //! client-side equivalent.
 
 mod bearer;
@@ -86,12 +86,12 @@ pub use password::{
 };
 pub use random::{random_id, random_salt};
 pub use sasl::{
-    AuthError, Binding, ClientError, Credentials, DelegationToken, Done, Mechanism, SaslClient, SaslServer,
-    Step, Strangers, UnknownMechanism, check_password,
+    AuthError, Binding, Credentials, DelegationToken, Done, Mechanism, SaslClient, SaslClientError,
+    SaslServer, Step, Strangers, UnknownMechanism, check_password,
 };
 pub use secret::Secret;
 pub use tls::{
-    CertificateDates, ClientAuth, ClientTls, DevFiles, Identity, LinkSettings, LinkTls, Live, Loaded,
+    CertificateDates, ClientAuth, ClientTls, DevFiles, Identity, LinkSettings, LinkTls, Live, LoadedTls,
     PrincipalRules, Protocols, RuleProblem, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
     TrustStore, UnknownClientAuth, make_dev_certificates,
 };

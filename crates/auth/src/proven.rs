@@ -14,18 +14,18 @@ const MAX_PASSWORDS: usize = 10_000;
 
 /// Caches a password together with its credential, so a password change invalidates the entry. Entries reveal nothing
 /// without a key that never leaves this process.
-pub(crate) struct Proven {
+pub(crate) struct CredentialCache {
     key: hmac::Key,
     signatures: Mutex<HashSet<Vec<u8>>>,
 }
 
 /// The process-wide cache.
-pub(crate) static PROVEN: LazyLock<Proven> = LazyLock::new(|| Proven {
+pub(crate) static PROVEN: LazyLock<CredentialCache> = LazyLock::new(|| CredentialCache {
     key: hmac::Key::new(hmac::HMAC_SHA256, &random_bytes()),
     signatures: Mutex::default(),
 });
 
-impl Proven {
+impl CredentialCache {
     pub(crate) fn knows(&self, password: &str, credential: &ScramCredential) -> bool {
         let signature = self.sign(password, credential);
         self.signatures.lock().unwrap_or_else(PoisonError::into_inner).contains(&signature)

@@ -15,7 +15,7 @@ const STEPS: u32 = 2;
 
 /// A time series chart that ends at the current time.
 #[derive(Clone, Debug)]
-pub struct History<'a> {
+pub struct HistoryChart<'a> {
     /// The title, for screen readers.
     pub title: &'a str,
     /// The time range, in seconds.
@@ -28,7 +28,7 @@ pub struct History<'a> {
     pub gap: f64,
 }
 
-impl History<'_> {
+impl HistoryChart<'_> {
     /// Renders an SVG element. The page supplies colours through the classes `grid`, `mark` and `line line-0`, `line
     /// line-1`, ….
     pub fn svg(&self) -> String {
@@ -89,7 +89,7 @@ mod tests {
     fn a_gap_in_time_is_a_gap_in_the_line() {
         let points = vec![(60.0, 0.0), (50.0, 100.0), (10.0, 50.0), (0.0, 50.0)];
         let series = [Series { name: "in".into(), points }];
-        let history = History {
+        let history = HistoryChart {
             title: "a < b",
             seconds: 60.0,
             unit: |value| value.to_string(),

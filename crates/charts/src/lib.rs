@@ -9,7 +9,7 @@ mod lines;
 mod page;
 
 pub use bars::Bars;
-pub use history::History;
+pub use history::HistoryChart;
 pub use lines::{Axis, Chart, Series, svg};
 pub use page::{Page, Part};
 

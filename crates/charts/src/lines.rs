@@ -59,13 +59,13 @@ pub fn svg(charts: &[Chart]) -> String {
 }
 
 /// Maps x values to positions in the panel.
-struct Scale {
+struct AxisScale {
     axis: Axis,
     low: f64,
     high: f64,
 }
 
-impl Scale {
+impl AxisScale {
     fn of(chart: &Chart) -> Self {
         let all = || chart.series.iter().flat_map(|series| &series.points).map(|point| point.0);
         match chart.x_axis {
@@ -115,7 +115,7 @@ impl Scale {
 
 fn panel(chart: &Chart) -> String {
     let mut out = String::new();
-    let scale = Scale::of(chart);
+    let scale = AxisScale::of(chart);
     let points = chart.series.iter().flat_map(|series| &series.points);
     let y_high = round_up(points.map(|point| point.1).fold(0.0, f64::max));
     let names: Vec<&str> = chart.series.iter().map(|series| series.name.as_str()).collect();

@@ -60,7 +60,7 @@ pub struct Changed<T> {
 }
 
 /// Users, with the iteration count of each SCRAM mechanism.
-pub type Users = BTreeMap<String, BTreeMap<ScramMechanism, i32>>;
+pub type ScramUsers = BTreeMap<String, BTreeMap<ScramMechanism, i32>>;
 
 impl Acl {
     /// Formats the resource pattern: `Topic:orders*`.
@@ -197,7 +197,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the request fails or is rejected.
-    pub async fn users(&self) -> Result<Users, ClientError> {
+    pub async fn users(&self) -> Result<ScramUsers, ClientError> {
         let answer = self.send(To::Any, &DescribeUserScramCredentialsRequest { users: None }).await?;
         let message = answer.error_message.as_deref();
         ClientError::check(answer.error_code, message, || "cannot list users".to_owned())?;

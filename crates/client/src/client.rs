@@ -11,7 +11,7 @@ use chronik_protocol::{Request, Str};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{Connection, OpenError};
+use crate::connection::{BrokerConnection, OpenError};
 use crate::{ClientError, Security, Unreachable};
 
 /// The key types of FindCoordinator.
@@ -87,21 +87,21 @@ pub struct PartitionMetadata {
 /// A client of one cluster. Clones share connections and cached metadata.
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<ClientInner>,
 }
 
-struct Shared {
+struct ClientInner {
     options: Options,
     /// The in-process transport, for a client inside a node.
     within: Option<Arc<dyn KafkaApi>>,
     bootstrap: Vec<String>,
-    connections: AsyncMutex<HashMap<String, Arc<AsyncMutex<Connection>>>>,
-    known: Mutex<Known>,
+    connections: AsyncMutex<HashMap<String, Arc<AsyncMutex<BrokerConnection>>>>,
+    known: Mutex<MetadataCache>,
 }
 
 /// The cached cluster metadata.
 #[derive(Default)]
-struct Known {
+struct MetadataCache {
     brokers: BTreeMap<NodeId, String>,
     controller: Option<NodeId>,
     topics: HashMap<String, TopicMetadata>,
@@ -118,12 +118,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const REPLACED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Exponential backoff with a deadline.
-pub(crate) struct Patience {
+pub(crate) struct RetryBackoff {
     deadline: Instant,
     pause: Duration,
 }
 
-impl Patience {
+impl RetryBackoff {
     pub(crate) fn new(limit: Duration) -> Self {
         Self { deadline: Instant::now() + limit, pause: PAUSE }
     }
@@ -179,7 +179,7 @@ impl Client {
 
     fn new(options: Options, bootstrap: Vec<String>, within: Option<Arc<dyn KafkaApi>>) -> Self {
         let (connections, known) = (AsyncMutex::default(), Mutex::default());
-        Self { shared: Arc::new(Shared { options, within, bootstrap, connections, known }) }
+        Self { shared: Arc::new(ClientInner { options, within, bootstrap, connections, known }) }
     }
 
     /// Returns the client's options.
@@ -209,7 +209,7 @@ impl Client {
         request: &R,
         codes: impl Fn(&R::Response) -> Vec<i16>,
     ) -> Result<R::Response, ClientError> {
-        let mut patience = Patience::new(self.shared.options.request_timeout);
+        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let answer = self.send(To::Controller, request).await?;
             let is_undecided = codes(&answer).contains(&ErrorCode::RequestTimedOut.code());
@@ -260,7 +260,7 @@ impl Client {
         self.connection(to).await?.lock().await.tell(version_max, make).await
     }
 
-    async fn connection(&self, to: To<'_>) -> Result<Arc<AsyncMutex<Connection>>, ClientError> {
+    async fn connection(&self, to: To<'_>) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
         match to {
             To::Any => self.any().await,
             To::Controller => self.controller().await,
@@ -277,14 +277,17 @@ impl Client {
     }
 
     /// Returns the in-process connection to a node, or `None` if the client is external.
-    async fn open_within(&self, node: Option<NodeId>) -> Option<Result<Arc<AsyncMutex<Connection>>, String>> {
+    async fn open_within(
+        &self,
+        node: Option<NodeId>,
+    ) -> Option<Result<Arc<AsyncMutex<BrokerConnection>>, String>> {
         let api = self.shared.within.as_ref()?;
         let mut connections = self.shared.connections.lock().await;
         let key = node.map_or_else(String::new, |node| node.to_string());
         if let Some(connection) = connections.get(&key) {
             return Some(Ok(Arc::clone(connection)));
         }
-        let connection = match Connection::within(Arc::clone(api), node, &self.shared.options).await {
+        let connection = match BrokerConnection::within(Arc::clone(api), node, &self.shared.options).await {
             Ok(connection) => Arc::new(AsyncMutex::new(connection)),
             Err(reason) => return Some(Err(reason)),
         };
@@ -293,7 +296,7 @@ impl Client {
     }
 
     /// Returns the connection to `address`, and opens one if none is usable.
-    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<Connection>>, OpenError> {
+    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<BrokerConnection>>, OpenError> {
         let mut connections = self.shared.connections.lock().await;
         if let Some(connection) = connections.get(address) {
             // A locked connection is in use, so it works.
@@ -302,12 +305,13 @@ impl Client {
             }
             connections.remove(address);
         }
-        let connection = Arc::new(AsyncMutex::new(Connection::open(address, &self.shared.options).await?));
+        let connection =
+            Arc::new(AsyncMutex::new(BrokerConnection::open(address, &self.shared.options).await?));
         connections.insert(address.to_owned(), Arc::clone(&connection));
         Ok(connection)
     }
 
-    async fn any(&self) -> Result<Arc<AsyncMutex<Connection>>, ClientError> {
+    async fn any(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
         let none = |tried| ClientError::NoBootstrap(Unreachable(tried));
         if let Some(connection) = self.open_within(None).await {
             return connection.map_err(|reason| none(vec![("this node".to_owned(), reason)]));
@@ -342,7 +346,7 @@ impl Client {
         self.any().await?.lock().await.call(version_max, Duration::ZERO, &make).await
     }
 
-    async fn controller(&self) -> Result<Arc<AsyncMutex<Connection>>, ClientError> {
+    async fn controller(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
         self.metadata(Some(&[]), false).await?;
         // Brokers that report no controller forward requests themselves.
         match self.known(|known| known.controller) {
@@ -351,7 +355,7 @@ impl Client {
         }
     }
 
-    async fn broker(&self, id: NodeId) -> Result<Arc<AsyncMutex<Connection>>, ClientError> {
+    async fn broker(&self, id: NodeId) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
         let unreachable = |address: String, reason| ClientError::BrokerUnreachable {
             id,
             tried: Unreachable(vec![(address, reason)]),
@@ -385,7 +389,7 @@ impl Client {
     }
 
     async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {
-        let mut patience = Patience::new(self.shared.options.request_timeout);
+        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let found: FindCoordinatorResponse = {
                 let make = |version| FindCoordinatorRequest {
@@ -446,7 +450,7 @@ impl Client {
         if let Some(topic) = self.known(|known| known.topics.get(name).cloned()) {
             return Ok(topic);
         }
-        let mut patience = Patience::new(self.shared.options.request_timeout);
+        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let answer = self.metadata(Some(&[name]), create).await?;
             let code =
@@ -469,8 +473,8 @@ impl Client {
     /// [`ClientError::Refused`] if the partition does not exist or has no leader before the timeout;
     /// [`ClientError::BrokerUnreachable`] if an unreachable broker remains the leader.
     pub async fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, ClientError> {
-        let mut patience = Patience::new(self.shared.options.request_timeout);
-        let mut until_replaced = Patience::new(self.shared.options.request_timeout.min(REPLACED_WITHIN));
+        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut until_replaced = RetryBackoff::new(self.shared.options.request_timeout.min(REPLACED_WITHIN));
         loop {
             let known = self.topic(topic, false).await?;
             let what = || format!("{topic}-{partition}");
@@ -499,11 +503,11 @@ impl Client {
         self.know(|known| known.topics.remove(topic));
     }
 
-    fn known<T>(&self, read: impl FnOnce(&Known) -> T) -> T {
+    fn known<T>(&self, read: impl FnOnce(&MetadataCache) -> T) -> T {
         read(&self.shared.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn know<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
+    fn know<T>(&self, change: impl FnOnce(&mut MetadataCache) -> T) -> T {
         change(&mut self.shared.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -517,7 +521,7 @@ fn join(host: &str, port: i32) -> String {
     }
 }
 
-impl Known {
+impl MetadataCache {
     fn learn(&mut self, answer: &MetadataResponse) {
         self.brokers =
             answer.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();

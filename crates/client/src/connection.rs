@@ -38,7 +38,7 @@ const FIRST_API_VERSIONS: i16 = 3;
 /// # Errors
 /// Returns the reason for the failure, without the address.
 pub async fn greet(address: &str, options: &Options) -> Result<ApiVersionsResponse, String> {
-    match Connection::greet(address, options).await {
+    match BrokerConnection::greet(address, options).await {
         Ok((_, served)) => Ok(served),
         Err(OpenError::Unreachable(reason) | OpenError::Rejected(reason)) => Err(reason),
     }
@@ -59,15 +59,15 @@ impl From<ClientError> for OpenError {
 }
 
 /// The transport to a broker.
-enum Way {
+enum BrokerTransport {
     Stream(Box<dyn Stream>),
     /// In-process, from inside a node, to that node or another one.
     Within(Arc<dyn KafkaApi>, Option<NodeId>),
 }
 
-pub(crate) struct Connection {
+pub(crate) struct BrokerConnection {
     address: String,
-    way: Way,
+    way: BrokerTransport,
     client_id: Str,
     timeout: Duration,
     correlation_id: i32,
@@ -77,7 +77,7 @@ pub(crate) struct Connection {
     in_doubt: bool,
 }
 
-impl Connection {
+impl BrokerConnection {
     /// Connects, negotiates API versions, and authenticates.
     pub(crate) async fn open(address: &str, options: &Options) -> Result<Self, OpenError> {
         Self::greet(address, options).await.map(|(connection, _)| connection)
@@ -90,13 +90,13 @@ impl Connection {
         options: &Options,
     ) -> Result<Self, String> {
         let address = node.map_or_else(|| "this node".to_owned(), |node| format!("node {node}"));
-        let mut connection = Self::new(address, Way::Within(api, node), options);
+        let mut connection = Self::new(address, BrokerTransport::Within(api, node), options);
         connection.negotiate().await.map_err(|error| error.to_string())?;
         connection.timeout = options.request_timeout;
         Ok(connection)
     }
 
-    fn new(address: String, way: Way, options: &Options) -> Self {
+    fn new(address: String, way: BrokerTransport, options: &Options) -> Self {
         Self {
             address,
             way,
@@ -122,7 +122,7 @@ impl Connection {
                 )));
             }
         };
-        let mut connection = Self::new(address.to_owned(), Way::Stream(stream), options);
+        let mut connection = Self::new(address.to_owned(), BrokerTransport::Stream(stream), options);
         let served = connection.negotiate().await?;
         if let Some(login) = options.security.login() {
             connection.sign_in(login).await?;
@@ -185,7 +185,7 @@ impl Connection {
 
     /// Returns whether the broker has closed the connection since its last response, as it does with idle connections.
     fn has_ended(&mut self) -> bool {
-        let Way::Stream(stream) = &mut self.way else { return false };
+        let BrokerTransport::Stream(stream) = &mut self.way else { return false };
         // A broker sends nothing between requests, so a readable socket means that it was closed.
         let mut byte = [0; 1];
         let mut context = Context::from_waker(Waker::noop());
@@ -297,8 +297,10 @@ impl Connection {
     /// Sends a request that has no response.
     async fn write(&mut self, api: ApiKey, frame: &[Chunk]) -> Result<(), ClientError> {
         match &mut self.way {
-            Way::Stream(stream) => write(stream, frame).await.map_err(|source| self.io_error(api, source)),
-            Way::Within(..) => self.write_and_read(api, frame, self.timeout).await.map(|_| ()),
+            BrokerTransport::Stream(stream) => {
+                write(stream, frame).await.map_err(|source| self.io_error(api, source))
+            }
+            BrokerTransport::Within(..) => self.write_and_read(api, frame, self.timeout).await.map(|_| ()),
         }
     }
 
@@ -315,8 +317,8 @@ impl Connection {
         let address = self.address.clone();
         let io = |source: io::Error| ClientError::Io { address: address.clone(), api, source };
         let stream = match &mut self.way {
-            Way::Stream(stream) => stream,
-            Way::Within(way, node) => {
+            BrokerTransport::Stream(stream) => stream,
+            BrokerTransport::Within(way, node) => {
                 let answer = way.ask(*node, without_length(frame), limit).await;
                 return answer.map_err(|problem| io(io::Error::other(problem)));
             }

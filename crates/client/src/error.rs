@@ -126,7 +126,7 @@ pub enum ClientError {
         size: usize,
     },
     /// The broker returned an error code.
-    #[error("{what}: {}", Refusal { code: *code, message: message.as_deref() })]
+    #[error("{what}: {}", BrokerErrorText { code: *code, message: message.as_deref() })]
     Refused {
         /// The subject of the request, for example `topic orders`.
         what: String,
@@ -199,12 +199,12 @@ impl ClientError {
 }
 
 /// An error code with its optional message.
-struct Refusal<'a> {
+struct BrokerErrorText<'a> {
     code: i16,
     message: Option<&'a str>,
 }
 
-impl fmt::Display for Refusal<'_> {
+impl fmt::Display for BrokerErrorText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match ErrorCode::from_code(self.code) {
             Some(error) => write!(f, "{error}")?,

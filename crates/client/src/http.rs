@@ -290,7 +290,7 @@ impl Sender<'_> {
             address: address.to_owned(),
             reason: login.failure(problem),
         };
-        let invalid = |error: chronik_auth::ClientError| failed(&error.to_string());
+        let invalid = |error: chronik_auth::SaslClientError| failed(&error.to_string());
         let header = |sid, data| Some(format!("{} {}", login.mechanism, ScramParameters { sid, data }));
 
         let (mut client, first) = login.start().map_err(invalid)?;

@@ -25,7 +25,7 @@ mod security;
 mod topics;
 mod transactions;
 
-pub use access::{Acl, AclFilter, Changed, Users};
+pub use access::{Acl, AclFilter, Changed, ScramUsers};
 pub use chronik_auth::{ClientTls, Identity, Mechanism, Secret, Source, TrustStore, random_id};
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
@@ -42,12 +42,12 @@ pub use json_record::{JsonRecord, json_headers};
 pub use member::Consumer;
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use partitioner::partition_for_key;
-pub use produce::Appended;
+pub use produce::ProduceAck;
 pub use read::{EARLIEST, LATEST, MAX_TIMESTAMP, ReadOptions, TopicReader};
 pub use registry::{ReferredSchema, RegisteredSchema, SchemaReference, SchemaRegistry};
 pub use security::{Login, Security, SecuritySettings};
 pub use topics::{NewTopic, Outcomes};
-pub use transactions::{TransactionDescription, TransactionSummary, Transactions};
+pub use transactions::{TransactionDescription, TransactionListing, TransactionSummary};
 
 /// A topic name and a partition index.
 pub type TopicPartition = (String, i32);

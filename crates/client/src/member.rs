@@ -52,7 +52,7 @@ pub struct Consumer {
     member_id: Str,
     generation: i32,
     /// Dropping this stops the heartbeats.
-    pulse: Option<Arc<Pulse>>,
+    pulse: Option<Arc<HeartbeatState>>,
     /// The next offset of each assigned partition.
     positions: BTreeMap<TopicPartition, i64>,
     /// Whether partitions are assigned by the group rather than manually.
@@ -61,7 +61,7 @@ pub struct Consumer {
 
 /// State shared with the heartbeat task.
 #[derive(Default)]
-struct Pulse {
+struct HeartbeatState {
     must_join: AtomicBool,
 }
 
@@ -284,7 +284,7 @@ impl Consumer {
             self.generation = joined.generation_id;
             let partitions = assigned(&synced.assignment);
             self.positions = self.beginnings(&partitions).await?;
-            let pulse = Arc::new(Pulse::default());
+            let pulse = Arc::new(HeartbeatState::default());
             let heartbeat = HeartbeatRequest {
                 group_id: Str::from(&self.group),
                 generation_id: self.generation,
@@ -394,7 +394,7 @@ fn ranges(count: usize, members: usize) -> Vec<Vec<i32>> {
 }
 
 /// Sends heartbeats until the member is dropped or must rejoin.
-async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<Pulse>) {
+async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<HeartbeatState>) {
     loop {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         if pulse.strong_count() == 0 {

@@ -8,7 +8,7 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::client::{Patience, passes};
+use crate::client::{RetryBackoff, passes};
 use crate::{Client, ClientError, To};
 
 /// The last Produce version that identifies topics by name.
@@ -16,7 +16,7 @@ const BY_NAME: i16 = 12;
 
 /// The result of producing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct ProduceAck {
     /// The offset of the first record; `None` with `acks=0`.
     pub base_offset: Option<i64>,
     /// The broker's append time, in milliseconds since the epoch; `None` if the records keep their own timestamps.
@@ -54,8 +54,8 @@ impl Client {
         batch: Bytes,
         acks: i16,
         timeout: Duration,
-    ) -> Result<Appended, ClientError> {
-        let mut patience = Patience::new(timeout);
+    ) -> Result<ProduceAck, ClientError> {
+        let mut patience = RetryBackoff::new(timeout);
         loop {
             let leader = self.leader(topic, partition).await?;
             let make = |_| ProduceRequest {
@@ -73,7 +73,7 @@ impl Client {
             };
             if acks == 0 {
                 self.tell(To::Broker(leader), BY_NAME, make).await?;
-                return Ok(Appended { base_offset: None, log_append_time: None });
+                return Ok(ProduceAck { base_offset: None, log_append_time: None });
             }
             let answer = self.send_patiently(To::Broker(leader), BY_NAME, timeout, make).await?;
             let result = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
@@ -85,7 +85,7 @@ impl Client {
             };
             if result.error_code == 0 {
                 let time = result.log_append_time_ms;
-                return Ok(Appended {
+                return Ok(ProduceAck {
                     base_offset: Some(result.base_offset),
                     log_append_time: (time >= 0).then_some(time),
                 });

@@ -13,7 +13,7 @@ use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsets
 use chronik_records::{AbortedTransactions, BatchScanError, Batches, DEFAULT_MAX_DECOMPRESSED_BYTES, Record};
 use tokio::task::JoinSet;
 
-use crate::client::{Patience, passes};
+use crate::client::{RetryBackoff, passes};
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.
@@ -88,7 +88,7 @@ impl Client {
         timestamp: Timestamp,
         read_committed: bool,
     ) -> Result<Option<i64>, ClientError> {
-        let mut patience = Patience::new(self.options().request_timeout);
+        let mut patience = RetryBackoff::new(self.options().request_timeout);
         loop {
             let leader = self.leader(topic, partition).await?;
             let request = ListOffsetsRequest {

@@ -53,13 +53,13 @@ pub struct SchemaReference {
 /// A schema registry client, with its credentials.
 #[derive(Clone, Debug)]
 pub struct SchemaRegistry {
-    places: Vec<Place>,
+    places: Vec<RegistryServer>,
     limit: Duration,
 }
 
 /// One of the registry's servers.
 #[derive(Clone, Debug)]
-struct Place {
+struct RegistryServer {
     address: String,
     /// The path prefix.
     base: String,
@@ -68,16 +68,16 @@ struct Place {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct SchemaResponse {
     id: Option<i32>,
     version: Option<i32>,
     schema: String,
     schema_type: Option<String>,
-    references: Option<Vec<Reference>>,
+    references: Option<Vec<ReferenceJson>>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
-struct Reference {
+struct ReferenceJson {
     name: String,
     subject: String,
     version: i32,
@@ -92,7 +92,7 @@ impl SchemaRegistry {
     /// Creates a client for the built-in registry of the nodes at `servers` (`HOST:PORT`). `limit` is the timeout per
     /// node.
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
-        let place = |address| Place { address, base: String::new(), security: security.clone() };
+        let place = |address| RegistryServer { address, base: String::new(), security: security.clone() };
         Self { places: servers.into_iter().map(place).collect(), limit }
     }
 
@@ -111,7 +111,7 @@ impl SchemaRegistry {
         let place = |url: &HttpUrl| {
             let security = Security::new(url.is_tls.then_some(&tls), login.cloned())?;
             let base = url.path.trim_end_matches('/').to_owned();
-            Ok(Place { address: url.address.clone(), base, security })
+            Ok(RegistryServer { address: url.address.clone(), base, security })
         };
         Ok(Self { places: urls.iter().map(place).collect::<Result<_, _>>()?, limit })
     }
@@ -142,7 +142,7 @@ impl SchemaRegistry {
             SchemaName::Guid(guid) => guid,
         };
         let path = format!("/schemas/guids/{guid}");
-        let Some(found) = known(self.ask::<Answer>(&path, None).await)? else { return Ok(None) };
+        let Some(found) = known(self.ask::<SchemaResponse>(&path, None).await)? else { return Ok(None) };
         // The schema has one id per context. The default context comes first.
         let path = format!("{path}/ids");
         let ids: Vec<GivenId> = self.ask(&path, None).await?;
@@ -156,7 +156,7 @@ impl SchemaRegistry {
     /// Fails if the request fails.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        match known(self.ask::<Answer>(&path, None).await)? {
+        match known(self.ask::<SchemaResponse>(&path, None).await)? {
             Some(found) => {
                 let id = found.id.ok_or_else(|| self.unreadable(&path, "the id is missing"))?;
                 self.with_references(id, found).await.map(Some)
@@ -182,12 +182,12 @@ impl SchemaRegistry {
                 Some(version) => *version,
                 None => self.latest_version(subject).await?,
             };
-            found.push(Reference { name: name.clone(), subject: subject.clone(), version });
+            found.push(ReferenceJson { name: name.clone(), subject: subject.clone(), version });
         }
         let path = format!("/subjects/{}/versions", encoded(subject));
         let body = json!({"schemaType": kind, "schema": text, "references": found});
         let GivenId { id } = self.ask(&path, Some(&body)).await?;
-        let registered = Answer {
+        let registered = SchemaResponse {
             id: Some(id),
             version: None,
             schema: text.to_owned(),
@@ -199,22 +199,23 @@ impl SchemaRegistry {
 
     async fn latest_version(&self, subject: &str) -> Result<i32, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        let found: Answer = self.ask(&path, None).await?;
+        let found: SchemaResponse = self.ask(&path, None).await?;
         found.version.ok_or_else(|| self.unreadable(&path, "the version is missing"))
     }
 
-    async fn with_references(&self, id: i32, found: Answer) -> Result<RegisteredSchema, HttpError> {
+    async fn with_references(&self, id: i32, found: SchemaResponse) -> Result<RegisteredSchema, HttpError> {
         enum Step {
-            Fetch(Reference),
+            Fetch(ReferenceJson),
             Add(ReferredSchema),
         }
         let mut references = Vec::new();
         let mut seen = HashSet::new();
         // A stack of steps. A schema is added after the schemas that it references.
-        let fetch = |all: Option<Vec<Reference>>| all.unwrap_or_default().into_iter().rev().map(Step::Fetch);
+        let fetch =
+            |all: Option<Vec<ReferenceJson>>| all.unwrap_or_default().into_iter().rev().map(Step::Fetch);
         let mut steps: Vec<Step> = fetch(found.references).collect();
         while let Some(step) = steps.pop() {
-            let Reference { name, subject, version } = match step {
+            let ReferenceJson { name, subject, version } = match step {
                 Step::Fetch(reference) => reference,
                 Step::Add(referred) => {
                     references.push(referred);
@@ -229,7 +230,7 @@ impl SchemaRegistry {
                 let problem = format!("schema {id} references more than {REFERENCES_MAX} schemas");
                 return Err(self.unreadable(&path, &problem));
             }
-            let referred: Answer = self.ask(&path, None).await?;
+            let referred: SchemaResponse = self.ask(&path, None).await?;
             steps.push(Step::Add(ReferredSchema { name, text: referred.schema }));
             steps.extend(fetch(referred.references));
         }
@@ -240,7 +241,7 @@ impl SchemaRegistry {
     /// Sends a request to the first server that responds.
     async fn ask<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, HttpError> {
         let mut problem = None;
-        for Place { address, base, security } in &self.places {
+        for RegistryServer { address, base, security } in &self.places {
             let path = format!("{base}{path}");
             let answer = match body {
                 Some(body) => post_json(security, address, &path, body, self.limit).await,

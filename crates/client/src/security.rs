@@ -37,7 +37,7 @@ impl Login {
     }
 
     /// Starts a SASL exchange, and returns its first message.
-    pub(crate) fn start(&self) -> Result<(SaslClient, Vec<u8>), chronik_auth::ClientError> {
+    pub(crate) fn start(&self) -> Result<(SaslClient, Vec<u8>), chronik_auth::SaslClientError> {
         match self.mechanism {
             Mechanism::Scram(mechanism) if self.is_delegation_token => {
                 SaslClient::with_delegation_token(mechanism, &self.user, &self.password)

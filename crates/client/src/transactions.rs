@@ -30,7 +30,7 @@ pub struct TransactionSummary {
 
 /// A listing of transactional ids.
 #[derive(Debug, Default)]
-pub struct Transactions {
+pub struct TransactionListing {
     /// The transactional ids, sorted.
     pub transactions: Vec<TransactionSummary>,
     /// The errors of brokers that did not list their transactions.
@@ -65,7 +65,7 @@ impl Client {
         &self,
         open: bool,
         longer_than: Option<Duration>,
-    ) -> Result<Transactions, ClientError> {
+    ) -> Result<TransactionListing, ClientError> {
         let states: &[&str] = if open || longer_than.is_some() { &OPEN } else { &[] };
         let request = ListTransactionsRequest {
             state_filters: states.iter().map(|state| Str::from(*state)).collect(),
@@ -73,7 +73,7 @@ impl Client {
                 .map_or(-1, |time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX)),
             ..Default::default()
         };
-        let mut found = Transactions::default();
+        let mut found = TransactionListing::default();
         // Each broker lists only the ids that it coordinates, so query all of them.
         for broker in self.metadata(Some(&[]), false).await?.brokers {
             let answer = self.send(To::Broker(broker.node_id), &request).await?;

@@ -1,15 +1,15 @@
 //! The access page: lists and edits users, ACLs and quotas.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind};
-use chronik_client::{Acl, AclFilter, ClientError, Secret, Users};
+use chronik_client::{Acl, AclFilter, ClientError, ScramUsers, Secret};
 use chronik_http::axum::response::Response;
 use chronik_http::{Asker, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{Failure, Page, Place, may_with_cluster, page, page_form};
+use crate::page::{MenuSection, Page, PageError, may_with_cluster, page, page_form};
 
 pub(crate) const PATH: &str = "/console/access";
 
@@ -21,7 +21,7 @@ const KINDS: [(ResourceKind, &str); 4] = [
     (ResourceKind::Cluster, "cluster"),
 ];
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_access").for_the_served(), show)
         .add(page_form("/console/access/rules", "console_create_acl"), create_acl)
@@ -30,7 +30,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(page_form("/console/access/users/delete", "console_delete_user"), delete_user)
 }
 
-async fn show(asker: Asker) -> Result<Page, Failure> {
+async fn show(asker: Asker) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let users = refused_as_none(client.users().await)?;
     let acls = refused_as_none(client.acls(&[AclFilter::default()]).await)?;
@@ -58,7 +58,7 @@ async fn show(asker: Asker) -> Result<Page, Failure> {
             Some(quotas) => { (crate::quotas::section(quotas, may_with_cluster(&asker, Right::AlterConfigs))) }
         }
     };
-    Ok(Page::new(&asker, Place::Access, "Access", body))
+    Ok(Page::new(&asker, MenuSection::Access, "Access", body))
 }
 
 fn refused_as_none<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
@@ -68,7 +68,7 @@ fn refused_as_none<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Clien
     }
 }
 
-fn users_of(users: &Users, may_alter: bool) -> Markup {
+fn users_of(users: &ScramUsers, may_alter: bool) -> Markup {
     html! {
         @if users.is_empty() { p { "No users have a password yet." } }
         @else {
@@ -169,12 +169,12 @@ fn new_rule() -> Markup {
     }
 }
 
-fn right_of(name: &str) -> Result<Right, Failure> {
+fn right_of(name: &str) -> Result<Right, PageError> {
     let found = Right::ALL.iter().copied().find(|right| right.name() == name);
     Ok(found.ok_or_else(|| bad(format!("unknown operation {name:?}")))?)
 }
 
-async fn create_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn create_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
     let principal: Principal = form
         .needed("principal")?
         .parse()
@@ -207,8 +207,8 @@ async fn create_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
     first(client_of(&asker).create_acls(vec![acl]).await?.refusals)
 }
 
-async fn delete_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
-    let code = |name: &str| Ok::<i8, Failure>(form.number(name)?.unwrap_or_default());
+async fn delete_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
+    let code = |name: &str| Ok::<i8, PageError>(form.number(name)?.unwrap_or_default());
     let name = form.needed("resource")?.to_owned();
     let is_prefixed = code("pattern")? == Pattern::PREFIXED;
     let kind = ResourceKind::from_code(code("kind")?)
@@ -226,14 +226,14 @@ async fn delete_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
 }
 
 /// Redirects back to the page, or returns the first error.
-fn first(refusals: Vec<ClientError>) -> Result<Response, Failure> {
+fn first(refusals: Vec<ClientError>) -> Result<Response, PageError> {
     match refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to(PATH)),
     }
 }
 
-async fn set_password(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn set_password(asker: Asker, form: Form) -> Result<Response, PageError> {
     let password = Secret::from(form.raw("password").unwrap_or_default());
     if password.expose().is_empty() {
         return Err(bad("password is required".to_owned()).into());
@@ -242,7 +242,7 @@ async fn set_password(asker: Asker, form: Form) -> Result<Response, Failure> {
     Ok(go_to(PATH))
 }
 
-async fn delete_user(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn delete_user(asker: Asker, form: Form) -> Result<Response, PageError> {
     let (client, name) = (client_of(&asker), form.needed("name")?);
     let mechanisms = client.users().await?.remove(name).unwrap_or_default();
     client.delete_user(name, mechanisms.into_keys()).await?;

@@ -7,7 +7,7 @@ use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{ApiError, Path, Routes};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::page::page;
 
 /// An embedded file.
@@ -39,7 +39,7 @@ impl Asset {
     }
 }
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes.add(page("/console/assets/{version}/{name}", "console_asset").for_everybody(), show)
 }
 

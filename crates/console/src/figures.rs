@@ -36,7 +36,7 @@ pub struct History {
 }
 
 /// A chart series: its name, and a function of two samples and the seconds between them.
-type Line = (&'static str, fn(&Figures, &Figures, f64) -> Option<f64>);
+type SeriesSpec = (&'static str, fn(&Figures, &Figures, f64) -> Option<f64>);
 
 impl History {
     /// Adds a new sample.
@@ -50,11 +50,11 @@ impl History {
     }
 
     /// Computes series from the differences between consecutive samples.
-    pub(crate) fn lines(&self, lines: &[Line]) -> Vec<Series> {
+    pub(crate) fn lines(&self, lines: &[SeriesSpec]) -> Vec<Series> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let pairs = || samples.iter().zip(samples.iter().skip(1));
-        let line = |(name, value): &Line| {
+        let line = |(name, value): &SeriesSpec| {
             let points = pairs().filter_map(|((before, one), (at, other))| {
                 let seconds = at.duration_since(*before).as_secs_f64().max(0.001);
                 Some((now.duration_since(*at).as_secs_f64(), value(one, other, seconds)?))

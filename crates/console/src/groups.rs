@@ -15,10 +15,10 @@ use chronik_rest::client_of;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::overview::chart;
-use crate::page::{Failure, Page, Place, may_with_group, page, page_form};
+use crate::page::{MenuSection, Page, PageError, may_with_group, page, page_form};
 use crate::values::{signed, time_from};
 
 const PATH: &str = "/console/groups";
@@ -31,7 +31,7 @@ const LAGS_MAX: usize = 100;
 
 /// The target of an offset reset, as the form's fields.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Target {
+struct ResetTarget {
     /// `earliest`, `latest`, `offset`, `shift` or `time`.
     #[serde(default)]
     to: String,
@@ -43,7 +43,7 @@ struct Target {
     topic: String,
 }
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_groups").for_the_served(), list)
         .add(page("/console/groups/{group}", "console_group").for_the_served(), show)
@@ -51,7 +51,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(page_form("/console/groups/{group}/delete", "console_delete_group"), delete)
 }
 
-async fn list(asker: Asker) -> Result<Page, Failure> {
+async fn list(asker: Asker) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let mut found = client.groups(&[]).await?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
@@ -92,15 +92,15 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
             }
         }
     };
-    Ok(Page::new(&asker, Place::Groups, "Consumer groups", body))
+    Ok(Page::new(&asker, MenuSection::Groups, "Consumer groups", body))
 }
 
 async fn show(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
     Path(group): Path<String>,
-    Query(target): Query<Target>,
-) -> Result<Page, Failure> {
+    Query(target): Query<ResetTarget>,
+) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let described = client.describe_group(&group).await?;
     let coordinator = client.coordinator(&group).await?;
@@ -125,7 +125,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&asker, Place::Groups, group, body))
+    Ok(Page::new(&asker, MenuSection::Groups, group, body))
 }
 
 fn tiles(group: &GroupDescription) -> Markup {
@@ -192,8 +192,8 @@ fn lag_chart(lags: &[(u32, u64)]) -> Markup {
 
 fn reset_form(
     group: &GroupDescription,
-    target: &Target,
-    preview: Option<Result<Vec<OffsetMove>, Failure>>,
+    target: &ResetTarget,
+    preview: Option<Result<Vec<OffsetMove>, PageError>>,
 ) -> Markup {
     let choices = [
         ("earliest", "earliest"),
@@ -228,7 +228,7 @@ fn reset_form(
     }
 }
 
-fn preview_of(group: &GroupDescription, target: &Target, moves: &[OffsetMove]) -> Markup {
+fn preview_of(group: &GroupDescription, target: &ResetTarget, moves: &[OffsetMove]) -> Markup {
     html! {
         div.scroll {
             table {
@@ -256,7 +256,7 @@ fn preview_of(group: &GroupDescription, target: &Target, moves: &[OffsetMove]) -
 }
 
 /// Computes the new offset of each partition that the group has committed.
-async fn moves(client: &Client, group: &str, target: &Target) -> Result<Vec<OffsetMove>, Failure> {
+async fn moves(client: &Client, group: &str, target: &ResetTarget) -> Result<Vec<OffsetMove>, PageError> {
     let number = || {
         let number = target.value.trim().parse::<i64>();
         number.map_err(|_| bad(format!("{:?} is not a number", target.value)))
@@ -275,9 +275,9 @@ async fn moves(client: &Client, group: &str, target: &Target) -> Result<Vec<Offs
     Ok(client.plan_moves(&partitions, &committed, to).await?)
 }
 
-async fn reset(asker: Asker, Path(group): Path<String>, form: Form) -> Result<Response, Failure> {
+async fn reset(asker: Asker, Path(group): Path<String>, form: Form) -> Result<Response, PageError> {
     let text = |name| form.text(name).unwrap_or_default().to_owned();
-    let target = Target { to: text("to"), value: text("value"), topic: text("topic") };
+    let target = ResetTarget { to: text("to"), value: text("value"), topic: text("topic") };
     let client = client_of(&asker);
     let moves = moves(&client, &group, &target).await?;
     match client.commit_offsets(&group, moves.iter().map(OffsetMove::commit)).await?.into_iter().next() {
@@ -286,7 +286,7 @@ async fn reset(asker: Asker, Path(group): Path<String>, form: Form) -> Result<Re
     }
 }
 
-async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Response, Failure> {
+async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Response, PageError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
     let answer = client_of(&asker).send(To::Group(&group), &request).await?;
     for result in &answer.results {

@@ -56,7 +56,7 @@ pub(crate) struct Console {
     registry: Arc<Registry>,
 }
 
-type Shared = Arc<Console>;
+type SharedConsole = Arc<Console>;
 
 async fn nothing(uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();

@@ -12,17 +12,17 @@ use chronik_placement::{
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{Failure, Page, Place, command, may_with_cluster, page, page_form};
-use crate::paging::Part;
+use crate::page::{MenuSection, Page, PageError, command, may_with_cluster, page, page_form};
+use crate::paging::Pagination;
 
 pub(crate) const PATH: &str = "/console/moves";
 
 /// The maximum number of ongoing reassignments that the page lists.
 const SHOWN_MAX: usize = 100;
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_moves").sees_cluster(), show)
         .add(page_form(PATH, "console_move"), carry_out)
@@ -32,7 +32,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 
 /// A requested reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Plan {
+enum ReassignmentForm {
     /// Moves all replicas off a node.
     Drain(NodeId),
     /// Spreads replicas evenly.
@@ -41,7 +41,7 @@ enum Plan {
     Topic { topic: String, onto: Vec<NodeId>, replicas: Option<usize> },
 }
 
-impl Plan {
+impl ReassignmentForm {
     /// Parses the plan in a form or query. Returns `None` if there is none.
     fn of(form: &Form) -> Result<Option<Self>, ApiError> {
         let node = |text: &str| text.parse().map_err(|_| bad(format!("invalid node id {text:?}")));
@@ -98,7 +98,7 @@ impl Plan {
     }
 
     /// Computes the moves for the current placement.
-    async fn moves(&self, client: &Client) -> Result<Vec<Move>, Failure> {
+    async fn moves(&self, client: &Client) -> Result<Vec<Move>, PageError> {
         let (topic, nodes) = match self {
             Self::Drain(node) => (None, vec![*node]),
             Self::Rebalance => (None, Vec::new()),
@@ -123,14 +123,14 @@ impl Plan {
     }
 }
 
-async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, Failure> {
+async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let form = Form::of_query(&query.unwrap_or_default());
     let may_alter = may_with_cluster(&asker, Right::Alter);
-    let plan = Plan::of(&form)?;
+    let plan = ReassignmentForm::of(&form)?;
     let preview = match &plan {
         Some(plan) => {
-            let part = Part { from: form.number("from")?.unwrap_or_default() };
+            let part = Pagination { from: form.number("from")?.unwrap_or_default() };
             Some(match plan.moves(&client).await {
                 Ok(moves) => preview_of(plan, &moves, part, may_alter),
                 Err(failure) => html! { p.failing role="alert" { (failure.message()) } },
@@ -138,17 +138,17 @@ async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, Failure> 
         }
         None => None,
     };
-    let title = plan.as_ref().map_or_else(|| "Reassignments".to_owned(), Plan::title);
+    let title = plan.as_ref().map_or_else(|| "Reassignments".to_owned(), ReassignmentForm::title);
     let moving = ongoing(&client, None).await?;
     let body = html! {
         h1 { (title) }
         @if let Some(preview) = preview { (preview) h2 { "In progress" } }
         div #moving data-refresh="5" { (moving_now(&moving, may_alter)) }
     };
-    Ok(Page::new(&asker, Place::Nodes, title, body))
+    Ok(Page::new(&asker, MenuSection::Nodes, title, body))
 }
 
-fn preview_of(plan: &Plan, moves: &[Move], part: Part, may_alter: bool) -> Markup {
+fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: Pagination, may_alter: bool) -> Markup {
     let query: String = form_urlencoded::Serializer::new(String::new()).extend_pairs(plan.fields()).finish();
     html! {
         @if moves.is_empty() { p.good role="status" { "No partitions need to be reassigned." } }
@@ -197,31 +197,31 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
 }
 
 /// Redirects to the progress page, or returns the first error.
-fn first(refusals: Vec<chronik_client::ClientError>) -> Result<Response, Failure> {
+fn first(refusals: Vec<chronik_client::ClientError>) -> Result<Response, PageError> {
     match refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to(PATH)),
     }
 }
 
-async fn carry_out(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn carry_out(asker: Asker, form: Form) -> Result<Response, PageError> {
     let client = client_of(&asker);
-    let plan = Plan::of(&form)?.ok_or_else(|| bad("plan is missing".to_owned()))?;
+    let plan = ReassignmentForm::of(&form)?.ok_or_else(|| bad("plan is missing".to_owned()))?;
     let moves = plan.moves(&client).await?;
-    if let Plan::Drain(node) = plan {
+    if let ReassignmentForm::Drain(node) = plan {
         set_cordoned(&client, node, true).await?;
     }
     let targets = moves.iter().map(|one| (one.topic.as_str(), one.partition, Some(&one.to[..])));
     first(alter(&client, targets).await?)
 }
 
-async fn stop(asker: Asker) -> Result<Response, Failure> {
+async fn stop(asker: Asker) -> Result<Response, PageError> {
     let client = client_of(&asker);
     let moving = ongoing(&client, None).await?;
     first(alter(&client, moving.keys().map(|(topic, partition)| (topic.as_str(), *partition, None))).await?)
 }
 
-async fn elect(asker: Asker) -> Result<Response, Failure> {
+async fn elect(asker: Asker) -> Result<Response, PageError> {
     match elect_preferred(&client_of(&asker)).await?.refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to("/console/nodes")),
@@ -234,15 +234,15 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_in_a_form_and_an_address() {
-        let topic = Plan::Topic { topic: "a.b".to_owned(), onto: vec![1, 3], replicas: Some(2) };
+        let topic = ReassignmentForm::Topic { topic: "a.b".to_owned(), onto: vec![1, 3], replicas: Some(2) };
         assert_eq!(topic.command(), "chronik topic reassign a.b --to-nodes 1,3 --replication-factor 2");
-        for plan in [Plan::Drain(3), Plan::Rebalance, topic] {
+        for plan in [ReassignmentForm::Drain(3), ReassignmentForm::Rebalance, topic] {
             let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(plan.fields()).finish();
-            assert_eq!(Plan::of(&Form::of_query(&query)), Ok(Some(plan)));
+            assert_eq!(ReassignmentForm::of(&Form::of_query(&query)), Ok(Some(plan)));
         }
-        assert_eq!(Plan::of(&Form::default()), Ok(None));
+        assert_eq!(ReassignmentForm::of(&Form::default()), Ok(None));
         for wrong in ["plan=fly", "plan=drain", "plan=drain&node=x", "plan=topic&topic=t"] {
-            assert!(Plan::of(&Form::of_query(wrong)).is_err(), "{wrong}");
+            assert!(ReassignmentForm::of(&Form::of_query(wrong)).is_err(), "{wrong}");
         }
     }
 }

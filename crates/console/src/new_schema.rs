@@ -12,10 +12,10 @@ use serde::Deserialize;
 
 use crate::form::{Form, bad, go_to};
 use crate::groups::in_path;
-use crate::page::{Failure, Page, Place, own_form, page};
+use crate::page::{MenuSection, Page, PageError, own_form, page};
 use crate::schemas::{self, COMPARING};
 use crate::values::readable;
-use crate::{Console, Shared};
+use crate::{Console, SharedConsole};
 
 pub(crate) const PATH: &str = "/console/new-schema";
 
@@ -25,7 +25,7 @@ const FORM_BYTES_MAX: usize = 4 << 20;
 const TYPES: [(SchemaType, &str); 3] =
     [(SchemaType::Avro, "Avro"), (SchemaType::Json, "JSON Schema"), (SchemaType::Protobuf, "Protobuf")];
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_new_schema").for_the_served(), begin)
         .add(
@@ -39,14 +39,14 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 
 /// The subject that gets a new version.
 #[derive(Deserialize)]
-struct Begin {
+struct NewSchemaQuery {
     #[serde(default)]
     subject: String,
 }
 
 /// The values in the form.
 #[derive(Debug, Default)]
-struct Draft {
+struct SchemaDraft {
     subject: String,
     kind: SchemaType,
     text: String,
@@ -55,9 +55,9 @@ struct Draft {
 }
 
 /// The result of checking or registering a draft.
-type Outcome = Result<(SubjectSchema, bool), Vec<String>>;
+type DraftOutcome = Result<(SubjectSchema, bool), Vec<String>>;
 
-impl Draft {
+impl SchemaDraft {
     fn of(form: &Form) -> Self {
         // Browsers send CRLF line endings.
         let lines = |name| form.raw(name).unwrap_or_default().replace("\r\n", "\n");
@@ -89,31 +89,31 @@ fn words_of(refusal: &Refusal) -> Vec<String> {
 }
 
 async fn begin(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
-    Query(Begin { subject }): Query<Begin>,
-) -> Result<Page, Failure> {
+    Query(NewSchemaQuery { subject }): Query<NewSchemaQuery>,
+) -> Result<Page, PageError> {
     let known = console.registry.subject(&subject).await.map_err(schemas::unavailable)?;
     let known = known.filter(|subject| schemas::sees(&asker, subject));
     let draft = match known.and_then(|mut subject| subject.versions.pop()) {
-        None => Draft { subject, ..Draft::default() },
+        None => SchemaDraft { subject, ..SchemaDraft::default() },
         Some(latest) => {
             let line = |one: &Reference| format!("{}={}:{}\n", one.name, one.subject, one.version);
             let references = latest.references.iter().map(line).collect();
             let text = readable(latest.text.as_bytes()).1.into_owned();
-            Draft { subject, kind: latest.kind, text, references }
+            SchemaDraft { subject, kind: latest.kind, text, references }
         }
     };
     Ok(Page::new(
         &asker,
-        Place::Schemas,
+        MenuSection::Schemas,
         "New schema",
         html! { h1 { "New schema" } (form_of(&draft, false)) },
     ))
 }
 
-async fn check(State(console): State<Shared>, asker: Asker, form: Form) -> Page {
-    let draft = Draft::of(&form);
+async fn check(State(console): State<SharedConsole>, asker: Asker, form: Form) -> Page {
+    let draft = SchemaDraft::of(&form);
     let outcome = match draft.schema() {
         Ok(new) => {
             let found = console.registry.would_register_for(&asker, &draft.subject, new).await;
@@ -124,8 +124,8 @@ async fn check(State(console): State<Shared>, asker: Asker, form: Form) -> Page 
     told(&console, &asker, &draft, outcome).await
 }
 
-async fn register(State(console): State<Shared>, asker: Asker, form: Form) -> Response {
-    let draft = Draft::of(&form);
+async fn register(State(console): State<SharedConsole>, asker: Asker, form: Form) -> Response {
+    let draft = SchemaDraft::of(&form);
     let (status, recorded, words) = match draft.schema() {
         Ok(new) => match console.registry.register_for(&asker, &draft.subject, new).await {
             Ok((found, is_new)) => {
@@ -148,7 +148,7 @@ async fn register(State(console): State<Shared>, asker: Asker, form: Form) -> Re
 }
 
 /// Renders the form with its outcome.
-async fn told(console: &Console, asker: &Asker, draft: &Draft, outcome: Outcome) -> Page {
+async fn told(console: &Console, asker: &Asker, draft: &SchemaDraft, outcome: DraftOutcome) -> Page {
     let latest = match &outcome {
         Ok((found, true)) => {
             let known = console.registry.subject(&found.subject).await.ok().flatten();
@@ -170,7 +170,7 @@ async fn told(console: &Console, asker: &Asker, draft: &Draft, outcome: Outcome)
         }
         (form_of(draft, asker.may_write && matches!(outcome, Ok((_, true)))))
     };
-    Page::new(asker, Place::Schemas, "New schema", body)
+    Page::new(asker, MenuSection::Schemas, "New schema", body)
 }
 
 fn refusal(words: &[String]) -> Markup {
@@ -184,7 +184,7 @@ fn refusal(words: &[String]) -> Markup {
     }
 }
 
-fn form_of(draft: &Draft, may_register: bool) -> Markup {
+fn form_of(draft: &SchemaDraft, may_register: bool) -> Markup {
     html! {
         form.fields.wide method="post" action="/console/new-schema/check" {
             label { "Subject (orders-value for the values of the topic orders, orders-key for its keys) "

@@ -6,12 +6,12 @@ use chronik_http::axum::extract::State;
 use chronik_status::{ClusterStatus, count, duration};
 use maud::{Markup, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::moves;
-use crate::page::{Page, Place, may_with_cluster};
+use crate::page::{MenuSection, Page, may_with_cluster};
 use crate::values::number;
 
-pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> Page {
     let status = console.node.status();
     let leader = status.metadata.leader;
     // A single node has nowhere to move replicas to.
@@ -58,7 +58,7 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
             }
         }
     };
-    Page::new(&asker, Place::Nodes, "Nodes", body)
+    Page::new(&asker, MenuSection::Nodes, "Nodes", body)
 }
 
 /// Renders the balancing actions.

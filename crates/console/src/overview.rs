@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use chronik_charts::{History as Chart, Series};
+use chronik_charts::{HistoryChart as Chart, Series};
 use chronik_http::Asker;
 use chronik_http::axum::extract::State;
 use chronik_status::{ClusterStatus, Severity, bytes, duration};
 use maud::{Markup, PreEscaped, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::figures::{Figures, SAMPLE_INTERVAL, average_wait_ms, rate};
-use crate::page::{Page, Place};
+use crate::page::{MenuSection, Page};
 use crate::values::number;
 
 const HOUR_SECONDS: f64 = 3600.0;
 
-pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> Page {
     let status = console.node.status();
     let body = html! {
         h1 { "Overview" }
@@ -26,7 +26,7 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
         h2 { "Last hour on node " (status.node_id) }
         div #charts .charts data-refresh="10" { (charts(&console)) }
     };
-    Page::new(&asker, Place::Overview, "Overview", body)
+    Page::new(&asker, MenuSection::Overview, "Overview", body)
 }
 
 /// Renders the problems, worded as in `chronik cluster status`.
@@ -95,7 +95,7 @@ fn bytes_per_second(value: f64) -> String {
     format!("{}/s", bytes(value.round() as u64))
 }
 
-fn charts(console: &Shared) -> Markup {
+fn charts(console: &SharedConsole) -> Markup {
     let history = &console.history;
     let records = history.lines(&[("in", |a, b, s| Some(rate(a.records_in, b.records_in, s)))]);
     let traffic = history.lines(&[

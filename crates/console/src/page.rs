@@ -14,7 +14,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; i
 
 /// The sections of the console, in menu order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum MenuSection {
     Overview,
     Topics,
     Groups,
@@ -24,15 +24,15 @@ pub(crate) enum Place {
     Nodes,
 }
 
-impl Place {
-    const ALL: [(Place, &'static str, &'static str); 7] = [
-        (Place::Overview, "/console", "Overview"),
-        (Place::Topics, "/console/topics", "Topics"),
-        (Place::Groups, "/console/groups", "Groups"),
-        (Place::Transactions, "/console/transactions", "Transactions"),
-        (Place::Schemas, "/console/schemas", "Schemas"),
-        (Place::Access, "/console/access", "Access"),
-        (Place::Nodes, "/console/nodes", "Nodes"),
+impl MenuSection {
+    const ALL: [(MenuSection, &'static str, &'static str); 7] = [
+        (MenuSection::Overview, "/console", "Overview"),
+        (MenuSection::Topics, "/console/topics", "Topics"),
+        (MenuSection::Groups, "/console/groups", "Groups"),
+        (MenuSection::Transactions, "/console/transactions", "Transactions"),
+        (MenuSection::Schemas, "/console/schemas", "Schemas"),
+        (MenuSection::Access, "/console/access", "Access"),
+        (MenuSection::Nodes, "/console/nodes", "Nodes"),
     ];
 }
 
@@ -64,13 +64,13 @@ fn refuse(error: &ApiError, uri: &Uri) -> Response {
 /// A page for the requesting user.
 pub(crate) struct Page {
     pub(crate) title: String,
-    pub(crate) place: Place,
+    pub(crate) place: MenuSection,
     pub(crate) user: Option<String>,
     pub(crate) body: Markup,
 }
 
 impl Page {
-    pub(crate) fn new(asker: &Asker, place: Place, title: impl Into<String>, body: Markup) -> Self {
+    pub(crate) fn new(asker: &Asker, place: MenuSection, title: impl Into<String>, body: Markup) -> Self {
         let name = asker.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
         Self { title: title.into(), place, user, body }
@@ -86,7 +86,7 @@ impl IntoResponse for Page {
                 header {
                     a.home href="/console" { "Chronik" }
                     nav aria-label="Console" {
-                        @for (one, path, name) in Place::ALL {
+                        @for (one, path, name) in MenuSection::ALL {
                             a href=(path) aria-current=[(one == place).then_some("page")] { (name) }
                         }
                     }
@@ -136,27 +136,27 @@ pub(crate) fn command(command: &str) -> Markup {
 }
 
 /// An error that is rendered as a page.
-pub(crate) struct Failure(ApiError);
+pub(crate) struct PageError(ApiError);
 
-impl Failure {
+impl PageError {
     pub(crate) fn message(&self) -> &str {
         &self.0.body().message
     }
 }
 
-impl From<ApiError> for Failure {
+impl From<ApiError> for PageError {
     fn from(error: ApiError) -> Self {
         Self(error)
     }
 }
 
-impl From<ClientError> for Failure {
+impl From<ClientError> for PageError {
     fn from(error: ClientError) -> Self {
         Self(chronik_rest::refusal(error))
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         // The middleware renders this as a page: see `refuse`.
         self.0.into_response()

@@ -7,15 +7,15 @@ use chronik_rest::client_of;
 use chronik_status::bytes;
 use maud::{Markup, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::access::PATH;
 use crate::form::{Form, bad, go_to};
-use crate::page::{Failure, page_form};
+use crate::page::{PageError, page_form};
 
 /// The default entity, for clients without their own quota.
 const ALL: &str = "*";
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes.add(page_form("/console/access/quotas", "console_set_quota"), set)
 }
 
@@ -125,7 +125,7 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
 }
 
 /// Sets a quota, or removes it if the form has no value.
-async fn set(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn set(asker: Asker, form: Form) -> Result<Response, PageError> {
     let name = form.needed("limit")?;
     let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
     client_of(&asker).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;

@@ -15,12 +15,12 @@ use chronik_rest::client_of;
 use chronik_schema_registry::SchemaScope;
 use maud::{Markup, html};
 
-use self::find::{Content, Found, Kept, Wanted};
-use self::places::Places;
-use crate::page::{Failure, Page, Place, may_with_topic, page, page_form};
+use self::find::{PageRecord, RecordContent, RecordQuery, RecordScan};
+use self::places::RecordSelection;
+use crate::page::{MenuSection, Page, PageError, may_with_topic, page, page_form};
 use crate::topic::tabs;
-use crate::values::{Shown, number, readable, signed, time_of};
-use crate::{Console, Shared};
+use crate::values::{DisplayFormat, number, readable, signed, time_of};
+use crate::{Console, SharedConsole};
 
 /// Once a page's records have this many bytes of HTML, further ones get only their summary and a link.
 const PAGE_BYTES_MAX: usize = 4 << 20;
@@ -31,7 +31,7 @@ const DECODED_BYTES_MAX: usize = 8 << 20;
 /// The maximum bytes shown of one decoded key or value.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page("/console/topics/{topic}/records", "console_records").for_the_served(), show)
         .add(
@@ -47,11 +47,11 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 }
 
 async fn show(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
     Path(topic): Path<String>,
-    Query(wanted): Query<Wanted>,
-) -> Result<Page, Failure> {
+    Query(wanted): Query<RecordQuery>,
+) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let partitions = client.topic(&topic, false).await?.partitions.len();
     let mut found = find::find(&client, &topic, &wanted).await?;
@@ -71,11 +71,11 @@ async fn show(
         div #records .records { (rows(&topic, &found.records, may_write)) }
         @if may_write { (write::form(&topic, partitions, draft.as_ref())) }
     };
-    Ok(Page::new(&asker, Place::Topics, format!("Records of {topic}"), body))
+    Ok(Page::new(&asker, MenuSection::Topics, format!("Records of {topic}"), body))
 }
 
 /// Decodes keys and values by the schemas that the principal may read, each to at most `bytes_max` in total.
-async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [Kept], bytes_max: usize) {
+async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [PageRecord], bytes_max: usize) {
     for part in [RecordPart::Key, RecordPart::Value] {
         let bytes = records.iter_mut().map(|record| {
             let content = record.part(part);
@@ -91,7 +91,7 @@ async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [Ke
     }
 }
 
-fn question(topic: &str, wanted: &Wanted, partitions: usize) -> Markup {
+fn question(topic: &str, wanted: &RecordQuery, partitions: usize) -> Markup {
     let choices = [("newest", "newest"), ("oldest", "oldest"), ("offset", "offset"), ("time", "timestamp")];
     let partition = wanted.partition();
     html! {
@@ -109,7 +109,7 @@ fn question(topic: &str, wanted: &Wanted, partitions: usize) -> Markup {
     }
 }
 
-fn summary(found: &Found) -> String {
+fn summary(found: &RecordScan) -> String {
     let records = chronik_status::count(found.records.len() as u64, "record", "records");
     match (found.is_filtered, found.is_complete) {
         (false, _) => records,
@@ -122,7 +122,7 @@ fn summary(found: &Found) -> String {
     }
 }
 
-fn rows(topic: &str, records: &[Kept], may_write: bool) -> Markup {
+fn rows(topic: &str, records: &[PageRecord], may_write: bool) -> Markup {
     let mut page = html! {};
     for record in records {
         let has_room = page.0.len() < PAGE_BYTES_MAX;
@@ -131,8 +131,8 @@ fn rows(topic: &str, records: &[Kept], may_write: bool) -> Markup {
     page
 }
 
-fn row(topic: &str, record: &Kept, may_write: bool, has_room: bool) -> Markup {
-    let place = Places::of([record]);
+fn row(topic: &str, record: &PageRecord, may_write: bool, has_room: bool) -> Markup {
+    let place = RecordSelection::of([record]);
     html! {
         details.record {
             summary {
@@ -157,7 +157,7 @@ fn row(topic: &str, record: &Kept, may_write: bool, has_room: bool) -> Markup {
     }
 }
 
-fn contents(record: &Kept) -> Markup {
+fn contents(record: &PageRecord) -> Markup {
     html! {
         @if let Some(key) = &record.key { (whole("Key", key)) }
         @match &record.value {
@@ -175,37 +175,37 @@ fn contents(record: &Kept) -> Markup {
 }
 
 /// Returns the prefix of a key or value that a page shows.
-fn beginning(content: &Content) -> &[u8] {
+fn beginning(content: &RecordContent) -> &[u8] {
     let Some(meaning) = &content.meaning else { return &content.bytes };
     let end = (0..=SHOWN_BYTES_MAX).rev().find(|end| meaning.json.is_char_boundary(*end));
     meaning.json.get(..end.unwrap_or_default()).unwrap_or_default().as_bytes()
 }
 
-fn key_in_short(record: &Kept) -> Option<String> {
+fn key_in_short(record: &PageRecord) -> Option<String> {
     record.key.as_ref().map(|key| in_line(key, 60))
 }
 
-fn in_short(record: &Kept) -> String {
+fn in_short(record: &PageRecord) -> String {
     record.value.as_ref().map_or("null".to_owned(), |value| in_line(value, 200))
 }
 
 /// Returns the first characters, on one line.
-fn in_line(content: &Content, characters: usize) -> String {
+fn in_line(content: &RecordContent, characters: usize) -> String {
     let bytes = beginning(content);
     let text = match readable(bytes) {
         // Keep the original formatting.
-        (Shown::Json, _) => String::from_utf8_lossy(bytes),
+        (DisplayFormat::Json, _) => String::from_utf8_lossy(bytes),
         (_, text) => text,
     };
     text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(characters).collect()
 }
 
-fn whole(name: &str, content: &Content) -> Markup {
+fn whole(name: &str, content: &RecordContent) -> Markup {
     let bytes = beginning(content);
     let (shown, text) = readable(bytes);
     html! {
         h3 { (name) @if let Some(meaning) = &content.meaning { ", decoded with schema " (meaning.schema_id) } }
-        pre data-kind=(match shown { Shown::Json => "json", Shown::Text => "text", Shown::Bytes => "bytes" }) { (text) }
+        pre data-kind=(match shown { DisplayFormat::Json => "json", DisplayFormat::Text => "text", DisplayFormat::Bytes => "bytes" }) { (text) }
         @if content.bytes.len() < content.size {
             p.hint { "the first " (number(content.bytes.len() as u64)) " of " (number(content.size as u64)) " bytes" }
         } @else if bytes.len() < content.shown().len() {
@@ -221,12 +221,12 @@ mod tests {
 
     use super::*;
 
-    fn kept(value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> Kept {
+    fn kept(value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> PageRecord {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.append(0, None, Some(value), headers).unwrap();
         let bytes = builder.finish().unwrap();
         let records = Batch::parse(&bytes).unwrap().records(usize::MAX).unwrap();
-        Kept::of(0, &records.iter().next().unwrap().unwrap())
+        PageRecord::of(0, &records.iter().next().unwrap().unwrap())
     }
 
     #[test]

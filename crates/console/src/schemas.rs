@@ -10,9 +10,9 @@ use chronik_schema_registry::{Reference, Subject, SubjectVersion};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
-use crate::page::{Failure, Page, Place, may_with_topic, page};
+use crate::page::{MenuSection, Page, PageError, may_with_topic, page};
 use crate::values::{readable, time_of};
-use crate::{Console, Shared, new_schema};
+use crate::{Console, SharedConsole, new_schema};
 
 pub(crate) const PATH: &str = "/console/schemas";
 /// The time limit for computing a page's minimal diffs. Long schemas with nothing in common would take minutes.
@@ -23,7 +23,7 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 /// The overhead charged per version, for its markup.
 const VERSION_BYTES: usize = 512;
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_schemas").for_the_served(), list)
         .add(page("/console/schemas/{subject}", "console_schema").for_the_served(), show)
@@ -43,7 +43,7 @@ pub(crate) fn unavailable(problem: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", problem)
 }
 
-async fn list(State(console): State<Shared>, asker: Asker) -> Result<Page, Failure> {
+async fn list(State(console): State<SharedConsole>, asker: Asker) -> Result<Page, PageError> {
     let subjects = console.registry.subjects().await.map_err(unavailable)?;
     let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&asker, subject)).collect();
     let body = html! {
@@ -76,14 +76,14 @@ async fn list(State(console): State<Shared>, asker: Asker) -> Result<Page, Failu
             }
         }
     };
-    Ok(Page::new(&asker, Place::Schemas, "Schemas", body))
+    Ok(Page::new(&asker, MenuSection::Schemas, "Schemas", body))
 }
 
 async fn show(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
     Path(name): Path<String>,
-) -> Result<Page, Failure> {
+) -> Result<Page, PageError> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
     let subject = subject.filter(|subject| sees(&asker, subject)).ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
@@ -116,7 +116,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&asker, Place::Schemas, name, body))
+    Ok(Page::new(&asker, MenuSection::Schemas, name, body))
 }
 
 /// Returns how many of the newest versions a page shows: at least two, if available.

@@ -2,29 +2,29 @@
 
 use chronik_http::axum::http::{HeaderValue, header};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Query, Routes, SignIn};
+use chronik_http::{ApiError, Query, Routes, SessionHandle};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, go_to};
 use crate::page::{own_form, page, whole};
 
 /// The page to return to after login.
 #[derive(Deserialize)]
-struct Next {
+struct LoginQuery {
     #[serde(default)]
     next: String,
 }
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page("/console/sign-in", "console_sign_in_page").for_everybody(), show)
         .add(own_form("/console/sign-in", "console_sign_in").for_everybody(), sign_in)
         .add(own_form("/console/sign-out", "console_sign_out").for_everybody(), sign_out)
 }
 
-async fn show(Query(Next { next }): Query<Next>) -> Response {
+async fn show(Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
     whole("Sign in", &sign_in_form(&next, None))
 }
 
@@ -43,7 +43,7 @@ fn sign_in_form(next: &str, refusal: Option<&ApiError>) -> Markup {
     }
 }
 
-async fn sign_in(door: SignIn, form: Form) -> Response {
+async fn sign_in(door: SessionHandle, form: Form) -> Response {
     let next = form.text("next").unwrap_or_default().to_owned();
     let (user, password) = (form.text("user").unwrap_or_default(), form.raw("password").unwrap_or_default());
     match door.sign_in(user, password).await {
@@ -56,7 +56,7 @@ async fn sign_in(door: SignIn, form: Form) -> Response {
     }
 }
 
-async fn sign_out(door: SignIn) -> Response {
+async fn sign_out(door: SessionHandle) -> Response {
     let response = go_to("/console/sign-in");
     match door.sign_out() {
         Some(cookie) => with_cookie(response, cookie),

@@ -12,14 +12,14 @@ use chronik_rest::client_of;
 use chronik_status::bytes;
 use maud::{Markup, html};
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::moves;
-use crate::page::{Failure, Page, Place, may_with_cluster, may_with_topic, page, page_form};
-use crate::paging::Part;
+use crate::page::{MenuSection, Page, PageError, may_with_cluster, may_with_topic, page, page_form};
+use crate::paging::Pagination;
 use crate::values::signed;
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page("/console/topics/{topic}", "console_topic").for_the_served(), show)
         .add(page_form("/console/topics/{topic}/settings", "console_alter_topic"), alter)
@@ -41,7 +41,11 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
     }
 }
 
-async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>) -> Result<Page, Failure> {
+async fn show(
+    asker: Asker,
+    Path(topic): Path<String>,
+    Query(part): Query<Pagination>,
+) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
     let found = metadata.topics.first().ok_or_else(|| bad(format!("no metadata for topic {topic}")))?;
@@ -92,7 +96,7 @@ async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>)
         (changes(&asker, &topic, partitions.len(), !found.is_internal && is_deleted_from(&configs)))
         @if may_with_cluster(&asker, Right::Alter) && metadata.brokers.len() > 1 { (move_form(&topic, &metadata.brokers)) }
     };
-    Ok(Page::new(&asker, Place::Topics, topic, body))
+    Ok(Page::new(&asker, MenuSection::Topics, topic, body))
 }
 
 /// Formats the size of the largest replica. All replicas hold the same records.
@@ -247,7 +251,7 @@ fn literal(name: &str) -> String {
     name.replace('.', "\\.")
 }
 
-async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
+async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let client = client_of(&asker);
     match form.text("value") {
@@ -257,7 +261,7 @@ async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Re
     Ok(go_to(&format!("/console/topics/{topic}")))
 }
 
-async fn add_partitions(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
+async fn add_partitions(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     let count = form.number("count")?.ok_or_else(|| bad("count is required".to_owned()))?;
     client_of(&asker).add_partitions(&topic, count).await?;
     Ok(go_to(&format!("/console/topics/{topic}")))
@@ -271,7 +275,7 @@ fn check_name(form: &Form, topic: &str) -> Result<(), ApiError> {
     Err(bad(format!("the name entered does not match {topic:?}: nothing was deleted")))
 }
 
-async fn empty(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
+async fn empty(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
     match client_of(&asker).empty_topic(&topic).await?.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
@@ -279,7 +283,7 @@ async fn empty(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Re
     }
 }
 
-async fn delete(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
+async fn delete(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
     for (_, outcome) in client_of(&asker).delete_topics(&[topic]).await? {
         outcome?;

@@ -10,15 +10,15 @@ use chronik_status::TopicSummary;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{Failure, Page, Place, may_with_cluster, page, page_form};
-use crate::paging::Part;
+use crate::page::{MenuSection, Page, PageError, may_with_cluster, page, page_form};
+use crate::paging::Pagination;
 use crate::values::number;
 
 const PATH: &str = "/console/topics";
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_topics").for_the_served(), list)
         .add(page_form(PATH, "console_create_topic"), create)
@@ -26,7 +26,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 
 /// The query of the topic list.
 #[derive(Deserialize)]
-struct Wanted {
+struct TopicListQuery {
     /// Text that the topic name must contain.
     #[serde(default)]
     find: String,
@@ -34,7 +34,11 @@ struct Wanted {
     from: usize,
 }
 
-async fn list(State(console): State<Shared>, asker: Asker, Query(wanted): Query<Wanted>) -> Page {
+async fn list(
+    State(console): State<SharedConsole>,
+    asker: Asker,
+    Query(wanted): Query<TopicListQuery>,
+) -> Page {
     let find = wanted.find.trim().to_lowercase();
     // Use the node's own view: a Metadata request would return every partition of every topic.
     let sees = |name: &str| asker.rights.sees(Right::Describe, ResourceKind::Topic, name);
@@ -44,7 +48,7 @@ async fn list(State(console): State<Shared>, asker: Asker, Query(wanted): Query<
     // The topics are already sorted by name.
     topics.sort_by_key(|topic| topic.is_internal);
     let query: String = form_urlencoded::byte_serialize(find.as_bytes()).collect();
-    let part = Part { from: wanted.from };
+    let part = Pagination { from: wanted.from };
     let body = html! {
         h1 { "Topics" }
         nav #favourites aria-label="Favourites" hidden {}
@@ -60,7 +64,7 @@ async fn list(State(console): State<Shared>, asker: Asker, Query(wanted): Query<
             @else { (table_of(part.of(&topics))) (part.links(&format!("find={query}&"), topics.len())) }
         }
     };
-    Page::new(&asker, Place::Topics, "Topics", body)
+    Page::new(&asker, MenuSection::Topics, "Topics", body)
 }
 
 fn table_of(topics: &[TopicSummary]) -> Markup {
@@ -111,7 +115,7 @@ fn new_topic() -> Markup {
     }
 }
 
-async fn create(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn create(asker: Asker, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let topic = NewTopic {
         name: name.clone(),

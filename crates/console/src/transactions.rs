@@ -8,22 +8,22 @@ use chronik_rest::client_of;
 use chronik_status::duration;
 use maud::html;
 
-use crate::Shared;
+use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{Failure, Page, Place, page, page_form};
+use crate::page::{MenuSection, Page, PageError, page, page_form};
 
 const PATH: &str = "/console/transactions";
 
 /// The maximum number of open transactions to describe; there are rarely more than a few.
 const DESCRIBED_MAX: usize = 100;
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_transactions").for_the_served(), list)
         .add(page_form("/console/transactions/abort", "console_abort_transaction"), abort)
 }
 
-async fn list(asker: Asker) -> Result<Page, Failure> {
+async fn list(asker: Asker) -> Result<Page, PageError> {
     let client = client_of(&asker);
     let found = client.transactions(false, None).await?;
     let is_open = |one: &&TransactionSummary| !one.state.starts_with("Complete") && one.state != "Empty";
@@ -91,10 +91,10 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
             }
         }
     };
-    Ok(Page::new(&asker, Place::Transactions, "Transactions", body))
+    Ok(Page::new(&asker, MenuSection::Transactions, "Transactions", body))
 }
 
-async fn abort(asker: Asker, form: Form) -> Result<Response, Failure> {
+async fn abort(asker: Asker, form: Form) -> Result<Response, PageError> {
     client_of(&asker).abort_transaction(form.needed("id")?).await?;
     Ok(go_to(PATH))
 }

@@ -65,7 +65,7 @@ pub(crate) fn now_ms() -> i64 {
 
 /// How a key or value is displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shown {
+pub(crate) enum DisplayFormat {
     Json,
     Text,
     Bytes,
@@ -89,7 +89,7 @@ pub(crate) fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Formats bytes for display: JSON is pretty-printed, text is unchanged, and anything else becomes hexadecimal.
-pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
+pub(crate) fn readable(bytes: &[u8]) -> (DisplayFormat, Cow<'_, str>) {
     let is_plain = |text: &&str| !text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
     let Some(text) = std::str::from_utf8(bytes).ok().filter(is_plain) else {
         let mut hex = String::with_capacity(bytes.len().min(HEX_BYTES_MAX) * 3);
@@ -99,14 +99,14 @@ pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
         if bytes.len() > HEX_BYTES_MAX {
             hex.push_str(&format!("… {} bytes in total", bytes.len()));
         }
-        return (Shown::Bytes, Cow::Owned(hex));
+        return (DisplayFormat::Bytes, Cow::Owned(hex));
     };
     let is_structured = text.trim_start().starts_with(['{', '[']);
     // Only the layout changes: numbers keep every digit.
     if !is_structured || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
-        return (Shown::Text, Cow::Borrowed(text));
+        return (DisplayFormat::Text, Cow::Borrowed(text));
     }
-    (Shown::Json, lay_out(text).map_or(Cow::Borrowed(text), Cow::Owned))
+    (DisplayFormat::Json, lay_out(text).map_or(Cow::Borrowed(text), Cow::Owned))
 }
 
 /// Pretty-prints valid JSON, one member or element per line. Returns `None` if the result would be too long.
@@ -167,16 +167,16 @@ mod tests {
     #[test]
     fn json_is_laid_out_and_keeps_its_digits() {
         let (shown, text) = readable(br#"{"a":[1,2.50,{}],"b\"":"x:{,","c":12345678901234567890123}"#);
-        assert_eq!(shown, Shown::Json);
+        assert_eq!(shown, DisplayFormat::Json);
         let expected = "{\n  \"a\": [\n    1,\n    2.50,\n    {}\n  ],\n  \"b\\\"\": \"x:{,\",\n  \"c\": 12345678901234567890123\n}";
         assert_eq!(text, expected);
     }
 
     #[test]
     fn other_values_stay_as_they_are() {
-        assert_eq!(readable(b"plain {").0, Shown::Text);
-        assert_eq!(readable(b"{broken"), (Shown::Text, Cow::Borrowed("{broken")));
-        assert_eq!(readable(b"\x00\x01\xff"), (Shown::Bytes, Cow::Borrowed("00 01 ff ")));
+        assert_eq!(readable(b"plain {").0, DisplayFormat::Text);
+        assert_eq!(readable(b"{broken"), (DisplayFormat::Text, Cow::Borrowed("{broken")));
+        assert_eq!(readable(b"\x00\x01\xff"), (DisplayFormat::Bytes, Cow::Borrowed("00 01 ff ")));
         assert_eq!((number(1_234), signed(-1_234)), ("1,234".to_owned(), "-1,234".to_owned()));
     }
 
@@ -184,6 +184,6 @@ mod tests {
     fn deeply_nested_json_is_not_indented() {
         let nested = "[".repeat(6_000) + &"]".repeat(6_000);
         let (shown, text) = readable(nested.as_bytes());
-        assert_eq!((shown, text.len()), (Shown::Json, nested.len()));
+        assert_eq!((shown, text.len()), (DisplayFormat::Json, nested.len()));
     }
 }

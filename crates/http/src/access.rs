@@ -34,7 +34,7 @@ type AuthenticationHook = dyn Fn(&Arc<Principal>) -> Result<(), ApiError> + Send
 
 /// The permission that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum AccessRequirement {
     /// None: the operation is public.
     Nothing,
     /// Authentication only. The handler does the authorization.

@@ -7,7 +7,7 @@ use axum::response::Response;
 use chronik_access::Principal;
 
 use crate::access::Caller;
-use crate::door::Rule;
+use crate::door::OperationPolicy;
 
 /// A state-changing request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum What {
     OnTheWay(String),
 }
 
-impl Rule {
+impl OperationPolicy {
     /// Records a request for this operation, if the operation changes state.
     pub(crate) fn record(
         &self,

@@ -17,7 +17,7 @@ pub struct Origins {
 }
 
 /// The result of the CORS check.
-pub(crate) enum Verdict {
+pub(crate) enum CorsDecision {
     /// Serve the request. If an origin is given, it may read the response.
     Serve(Option<HeaderValue>),
     /// Send this response without calling the handler.
@@ -36,22 +36,22 @@ impl Origins {
     }
 
     /// Checks the request's origin, if it has one.
-    pub(crate) fn judge(&self, request: &Request) -> Verdict {
-        let Some(origin) = request.headers().get(header::ORIGIN) else { return Verdict::Serve(None) };
+    pub(crate) fn judge(&self, request: &Request) -> CorsDecision {
+        let Some(origin) = request.headers().get(header::ORIGIN) else { return CorsDecision::Serve(None) };
         let asked = request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD);
         let is_preflight = request.method() == Method::OPTIONS && asked.is_some();
         if self.allows(origin) {
             return if is_preflight {
-                Verdict::Answer(preflight(origin.clone()))
+                CorsDecision::Answer(preflight(origin.clone()))
             } else {
-                Verdict::Serve(Some(origin.clone()))
+                CorsDecision::Serve(Some(origin.clone()))
             };
         }
         // Without the allow-origin header, the browser hides the response from the page. That suffices for read-only
         // requests.
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
         if only_reads || is_own(request, origin) {
-            return Verdict::Serve(None);
+            return CorsDecision::Serve(None);
         }
         let message = format!(
             "cross-origin requests from {} are not allowed",
@@ -59,7 +59,7 @@ impl Origins {
         );
         let refusal = ApiError::new(StatusCode::FORBIDDEN, "origin_refused", message)
             .hint("start the node with that origin in http.cors.origins");
-        Verdict::Answer(refusal.into_response())
+        CorsDecision::Answer(refusal.into_response())
     }
 
     fn allows(&self, origin: &HeaderValue) -> bool {

@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
 use crate::error::{ErrorBody, NumberedError};
-use crate::operation::{Content, JSON, Operation, SchemaOf};
+use crate::operation::{BodySpec, JSON, Operation, SchemaOf};
 
 /// A group of related operations.
 pub(crate) struct Tag {
@@ -111,7 +111,7 @@ fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
             content.insert(media_type.to_owned(), json!({ "schema": schema }));
         }
     };
-    for (status, Content { media_type, about, schema: of }) in &operation.answers {
+    for (status, BodySpec { media_type, about, schema: of }) in &operation.answers {
         add(*status, about, media_type, schema(*of, generator));
     }
     let error: SchemaOf = match operation.numbers_errors {

@@ -13,9 +13,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use chronik_access::Wanted;
 
-use crate::access::{Caller, Guard, Need, OnAuthenticated, Writes};
+use crate::access::{AccessRequirement, Caller, Guard, OnAuthenticated, Writes};
 use crate::changes::{Recorder, What};
-use crate::cors::{self, Origins, Verdict};
+use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;
 use crate::operation::Operation;
@@ -62,8 +62,8 @@ impl Default for Options {
 pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request, next: Next) -> Response {
     let (mut response, origin) = match admit(&options, &request) {
         Err(refusal) => (refusal.into_response(), None),
-        Ok(Verdict::Answer(response)) => (response, None),
-        Ok(Verdict::Serve(origin)) => (unpanicking(next.run(request)).await, origin),
+        Ok(CorsDecision::Answer(response)) => (response, None),
+        Ok(CorsDecision::Serve(origin)) => (unpanicking(next.run(request)).await, origin),
     };
     let headers = response.headers_mut();
     if let Some(origin) = origin {
@@ -74,7 +74,7 @@ pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request,
     response
 }
 
-fn admit(options: &Options, request: &Request) -> Result<Verdict, ApiError> {
+fn admit(options: &Options, request: &Request) -> Result<CorsDecision, ApiError> {
     let length = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
     if length > URL_BYTES_MAX {
         let message =
@@ -104,12 +104,12 @@ pub(crate) fn failed() -> ApiError {
 }
 
 /// The policy of one operation.
-pub(crate) struct Rule {
+pub(crate) struct OperationPolicy {
     pub(crate) operation: Operation,
     pub(crate) options: Arc<Options>,
 }
 
-impl Rule {
+impl OperationPolicy {
     /// Returns the body limit, in bytes.
     pub(crate) fn body_bytes_max(&self) -> usize {
         self.operation.body_bytes_max.unwrap_or(self.options.body_bytes_max)
@@ -117,7 +117,11 @@ impl Rule {
 }
 
 /// Enforces the operation's policy and timeout, and renders errors in its format.
-pub(crate) async fn serve(State(rule): State<Arc<Rule>>, request: Request, next: Next) -> Response {
+pub(crate) async fn serve(
+    State(rule): State<Arc<OperationPolicy>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let Some(refuse) = rule.operation.refuse else { return let_in(rule, request, next).await };
     let uri = request.uri().clone();
     let response = let_in(rule, request, next).await;
@@ -127,7 +131,7 @@ pub(crate) async fn serve(State(rule): State<Arc<Rule>>, request: Request, next:
     }
 }
 
-async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
+async fn let_in(rule: Arc<OperationPolicy>, mut request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let caller = request.extensions().get::<Caller>().cloned();
     if let Some(guard) = &rule.options.guard {
@@ -182,7 +186,7 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
 }
 
 /// Passes an admitted request to its handler, within the operation's limits.
-async fn answer(rule: &Rule, request: Request, next: Next) -> Response {
+async fn answer(rule: &OperationPolicy, request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let limit = rule.body_bytes_max();
     let length =
@@ -213,14 +217,14 @@ async fn answer(rule: &Rule, request: Request, next: Next) -> Response {
 }
 
 /// Returns the permission that a request requires, or `None` if it is public.
-async fn wanted(need: Need, request: &mut Request) -> Option<Wanted> {
+async fn wanted(need: AccessRequirement, request: &mut Request) -> Option<Wanted> {
     let parameter = match need {
-        Need::Nothing => return None,
-        Need::Entry => return Some(Wanted::Entry),
-        Need::SeeCluster => return Some(Wanted::SeeCluster),
-        Need::ChangeCluster => return Some(Wanted::ChangeCluster),
-        Need::ReadAll => return Some(Wanted::ReadAllTopics),
-        Need::ReadNamed(parameter) => parameter,
+        AccessRequirement::Nothing => return None,
+        AccessRequirement::Entry => return Some(Wanted::Entry),
+        AccessRequirement::SeeCluster => return Some(Wanted::SeeCluster),
+        AccessRequirement::ChangeCluster => return Some(Wanted::ChangeCluster),
+        AccessRequirement::ReadAll => return Some(Wanted::ReadAllTopics),
+        AccessRequirement::ReadNamed(parameter) => parameter,
     };
     let parameters = request.extract_parts::<RawPathParams>().await.ok();
     let value = parameters.and_then(|parameters| {

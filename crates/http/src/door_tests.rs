@@ -63,7 +63,7 @@ fn router_of(options: Options) -> Router {
     let mut router = Router::new();
     for route in routes().routes {
         let path = route.operation.path;
-        let rule = Arc::new(Rule { operation: route.operation, options: options.clone() });
+        let rule = Arc::new(OperationPolicy { operation: route.operation, options: options.clone() });
         let limit = DefaultBodyLimit::max(rule.body_bytes_max());
         router = router.route(path, route.handler.layer(limit).layer(from_fn_with_state(rule, door::serve)));
     }

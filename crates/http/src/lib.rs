@@ -59,7 +59,7 @@ pub use asker::{Asker, Rights};
 pub use changes::{Changed, Recorder, What};
 pub use cors::Origins;
 use document::{Document, Tag};
-use door::Rule;
+use door::OperationPolicy;
 pub use door::{Options, URL_BYTES_MAX};
 pub use error::{ApiError, ErrorBody, NumberedError};
 pub use exact::{Exact, has_too_many_values};
@@ -70,14 +70,14 @@ pub use limiter::{InProgress, ReadQuota};
 pub use node::NodeStatus;
 pub use operation::Operation;
 pub use routes::Routes;
-pub use sign_in::{Credentials, SignIn};
+pub use sign_in::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
 
 /// The client id of HTTP requests, for quotas and logs.
 pub const CLIENT_ID: &str = "chronik-http";
 
 #[derive(Clone, Serialize, JsonSchema)]
-struct Index {
+struct RouteIndex {
     name: &'static str,
     version: &'static str,
     /// The method and path of each route.
@@ -111,7 +111,7 @@ pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) 
     for part in parts {
         for route in part.routes {
             let path = route.operation.path;
-            let rule = Arc::new(Rule { operation: route.operation, options: options.clone() });
+            let rule = Arc::new(OperationPolicy { operation: route.operation, options: options.clone() });
             let limit = DefaultBodyLimit::max(rule.body_bytes_max());
             let handler = route.handler.layer(limit).layer(from_fn_with_state(rule, door::serve));
             for prefix in part.prefixes.iter().chain([&""]) {
@@ -128,10 +128,10 @@ pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) 
 }
 
 impl Description {
-    fn index(&self) -> Index {
+    fn index(&self) -> RouteIndex {
         let operations = self.tags.iter().flat_map(|tag| &tag.operations);
         let routes = operations.map(|one| format!("{} {}", one.method, one.path)).collect();
-        Index { name: "chronik", version: env!("CARGO_PKG_VERSION"), routes }
+        RouteIndex { name: "chronik", version: env!("CARGO_PKG_VERSION"), routes }
     }
 
     fn document(&self) -> bytes::Bytes {
@@ -142,7 +142,9 @@ impl Description {
 fn description_routes() -> Routes<Arc<Description>> {
     Routes::new("description", "API description")
         .add(
-            Operation::get("/", "index", "Lists the routes").for_everybody().answers::<Index>("All routes"),
+            Operation::get("/", "index", "Lists the routes")
+                .for_everybody()
+                .answers::<RouteIndex>("All routes"),
             index,
         )
         .add(

@@ -14,7 +14,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
-use crate::access::Need;
+use crate::access::AccessRequirement;
 use crate::asker::Asker;
 use crate::error::ApiError;
 use crate::slots::{NoSlot, Slot};
@@ -46,9 +46,16 @@ impl<S: Send + Sync> FromRequestParts<S> for InProgress {
 }
 
 /// Applies the limits to a request for an operation with this `need`.
-pub(crate) async fn serve(State(need): State<Need>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn serve(
+    State(need): State<AccessRequirement>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     // The cluster's status and its administration stay available to a principal at its limit.
-    let is_limited = matches!(need, Need::Entry | Need::ReadNamed(_) | Need::ReadAll);
+    let is_limited = matches!(
+        need,
+        AccessRequirement::Entry | AccessRequirement::ReadNamed(_) | AccessRequirement::ReadAll
+    );
     let asker = request.extensions().get::<Asker>().filter(|_| is_limited).cloned();
     let Some(asker) = asker else { return next.run(request).await };
     let slot = match asker.rights.request_slot() {
@@ -62,7 +69,7 @@ pub(crate) async fn serve(State(need): State<Need>, mut request: Request, next: 
         }
     };
     request.extensions_mut().insert(InProgress { _slot: Some(slot.clone()) });
-    if need == Need::Entry {
+    if need == AccessRequirement::Entry {
         return next.run(request).await;
     }
     // Throttling ends well before the time limit, which would discard a response that was already charged.

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use chronik_metrics::to_prometheus;
 
 use crate::error::ApiError;
-use crate::node::{Node, on_own_thread};
+use crate::node::{SharedNodeStatus, on_own_thread};
 
 /// OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -14,7 +14,10 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 /// Prometheus' text format.
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(crate) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Result<Response, ApiError> {
+pub(crate) async fn metrics(
+    State(node): State<SharedNodeStatus>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let open = wants_open_metrics(accepted);
     let text = on_own_thread(node, move |node| {

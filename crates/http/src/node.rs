@@ -54,7 +54,7 @@ pub trait NodeStatus: Send + Sync + 'static {
 }
 
 /// The handlers' reference to the node.
-pub(crate) type Node = Arc<dyn NodeStatus>;
+pub(crate) type SharedNodeStatus = Arc<dyn NodeStatus>;
 
 #[derive(Serialize, JsonSchema)]
 struct Health {
@@ -82,7 +82,7 @@ struct StopQuery {
 }
 
 /// Returns the health and metrics routes.
-pub(crate) fn observability(node: Node) -> Routes {
+pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
     Routes::new("observability", "Health and metrics")
         .add(
             Operation::get("/health/live", "health_live", "Liveness check")
@@ -122,7 +122,7 @@ pub(crate) fn observability(node: Node) -> Routes {
 }
 
 /// Returns the cluster status and administration routes.
-pub(crate) fn cluster(node: Node) -> Routes {
+pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
     Routes::new("cluster", "Cluster status and administration")
         .add(
             Operation::get("/v1/cluster/status", "cluster_status", "Returns the node's view of the cluster")
@@ -178,7 +178,7 @@ pub(crate) fn cluster(node: Node) -> Routes {
 
 /// Runs work that may take milliseconds on a blocking thread, so that it does not delay other requests.
 pub(crate) async fn on_own_thread<T: Send + 'static>(
-    node: Node,
+    node: SharedNodeStatus,
     work: impl FnOnce(&dyn NodeStatus) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     tokio::task::spawn_blocking(move || work(&*node)).await.map_err(|_| failed())
@@ -188,7 +188,7 @@ async fn live() -> Json<Health> {
     Json(Health { status: "live", reason: None })
 }
 
-async fn ready(State(node): State<Node>) -> Response {
+async fn ready(State(node): State<SharedNodeStatus>) -> Response {
     match node.not_ready() {
         None => Json(Health { status: "ready", reason: None }).into_response(),
         Some(reason) => {
@@ -198,7 +198,7 @@ async fn ready(State(node): State<Node>) -> Response {
     }
 }
 
-async fn in_sync(State(node): State<Node>) -> (StatusCode, Json<Health>) {
+async fn in_sync(State(node): State<SharedNodeStatus>) -> (StatusCode, Json<Health>) {
     match node.not_in_sync().await {
         None => (StatusCode::OK, Json(Health { status: "in sync", reason: None })),
         reason => (StatusCode::SERVICE_UNAVAILABLE, Json(Health { status: "not in sync", reason })),
@@ -206,7 +206,7 @@ async fn in_sync(State(node): State<Node>) -> (StatusCode, Json<Health>) {
 }
 
 async fn safe_to_stop(
-    State(node): State<Node>,
+    State(node): State<SharedNodeStatus>,
     Query(query): Query<StopQuery>,
 ) -> Result<Json<StopCheck>, ApiError> {
     let check = node.check_stop(query.node).await;
@@ -218,21 +218,24 @@ async fn safe_to_stop(
     Err(ApiError::new(StatusCode::CONFLICT, "not_safe_to_stop", check.reasons.join("; ")).hint(hint))
 }
 
-async fn status(State(node): State<Node>) -> Result<Json<ClusterStatus>, ApiError> {
+async fn status(State(node): State<SharedNodeStatus>) -> Result<Json<ClusterStatus>, ApiError> {
     on_own_thread(node, |node| node.cluster_status()).await.map(Json)
 }
 
-async fn lag(State(node): State<Node>, Query(query): Query<LagQuery>) -> Result<Json<LagReport>, ApiError> {
+async fn lag(
+    State(node): State<SharedNodeStatus>,
+    Query(query): Query<LagQuery>,
+) -> Result<Json<LagReport>, ApiError> {
     let limit = query.limit.unwrap_or(PARTITIONS_DEFAULT).min(LIMIT_MAX);
     on_own_thread(node, move |node| node.lag(query.topic.as_deref(), query.all, limit)).await.map(Json)
 }
 
-async fn balance(State(node): State<Node>) -> Result<Json<BalanceReport>, ApiError> {
+async fn balance(State(node): State<SharedNodeStatus>) -> Result<Json<BalanceReport>, ApiError> {
     on_own_thread(node, |node| node.balance()).await.map(Json)
 }
 
 async fn promote(
-    State(node): State<Node>,
+    State(node): State<SharedNodeStatus>,
     Json(request): Json<PromoteRequest>,
 ) -> Result<(Extension<What>, Json<PromoteAnswer>), ApiError> {
     let answer = node.promote(request).await.map_err(|refusal| {

@@ -6,7 +6,7 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use crate::access::Need;
+use crate::access::AccessRequirement;
 use crate::error::{ApiError, numbered};
 
 /// The media type of most bodies.
@@ -35,7 +35,7 @@ pub(crate) struct Parameter {
 
 /// A request or response body.
 #[derive(Clone, Debug)]
-pub(crate) struct Content {
+pub(crate) struct BodySpec {
     pub(crate) media_type: &'static str,
     pub(crate) about: &'static str,
     pub(crate) schema: SchemaOf,
@@ -49,13 +49,13 @@ pub struct Operation {
     pub(crate) id: &'static str,
     pub(crate) about: &'static str,
     pub(crate) parameters: Vec<Parameter>,
-    pub(crate) bodies: Vec<Content>,
+    pub(crate) bodies: Vec<BodySpec>,
     /// The request body may be omitted.
     pub(crate) body_is_optional: bool,
-    pub(crate) answers: Vec<(u16, Content)>,
+    pub(crate) answers: Vec<(u16, BodySpec)>,
     /// Responses without a body.
     pub(crate) empty_answers: Vec<(u16, &'static str)>,
-    pub(crate) refusals: Vec<(u16, Option<Content>, &'static str)>,
+    pub(crate) refusals: Vec<(u16, Option<BodySpec>, &'static str)>,
     pub(crate) writes: bool,
     /// Whether the operation is omitted from the API description.
     pub(crate) is_for_people: bool,
@@ -67,7 +67,7 @@ pub struct Operation {
     pub(crate) is_data: bool,
     /// The operation's errors have numeric codes: see [`NumberedError`](crate::NumberedError).
     pub(crate) numbers_errors: bool,
-    pub(crate) need: Need,
+    pub(crate) need: AccessRequirement,
     pub(crate) body_bytes_max: Option<usize>,
     pub(crate) time_limit: Option<Duration>,
 }
@@ -103,7 +103,7 @@ impl Operation {
             is_recorded_elsewhere: false,
             is_data: false,
             numbers_errors: false,
-            need: Need::SeeCluster,
+            need: AccessRequirement::SeeCluster,
             body_bytes_max: None,
             time_limit: None,
         }
@@ -154,7 +154,7 @@ impl Operation {
     /// Declares a request body of this media type.
     #[must_use]
     pub fn body_as<T: JsonSchema>(mut self, media_type: &'static str, about: &'static str) -> Self {
-        self.bodies.push(Content { media_type, about, schema: schema_of::<T> });
+        self.bodies.push(BodySpec { media_type, about, schema: schema_of::<T> });
         self
     }
 
@@ -185,7 +185,7 @@ impl Operation {
         media_type: &'static str,
         about: &'static str,
     ) -> Self {
-        self.answers.push((status, Content { media_type, about, schema: schema_of::<T> }));
+        self.answers.push((status, BodySpec { media_type, about, schema: schema_of::<T> }));
         self
     }
 
@@ -207,7 +207,7 @@ impl Operation {
     /// Declares an error status with JSON in a different format, for clients that expect it.
     #[must_use]
     pub fn refuses_as<T: JsonSchema>(mut self, status: u16, about: &'static str) -> Self {
-        let content = Content { media_type: JSON, about, schema: schema_of::<T> };
+        let content = BodySpec { media_type: JSON, about, schema: schema_of::<T> };
         self.refusals.push((status, Some(content), about));
         self
     }
@@ -216,7 +216,7 @@ impl Operation {
     #[must_use]
     pub fn writes(mut self) -> Self {
         self.writes = true;
-        self.need = Need::ChangeCluster;
+        self.need = AccessRequirement::ChangeCluster;
         self
     }
 
@@ -224,21 +224,21 @@ impl Operation {
     /// calls the cluster on the principal's behalf.
     #[must_use]
     pub fn for_the_served(self) -> Self {
-        Self { need: Need::Entry, ..self }
+        Self { need: AccessRequirement::Entry, ..self }
     }
 
     /// Marks the operation as changing state only through cluster requests on the principal's behalf. The cluster
     /// authorizes and audits those.
     #[must_use]
     pub fn writes_in_their_name(self) -> Self {
-        Self { writes: true, is_recorded_elsewhere: true, need: Need::Entry, ..self }
+        Self { writes: true, is_recorded_elsewhere: true, need: AccessRequirement::Entry, ..self }
     }
 
     /// Marks the operation as a data write, like a producer's, which its handler authorizes with the
     /// [`Asker`](crate::Asker). Every listener serves it, and only `http.writes = off` rejects it.
     #[must_use]
     pub fn writes_data(self) -> Self {
-        Self { writes: true, is_data: true, need: Need::Entry, ..self }
+        Self { writes: true, is_data: true, need: AccessRequirement::Entry, ..self }
     }
 
     /// Skips auditing here, because the cluster audits the change, or it needs none (produced records).
@@ -256,26 +256,26 @@ impl Operation {
     /// Requires permission to describe the cluster. This is the default.
     #[must_use]
     pub fn sees_cluster(self) -> Self {
-        Self { need: Need::SeeCluster, ..self }
+        Self { need: AccessRequirement::SeeCluster, ..self }
     }
 
     /// Makes the operation public: no authentication is required.
     #[must_use]
     pub fn for_everybody(self) -> Self {
-        Self { need: Need::Nothing, ..self }
+        Self { need: AccessRequirement::Nothing, ..self }
     }
 
     /// Requires permission to read the topics in this path parameter, a comma-separated list. A `*` in a name requires
     /// all topics.
     #[must_use]
     pub fn reads(self, parameter: &'static str) -> Self {
-        Self { need: Need::ReadNamed(parameter), ..self }
+        Self { need: AccessRequirement::ReadNamed(parameter), ..self }
     }
 
     /// Requires permission to read all topics.
     #[must_use]
     pub fn reads_all(self) -> Self {
-        Self { need: Need::ReadAll, ..self }
+        Self { need: AccessRequirement::ReadAll, ..self }
     }
 
     /// Overrides the body limit of [`Options::body_bytes_max`](crate::Options), in bytes.

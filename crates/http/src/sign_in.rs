@@ -46,14 +46,14 @@ fn cookie_name(uri: &Uri, headers: &HeaderMap) -> String {
 }
 
 /// Lets a handler start and end sessions.
-pub struct SignIn {
+pub struct SessionHandle {
     guard: Arc<dyn Guard>,
     caller: Option<Caller>,
     cookie: String,
     session: Option<String>,
 }
 
-impl SignIn {
+impl SessionHandle {
     /// Authenticates a user, and returns the header that sets the session cookie.
     ///
     /// # Errors
@@ -81,7 +81,7 @@ impl SignIn {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for SignIn {
+impl<S: Send + Sync> FromRequestParts<S> for SessionHandle {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {

@@ -13,17 +13,17 @@ const CONCURRENT_READS: usize = 8;
 /// The slots of one resource that are taken, in total and by principal.
 #[derive(Default)]
 pub struct Slots {
-    taken: Mutex<Taken>,
+    taken: Mutex<SlotUsage>,
 }
 
 #[derive(Default)]
-struct Taken {
+struct SlotUsage {
     total: usize,
     /// Only principals that hold a slot.
-    by_principal: HashMap<Arc<Principal>, Share>,
+    by_principal: HashMap<Arc<Principal>, PrincipalUsage>,
 }
 
-struct Share {
+struct PrincipalUsage {
     slots: usize,
     reads: Arc<Semaphore>,
 }
@@ -65,13 +65,13 @@ impl Slots {
         }
         taken.total += 1;
         if let Some(principal) = &principal {
-            let empty = || Share { slots: 0, reads: Arc::new(Semaphore::new(CONCURRENT_READS)) };
+            let empty = || PrincipalUsage { slots: 0, reads: Arc::new(Semaphore::new(CONCURRENT_READS)) };
             taken.by_principal.entry(principal.clone()).or_insert_with(empty).slots += 1;
         }
         Ok(Slot { slots: self.clone(), principal })
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
+    fn taken(&self) -> MutexGuard<'_, SlotUsage> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

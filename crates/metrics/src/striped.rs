@@ -26,11 +26,11 @@ thread_local! {
 /// Padding against false sharing: CPUs prefetch pairs of 64-byte cache lines.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Alone<T>(T);
+struct CachePadded<T>(T);
 
 /// One `T` per stripe, allocated on first use.
 #[derive(Debug)]
-pub(crate) struct Striped<T>(OnceLock<Box<[Alone<T>]>>);
+pub(crate) struct Striped<T>(OnceLock<Box<[CachePadded<T>]>>);
 
 impl<T> Default for Striped<T> {
     fn default() -> Self {
@@ -41,7 +41,7 @@ impl<T> Default for Striped<T> {
 impl<T: Default> Striped<T> {
     /// Returns the current thread's stripe.
     pub(crate) fn own(&self) -> Option<&T> {
-        let all = self.0.get_or_init(|| (0..places()).map(|_| Alone::default()).collect());
+        let all = self.0.get_or_init(|| (0..places()).map(|_| CachePadded::default()).collect());
         all.get(THREAD.with(|thread| thread & (all.len() - 1))).map(|alone| &alone.0)
     }
 }

@@ -15,7 +15,7 @@ use opentelemetry_http::{HttpClient, HttpError};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
-use crate::endpoints::Endpoint;
+use crate::endpoints::CollectorEndpoint;
 
 /// The timeout of one request to the collector: 10 s.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -33,18 +33,18 @@ pub struct BadEndpoint {
 
 /// Sends each request to the address in its URI.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub(crate) struct CollectorClient {
     runtime: Handle,
 }
 
-impl Client {
+impl CollectorClient {
     pub(crate) fn new(runtime: Handle) -> Self {
         Self { runtime }
     }
 }
 
 /// Validates an endpoint.
-pub(crate) fn check(endpoint: &Endpoint) -> Result<(), BadEndpoint> {
+pub(crate) fn check(endpoint: &CollectorEndpoint) -> Result<(), BadEndpoint> {
     match endpoint.url.parse::<Uri>() {
         Ok(uri) if address(&uri).is_some() => Ok(()),
         _ => Err(BadEndpoint { from: endpoint.from, url: endpoint.url.clone() }),
@@ -58,7 +58,7 @@ fn address(uri: &Uri) -> Option<String> {
 }
 
 #[async_trait]
-impl HttpClient for Client {
+impl HttpClient for CollectorClient {
     /// The library calls this from its own threads, which have no runtime.
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let task =
@@ -102,8 +102,9 @@ mod tests {
         assert_eq!(found("http://127.0.0.1:4318/v1/traces").as_deref(), Some("127.0.0.1:4318"));
         assert_eq!(found("http://collector").as_deref(), Some("collector:80"));
         for bad in ["https://collector:4318", "collector:4318", "127.0.0.1", "", "http://"] {
-            let error =
-                check(&Endpoint { url: bad.to_owned(), from: "otlp.endpoint" }).unwrap_err().to_string();
+            let error = check(&CollectorEndpoint { url: bad.to_owned(), from: "otlp.endpoint" })
+                .unwrap_err()
+                .to_string();
             assert!(
                 error.starts_with("otlp.endpoint") && error.contains("expected http://HOST:PORT"),
                 "{error}"

@@ -5,7 +5,7 @@ const SETTING: &str = "otlp.endpoint";
 
 /// A collector URL, and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub struct CollectorEndpoint {
     /// The full URL, such as `http://127.0.0.1:4318/v1/traces`.
     pub url: String,
     /// The setting or the environment variable that it comes from.
@@ -16,9 +16,9 @@ pub struct Endpoint {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
     /// For traces.
-    pub traces: Option<Endpoint>,
+    pub traces: Option<CollectorEndpoint>,
     /// For metrics.
-    pub metrics: Option<Endpoint>,
+    pub metrics: Option<CollectorEndpoint>,
 }
 
 impl Endpoints {
@@ -38,7 +38,7 @@ impl Endpoints {
             if says(exporter, "none") {
                 return None;
             }
-            let below = |base: &str, from| Endpoint {
+            let below = |base: &str, from| CollectorEndpoint {
                 url: format!("{}/v1/{path}", base.trim_end_matches('/')),
                 from,
             };
@@ -46,7 +46,7 @@ impl Endpoints {
                 return Some(below(base, SETTING));
             }
             const SHARED: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
-            let own = variable(own).map(|url| Endpoint { url, from: own });
+            let own = variable(own).map(|url| CollectorEndpoint { url, from: own });
             own.or_else(|| variable(SHARED).map(|base| below(&base, SHARED)))
         };
         Self {
@@ -56,7 +56,7 @@ impl Endpoints {
     }
 
     /// Iterates over the configured endpoints.
-    pub fn iter(&self) -> impl Iterator<Item = &Endpoint> {
+    pub fn iter(&self) -> impl Iterator<Item = &CollectorEndpoint> {
         self.traces.iter().chain(&self.metrics)
     }
 }

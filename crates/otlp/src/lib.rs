@@ -20,8 +20,8 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::metrics::SdkMeterProvider;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 
-use client::{BadEndpoint, Client};
-pub use endpoints::{Endpoint, Endpoints};
+use client::{BadEndpoint, CollectorClient};
+pub use endpoints::{CollectorEndpoint, Endpoints};
 
 /// Exporter options.
 pub struct Options {
@@ -82,7 +82,7 @@ impl Exporter {
     pub fn start(options: Options) -> Result<Self, OtlpError> {
         let Options { endpoints, node_id, version, metrics_interval, sections, page, runtime } = options;
         endpoints.iter().try_for_each(client::check)?;
-        let client = Client::new(runtime);
+        let client = CollectorClient::new(runtime);
         let resource = resource(node_id, version);
         let mut traces = SdkTracerProvider::builder().with_resource(resource.clone());
         if let Some(endpoint) = endpoints.traces {

@@ -11,24 +11,24 @@ use opentelemetry_otlp::{ExporterBuildError, MetricExporter, WithExportConfig, W
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::metrics::{PeriodicReader, SdkMeterProvider};
 
-use crate::client::Client;
-use crate::endpoints::Endpoint;
-use crate::reading::{Reading, read};
+use crate::client::CollectorClient;
+use crate::endpoints::CollectorEndpoint;
+use crate::reading::{ParsedSample, read};
 
 /// One exposition serves all instruments that are read within this time: 1 s.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The samples of one exposition, by metric name.
-type Page = Arc<HashMap<String, Vec<Reading>>>;
+type SamplesByName = Arc<HashMap<String, Vec<ParsedSample>>>;
 
 /// Caches the most recent exposition.
-struct Pages {
+struct SampleCache {
     source: Box<dyn Fn() -> String + Send + Sync>,
-    last: Mutex<Option<(Instant, Page)>>,
+    last: Mutex<Option<(Instant, SamplesByName)>>,
 }
 
-impl Pages {
-    fn now(&self) -> Page {
+impl SampleCache {
+    fn now(&self) -> SamplesByName {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match &*last {
             Some((at, page)) if at.elapsed() < PAGE_AGE_MAX => page.clone(),
@@ -52,8 +52,8 @@ impl Pages {
 
 /// Starts exporting all `sections` every `interval`.
 pub(crate) fn start(
-    client: Client,
-    endpoint: Option<Endpoint>,
+    client: CollectorClient,
+    endpoint: Option<CollectorEndpoint>,
     resource: Resource,
     interval: Duration,
     sections: &[Section],
@@ -70,7 +70,7 @@ pub(crate) fn start(
     }
     let provider = provider.build();
     let meter = provider.meter("chronik");
-    let pages = Arc::new(Pages { source, last: Mutex::new(None) });
+    let pages = Arc::new(SampleCache { source, last: Mutex::new(None) });
     for family in sections.iter().flat_map(|section| section.families) {
         register(&meter, family, &pages);
     }
@@ -79,7 +79,7 @@ pub(crate) fn start(
 
 /// Registers a family. A histogram exports only its count and sum, because the library cannot accept pre-aggregated
 /// buckets.
-fn register(meter: &Meter, family: &'static Family, pages: &Arc<Pages>) {
+fn register(meter: &Meter, family: &'static Family, pages: &Arc<SampleCache>) {
     let add = |is_counter: bool, name: String, line: String| {
         let pages = pages.clone();
         if is_counter {

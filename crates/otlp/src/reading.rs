@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 /// A sample's value and labels.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Reading {
+pub(crate) struct ParsedSample {
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) value: f64,
 }
 
 /// Returns all samples, by name. Other lines are skipped.
-pub(crate) fn read(page: &str) -> HashMap<String, Vec<Reading>> {
-    let mut readings: HashMap<String, Vec<Reading>> = HashMap::new();
+pub(crate) fn read(page: &str) -> HashMap<String, Vec<ParsedSample>> {
+    let mut readings: HashMap<String, Vec<ParsedSample>> = HashMap::new();
     for line in page.lines().filter(|line| !line.starts_with('#')) {
         if let Some((name, reading)) = read_line(line) {
             readings.entry(name.to_owned()).or_default().push(reading);
@@ -20,7 +20,7 @@ pub(crate) fn read(page: &str) -> HashMap<String, Vec<Reading>> {
     readings
 }
 
-fn read_line(line: &str) -> Option<(&str, Reading)> {
+fn read_line(line: &str) -> Option<(&str, ParsedSample)> {
     let end = line.find(['{', ' '])?;
     let (name, mut rest) = line.split_at(end);
     let mut labels = Vec::new();
@@ -34,7 +34,7 @@ fn read_line(line: &str) -> Option<(&str, Reading)> {
         }
         rest = rest.strip_prefix('}')?;
     }
-    Some((name, Reading { labels, value: rest.trim().parse().ok()? }))
+    Some((name, ParsedSample { labels, value: rest.trim().parse().ok()? }))
 }
 
 /// Parses a label value up to its closing quote, and returns it with the remaining text.
@@ -63,9 +63,9 @@ mod tests {
         let page =
             "# HELP a A.\n# TYPE a gauge\na 1.5\nb_total{x=\"p,q=\\\"}\\n\",y=\"\"} 7\nbroken{x=\"\n# EOF\n";
         let readings = read(page);
-        assert_eq!(readings["a"], [Reading { labels: vec![], value: 1.5 }]);
+        assert_eq!(readings["a"], [ParsedSample { labels: vec![], value: 1.5 }]);
         let labels = vec![("x".to_owned(), "p,q=\"}\n".to_owned()), ("y".to_owned(), String::new())];
-        assert_eq!(readings["b_total"], [Reading { labels, value: 7.0 }]);
+        assert_eq!(readings["b_total"], [ParsedSample { labels, value: 7.0 }]);
         assert_eq!(readings.len(), 2);
     }
 }

@@ -8,19 +8,19 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Json, Operation, Path, Routes};
 use serde::{Deserialize, Serialize};
 
-use crate::Shared;
+use crate::SharedRestState;
 use crate::client::{client_of, refusal};
 
 /// The groups that the caller is authorized to describe.
 #[derive(Serialize, JsonSchema)]
-struct Groups {
+struct GroupList {
     groups: Vec<GroupSummary>,
     /// The errors of nodes that did not list their groups.
     problems: Vec<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Group {
+struct GroupDetails {
     #[serde(flatten)]
     group: GroupDescription,
     /// The total lag over all partitions.
@@ -30,10 +30,10 @@ struct Group {
 /// The target of an offset reset. Exactly one of `to`, `offset`, `shift` and `time` must be set.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Moving {
+struct OffsetResetRequest {
     /// One topic; defaults to all partitions with a committed offset.
     topic: Option<String>,
-    to: Option<End>,
+    to: Option<OffsetResetBound>,
     offset: Option<i64>,
     /// Shifts forward by this many records, or backward if negative.
     shift: Option<i64>,
@@ -46,13 +46,13 @@ struct Moving {
 
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-enum End {
+enum OffsetResetBound {
     Earliest,
     Latest,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Moved {
+struct OffsetResetResponse {
     /// Whether the offsets were committed.
     executed: bool,
     offsets: Vec<OffsetMove>,
@@ -60,24 +60,24 @@ struct Moved {
 
 /// A deleted group.
 #[derive(Serialize, JsonSchema)]
-struct Deleted {
+struct DeletedGroup {
     deleted: String,
 }
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
     let (path, group, none) = ("/v1/groups/{group}", "The group", "The group does not exist");
     routes
         .add(
             Operation::get("/v1/groups", "list_groups", "Lists the groups")
                 .for_the_served()
-                .answers::<Groups>("The groups, sorted by name"),
+                .answers::<GroupList>("The groups, sorted by name"),
             list,
         )
         .add(
             Operation::get(path, "describe_group", "Describes a group with its members and lag")
                 .for_the_served()
                 .path::<String>("group", group)
-                .answers::<Group>("The group")
+                .answers::<GroupDetails>("The group")
                 .refuses(404, none),
             describe,
         )
@@ -85,7 +85,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             Operation::new(Method::DELETE, path, "delete_group", "Deletes an empty group and its offsets")
                 .writes_in_their_name()
                 .path::<String>("group", group)
-                .answers::<Deleted>("The group was deleted")
+                .answers::<DeletedGroup>("The group was deleted")
                 .refuses(404, none)
                 .refuses(409, "The group has active members"),
             delete,
@@ -98,44 +98,44 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             )
             .writes_in_their_name()
             .path::<String>("group", group)
-            .body::<Moving>("The reset target")
-            .answers::<Moved>("The offsets before and after")
+            .body::<OffsetResetRequest>("The reset target")
+            .answers::<OffsetResetResponse>("The offsets before and after")
             .refuses(404, "The topic does not exist")
             .refuses(409, "The group has active members"),
             move_offsets,
         )
 }
 
-async fn list(asker: Asker) -> Result<Json<Groups>, ApiError> {
+async fn list(asker: Asker) -> Result<Json<GroupList>, ApiError> {
     let mut found = client_of(&asker).groups(&[]).await.map_err(refusal)?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
     let problems = found.refusals.iter().map(ToString::to_string).collect();
-    Ok(Json(Groups { groups: found.groups, problems }))
+    Ok(Json(GroupList { groups: found.groups, problems }))
 }
 
-async fn describe(asker: Asker, Path(group): Path<String>) -> Result<Json<Group>, ApiError> {
+async fn describe(asker: Asker, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
     let group = client_of(&asker).describe_group(&group).await.map_err(refusal)?;
-    Ok(Json(Group { lag: group.lag(), group }))
+    Ok(Json(GroupDetails { lag: group.lag(), group }))
 }
 
-async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Json<Deleted>, ApiError> {
+async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
     let answer = client_of(&asker).send(To::Group(&group), &request).await.map_err(refusal)?;
     for result in &answer.results {
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("group {group}")).map_err(refusal)?;
     }
-    Ok(Json(Deleted { deleted: group }))
+    Ok(Json(DeletedGroup { deleted: group }))
 }
 
 async fn move_offsets(
     asker: Asker,
     Path(group): Path<String>,
-    Json(moving): Json<Moving>,
-) -> Result<Json<Moved>, ApiError> {
+    Json(moving): Json<OffsetResetRequest>,
+) -> Result<Json<OffsetResetResponse>, ApiError> {
     let to = match (moving.to, moving.offset, moving.shift, moving.time) {
-        (Some(End::Earliest), None, None, None) => MoveTo::Earliest,
-        (Some(End::Latest), None, None, None) => MoveTo::Latest,
+        (Some(OffsetResetBound::Earliest), None, None, None) => MoveTo::Earliest,
+        (Some(OffsetResetBound::Latest), None, None, None) => MoveTo::Latest,
         (None, Some(offset), None, None) => MoveTo::Offset(offset),
         (None, None, Some(by), None) => MoveTo::Shift(by),
         (None, None, None, Some(time)) => MoveTo::Time(time),
@@ -161,5 +161,5 @@ async fn move_offsets(
             return Err(refusal(error));
         }
     }
-    Ok(Json(Moved { executed: moving.execute, offsets }))
+    Ok(Json(OffsetResetResponse { executed: moving.execute, offsets }))
 }

@@ -24,18 +24,19 @@ pub use client::{authorize_topic, client_of, refusal};
 pub use tail::{ENDED, Events};
 
 /// State shared by all requests.
-pub(crate) struct State {
+pub(crate) struct RestState {
     registry: Arc<Registry>,
     /// Writes with an idempotency key.
-    written: once::Once<records::RecordsWritten>,
+    written: once::IdempotencyCache<records::RecordsWritten>,
 }
 
-type Shared = Arc<State>;
+type SharedRestState = Arc<RestState>;
 
 /// Returns the routes under `/v1`, and those of Confluent's REST Proxy. Records are encoded and decoded with the
 /// schemas in `registry`.
 pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
-    let shared = Arc::new(State { registry: registry.clone(), written: once::Once::default() });
+    let shared =
+        Arc::new(RestState { registry: registry.clone(), written: once::IdempotencyCache::default() });
     let topics = Routes::new("topics", "Topics, their records and configs");
     let groups = Routes::new("groups", "Consumer groups");
     vec![

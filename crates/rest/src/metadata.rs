@@ -18,11 +18,11 @@ const UNAVAILABLE: u32 = 50_001;
 struct ServerId {
     /// Always empty: the scope identifies the server.
     id: &'static str,
-    scope: Scope,
+    scope: ServerScope,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Scope {
+struct ServerScope {
     /// Always empty.
     path: Vec<String>,
     clusters: Clusters,
@@ -86,5 +86,5 @@ async fn cluster_id(asker: Asker) -> Result<Json<ServerId>, ApiError> {
     let metadata = metadata.map_err(|problem| numbered(500, UNAVAILABLE, problem.to_string()))?;
     let kafka_cluster = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
     let clusters = Clusters { kafka_cluster, schema_registry_cluster: REGISTRY };
-    Ok(Json(ServerId { id: "", scope: Scope { path: Vec::new(), clusters } }))
+    Ok(Json(ServerId { id: "", scope: ServerScope { path: Vec::new(), clusters } }))
 }

@@ -8,7 +8,7 @@ use chronik_http::ApiError;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use tokio::sync::OnceCell;
 
-use crate::write::Producer;
+use crate::write::IdempotentProducer;
 
 /// The cache capacity, in requests. Beyond it, the principal with the most entries loses its oldest.
 const ANSWERS_MAX: usize = 10_000;
@@ -20,29 +20,29 @@ const RECORDS_PER_ANSWER: usize = 250;
 const KEY_BYTES_MAX: usize = 255;
 
 /// This node's cache of responses to requests with an idempotency key.
-pub(crate) struct Once<T> {
-    answers: Mutex<Answers<T>>,
+pub(crate) struct IdempotencyCache<T> {
+    answers: Mutex<CachedResponses<T>>,
     /// The producers of completed requests. They are reused, because a partition retains each producer's state for a
     /// day (`producer.id.expiration.ms`).
-    idle: Mutex<Vec<Producer>>,
+    idle: Mutex<Vec<IdempotentProducer>>,
 }
 
-struct Answers<T> {
-    by_key: HashMap<String, Arc<Request<T>>>,
-    by_principal: HashMap<String, Keys>,
+struct CachedResponses<T> {
+    by_key: HashMap<String, Arc<IdempotentRequest<T>>>,
+    by_principal: HashMap<String, PrincipalKeys>,
     /// The sum of all weights.
     weight: usize,
 }
 
 /// The keys of one principal.
 #[derive(Default)]
-struct Keys {
+struct PrincipalKeys {
     /// The keys with their weights, oldest first.
     queue: VecDeque<(String, usize)>,
     weight: usize,
 }
 
-impl<T> Answers<T> {
+impl<T> CachedResponses<T> {
     /// Evicts the oldest request of the principal with the most entries. Returns `None` if the cache is empty.
     fn evict(&mut self) -> Option<()> {
         let (principal, keys) = self.by_principal.iter_mut().max_by_key(|(_, keys)| keys.weight)?;
@@ -59,30 +59,31 @@ impl<T> Answers<T> {
 }
 
 /// A request with an idempotency key.
-pub(crate) struct Request<T> {
+pub(crate) struct IdempotentRequest<T> {
     /// The cached response. Failures are not cached.
     pub(crate) answer: OnceCell<T>,
     /// The idempotent producer for all attempts of the request, which prevents duplicates.
-    pub(crate) producer: OnceCell<Producer>,
+    pub(crate) producer: OnceCell<IdempotentProducer>,
 }
 
-impl<T> Default for Once<T> {
+impl<T> Default for IdempotencyCache<T> {
     fn default() -> Self {
-        let answers = Mutex::new(Answers { by_key: HashMap::new(), by_principal: HashMap::new(), weight: 0 });
+        let answers =
+            Mutex::new(CachedResponses { by_key: HashMap::new(), by_principal: HashMap::new(), weight: 0 });
         Self { answers, idle: Mutex::default() }
     }
 }
 
-impl<T> Once<T> {
+impl<T> IdempotencyCache<T> {
     /// Returns the entry for this key, for a request that writes `records` records.
-    pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<Request<T>> {
+    pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<IdempotentRequest<T>> {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(request) = answers.by_key.get(&key) {
             return request.clone();
         }
         let weight = 1 + records / RECORDS_PER_ANSWER;
         while answers.weight + weight > ANSWERS_MAX && answers.evict().is_some() {}
-        let request = Arc::new(Request { answer: OnceCell::new(), producer: OnceCell::new() });
+        let request = Arc::new(IdempotentRequest { answer: OnceCell::new(), producer: OnceCell::new() });
         let keys = answers.by_principal.entry(principal.to_owned()).or_default();
         keys.queue.push_back((key.clone(), weight));
         keys.weight += weight;
@@ -92,16 +93,16 @@ impl<T> Once<T> {
     }
 
     /// Returns a producer for the first attempt of a request.
-    pub(crate) async fn producer(&self, client: &Client) -> Result<Producer, ApiError> {
+    pub(crate) async fn producer(&self, client: &Client) -> Result<IdempotentProducer, ApiError> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        match idle.and_then(Producer::for_next_request) {
+        match idle.and_then(IdempotentProducer::for_next_request) {
             Some(producer) => Ok(producer),
-            None => Producer::new(client).await,
+            None => IdempotentProducer::new(client).await,
         }
     }
 
     /// Releases a producer whose request has written all its records, and so will not be retried.
-    pub(crate) fn give_back(&self, producer: Producer) {
+    pub(crate) fn give_back(&self, producer: IdempotentProducer) {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(producer);
     }
 }
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_principal_with_the_most_requests_loses_its_oldest() {
-        let once: Once<u32> = Once::default();
+        let once: IdempotencyCache<u32> = IdempotencyCache::default();
         let request = |principal, key: &str| once.request(principal, key.to_owned(), 1);
         let (of_bob, first) = (request("bob", "other"), request("alice", "first"));
         assert!(Arc::ptr_eq(&first, &request("alice", "first")));
@@ -136,7 +137,7 @@ mod tests {
 
     #[test]
     fn fewer_large_requests_are_remembered() {
-        let once: Once<u32> = Once::default();
+        let once: IdempotencyCache<u32> = IdempotencyCache::default();
         (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ANSWER)));
         assert_eq!(once.answers.lock().unwrap().by_key.len(), 100);
     }

@@ -19,9 +19,9 @@ use serde_json::Value;
 
 use crate::client::{authorize_topic, client_of, refusal};
 use crate::once::key_of;
-use crate::schemas::{Choice, Schemas, Subject, Wanted, encode};
+use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode};
 use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
-use crate::{Shared, tail};
+use crate::{SharedRestState, tail};
 
 /// The maximum body size, which fits as many records as one Kafka produce request.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -43,12 +43,12 @@ struct RecordsToWrite {
 #[serde(untagged, expecting = "expected a schema id, or `latest`")]
 enum SchemaToUse {
     Id(i32),
-    Word(Word),
+    Word(SchemaKeyword),
 }
 
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-enum Word {
+enum SchemaKeyword {
     Latest,
 }
 
@@ -90,7 +90,7 @@ struct RecordWritten {
     offset: i64,
 }
 
-pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
     routes
         .add(
             Operation::post("/v1/topics/{topic}/records", "write_records", "Produces records")
@@ -109,7 +109,7 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 }
 
 async fn write_records(
-    State(shared): State<Shared>,
+    State(shared): State<SharedRestState>,
     asker: Asker,
     Path(topic): Path<String>,
     headers: HeaderMap,
@@ -118,7 +118,7 @@ async fn write_records(
     authorize_topic(&asker, Right::Write, &topic)?;
     let principal = asker.principal.to_string();
     let key = key_of(&headers, &[&principal, &topic])?;
-    let mut schemas = Schemas::new(&shared.registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&shared.registry, &asker, &topic);
     let key_schema = schema_of(&mut schemas, RecordPart::Key, body.key_schema).await?;
     let value_schema = schema_of(&mut schemas, RecordPart::Value, body.value_schema).await?;
     let records = body.records.into_iter().enumerate();
@@ -157,16 +157,17 @@ async fn write_records(
 
 /// Resolves the schema for a request's keys or values, if it names one.
 async fn schema_of(
-    schemas: &mut Schemas<'_>,
+    schemas: &mut SchemaResolver<'_>,
     part: RecordPart,
     named: Option<SchemaToUse>,
 ) -> Result<Option<Arc<SubjectSchema>>, ApiError> {
     let which = match named {
         None => return Ok(None),
         Some(SchemaToUse::Id(id)) => Which::Id(id),
-        Some(SchemaToUse::Word(Word::Latest)) => Which::Latest,
+        Some(SchemaToUse::Word(SchemaKeyword::Latest)) => Which::Latest,
     };
-    let wanted = Wanted { part, subject: Subject::OfTopic, choice: Choice::Known(which) };
+    let wanted =
+        RequestedSchema { part, subject: SubjectStrategy::OfTopic, choice: SchemaChoice::Known(which) };
     let found = schemas.find(wanted).await;
     found.map(Some).map_err(|problem| problem.in_words(&format!("{}_schema", part.name())))
 }

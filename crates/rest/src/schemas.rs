@@ -23,7 +23,7 @@ const NAMELESS: &str = "the subject is derived from the schema name, but the sch
 
 /// The subject name strategy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum Subject {
+pub(crate) enum SubjectStrategy {
     /// `TOPIC-key` or `TOPIC-value`.
     #[default]
     OfTopic,
@@ -37,7 +37,7 @@ pub(crate) enum Subject {
 
 /// Selects a schema within the subject.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Choice {
+pub(crate) enum SchemaChoice {
     /// An existing schema.
     Known(Which),
     /// This schema text, which is registered if necessary.
@@ -46,15 +46,15 @@ pub(crate) enum Choice {
 
 /// The requested schema for keys or values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Wanted {
+pub(crate) struct RequestedSchema {
     pub(crate) part: RecordPart,
-    pub(crate) subject: Subject,
-    pub(crate) choice: Choice,
+    pub(crate) subject: SubjectStrategy,
+    pub(crate) choice: SchemaChoice,
 }
 
 /// Why a schema cannot be resolved, or a value cannot be encoded with it.
 #[derive(Clone, Debug)]
-pub(crate) enum Problem {
+pub(crate) enum EncodingProblem {
     /// The registry rejected the request.
     Refused(Refusal),
     /// The schema text is invalid.
@@ -66,22 +66,25 @@ pub(crate) enum Problem {
 }
 
 /// Resolves the schemas of one request, each at most once.
-pub(crate) struct Schemas<'a> {
+pub(crate) struct SchemaResolver<'a> {
     registry: &'a Arc<Registry>,
     asker: &'a Asker,
     topic: &'a str,
-    found: HashMap<Wanted, Result<Arc<SubjectSchema>, Problem>>,
+    found: HashMap<RequestedSchema, Result<Arc<SubjectSchema>, EncodingProblem>>,
     /// Short descriptions of the schemas that were registered.
     registered: Vec<String>,
 }
 
-impl<'a> Schemas<'a> {
+impl<'a> SchemaResolver<'a> {
     pub(crate) fn new(registry: &'a Arc<Registry>, asker: &'a Asker, topic: &'a str) -> Self {
         Self { registry, asker, topic, found: HashMap::new(), registered: Vec::new() }
     }
 
     /// Resolves a schema, and registers it if necessary.
-    pub(crate) async fn find(&mut self, wanted: Wanted) -> Result<Arc<SubjectSchema>, Problem> {
+    pub(crate) async fn find(
+        &mut self,
+        wanted: RequestedSchema,
+    ) -> Result<Arc<SubjectSchema>, EncodingProblem> {
         if let Some(found) = self.found.get(&wanted) {
             return found.clone();
         }
@@ -90,12 +93,12 @@ impl<'a> Schemas<'a> {
         found
     }
 
-    async fn look(&mut self, wanted: &Wanted) -> Result<SubjectSchema, Problem> {
+    async fn look(&mut self, wanted: &RequestedSchema) -> Result<SubjectSchema, EncodingProblem> {
         let (registry, asker) = (self.registry, self.asker);
         let subject = self.subject(wanted).await?;
         match &wanted.choice {
-            Choice::Known(which) => Ok(registry.schema_for(asker, &subject, *which).await?),
-            Choice::Text(kind, text) => {
+            SchemaChoice::Known(which) => Ok(registry.schema_for(asker, &subject, *which).await?),
+            SchemaChoice::Text(kind, text) => {
                 let new = NewSchema { kind: *kind, text: text.clone(), references: Vec::new() };
                 let (found, is_new) = registry.register_for(asker, &subject, new).await?;
                 if is_new {
@@ -107,24 +110,24 @@ impl<'a> Schemas<'a> {
         }
     }
 
-    async fn subject(&self, wanted: &Wanted) -> Result<String, Problem> {
+    async fn subject(&self, wanted: &RequestedSchema) -> Result<String, EncodingProblem> {
         let of_topic = || format!("{}-{}", self.topic, wanted.part.name());
         let before = match &wanted.subject {
-            Subject::OfTopic => return Ok(of_topic()),
-            Subject::Named(name) => return Ok(name.clone()),
-            Subject::OfRecord => String::new(),
-            Subject::OfTopicAndRecord => format!("{}-", self.topic),
+            SubjectStrategy::OfTopic => return Ok(of_topic()),
+            SubjectStrategy::Named(name) => return Ok(name.clone()),
+            SubjectStrategy::OfRecord => String::new(),
+            SubjectStrategy::OfTopicAndRecord => format!("{}-", self.topic),
         };
         let name = match &wanted.choice {
-            Choice::Known(Which::Id(id)) => {
+            SchemaChoice::Known(Which::Id(id)) => {
                 self.registry.schema_of_id_for(self.asker, &of_topic(), *id).await?.name()
             }
-            Choice::Known(_) => None,
-            Choice::Text(kind, text) => {
-                ParsedSchema::parse(*kind, text, &[]).map_err(Problem::Invalid)?.name()
+            SchemaChoice::Known(_) => None,
+            SchemaChoice::Text(kind, text) => {
+                ParsedSchema::parse(*kind, text, &[]).map_err(EncodingProblem::Invalid)?.name()
             }
         };
-        name.map(|name| before + &name).ok_or(Problem::Nameless)
+        name.map(|name| before + &name).ok_or(EncodingProblem::Nameless)
     }
 
     /// Attaches the registered schemas to the response, so that they are audited even if producing failed.
@@ -138,20 +141,24 @@ impl<'a> Schemas<'a> {
 }
 
 /// Encodes a key or a value, prefixed with its schema id.
-pub(crate) fn encode(schema: &SubjectSchema, form: JsonForm, value: &Exact) -> Result<Bytes, Problem> {
-    let bytes = schema.schema.encode_as(form, &value.value).map_err(Problem::Unfit)?;
+pub(crate) fn encode(
+    schema: &SubjectSchema,
+    form: JsonForm,
+    value: &Exact,
+) -> Result<Bytes, EncodingProblem> {
+    let bytes = schema.schema.encode_as(form, &value.value).map_err(EncodingProblem::Unfit)?;
     // With JSON Schema, the payload is the JSON text.
     let longer = value.longer_text().filter(|_| schema.schema.kind() == SchemaType::Json);
     Ok(Bytes::from(frame(schema.id, longer.map_or(bytes.as_slice(), str::as_bytes))))
 }
 
-impl From<Refusal> for Problem {
+impl From<Refusal> for EncodingProblem {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl Problem {
+impl EncodingProblem {
     /// Returns whether the schema or subject does not exist.
     pub(crate) fn is_missing(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.status() == 404)

@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// A record in an event.
 #[derive(Serialize, JsonSchema)]
-struct Line {
+struct TailRecord {
     partition: i32,
     offset: i64,
     /// Milliseconds since the Unix epoch.
@@ -55,13 +55,13 @@ struct Line {
 
 /// Records that were fetched but not sent yet.
 #[derive(Default)]
-struct Held {
-    /// The partition, the offset, and the JSON of a [`Line`]: as text it takes far less memory than parsed.
+struct TailBuffer {
+    /// The partition, the offset, and the JSON of a [`TailRecord`]: as text it takes far less memory than parsed.
     lines: Vec<(i32, i64, String)>,
     bytes: usize,
 }
 
-impl Held {
+impl TailBuffer {
     /// Adds a record. Returns false when the buffer is full: one fetched megabyte can decompress to a hundred.
     fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
         let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
@@ -73,7 +73,7 @@ impl Held {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Begin {
+pub(crate) struct TailQuery {
     #[serde(default)]
     from_start: bool,
 }
@@ -87,7 +87,7 @@ pub(crate) fn operation() -> Operation {
     .for_the_served()
     .path::<String>("topic", "The topic")
     .query::<bool>("from_start", "Start at the earliest offsets")
-    .answers_as::<Line>(
+    .answers_as::<TailRecord>(
         "text/event-stream",
         "One event per record. The event id holds each partition's position: send it as \
              `Last-Event-ID` to resume",
@@ -122,7 +122,7 @@ pub(crate) async fn follow(
     asker: Asker,
     request: InProgress,
     Path(topic): Path<String>,
-    Query(begin): Query<Begin>,
+    Query(begin): Query<TailQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<Events>, ApiError> {
     authorize_topic(&asker, Right::Read, &topic)?;
@@ -168,7 +168,7 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }
-        let mut held = Held::default();
+        let mut held = TailBuffer::default();
         let problem = reader.poll(|partition, record| held.add(partition, record)).await.err();
         if held.lines.is_empty() && problem.is_none() {
             // Detects a disconnected client.
@@ -217,10 +217,10 @@ fn places_of(id: &str) -> Option<BTreeMap<i32, i64>> {
     id.split(',').map(place).collect()
 }
 
-fn line_of(partition: i32, record: &Record<'_>) -> Line {
+fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let value = |bytes: &[u8]| Exact::parse(bytes).unwrap_or_else(|| Value::String(text(bytes)).into());
-    Line {
+    TailRecord {
         partition,
         offset: record.offset,
         timestamp: record.timestamp,
@@ -258,7 +258,7 @@ mod tests {
         let bytes = builder.finish().unwrap();
         let records = Batch::parse(&bytes).unwrap().records(HELD_BYTES).unwrap();
         let record = records.iter().next().unwrap().unwrap();
-        let mut held = Held::default();
+        let mut held = TailBuffer::default();
         assert_eq!([0; 4].map(|partition| held.add(partition, &record)), [true, true, true, false]);
         assert_eq!(held.lines.len(), 4);
     }

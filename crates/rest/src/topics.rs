@@ -18,12 +18,12 @@ const SET_FOR_THE_TOPIC: i8 = 1;
 
 /// The topics that the caller is authorized to describe.
 #[derive(Serialize, JsonSchema)]
-struct Topics {
-    topics: Vec<Topic>,
+struct TopicList {
+    topics: Vec<TopicListEntry>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Topic {
+struct TopicListEntry {
     name: String,
     id: String,
     /// True for internal topics.
@@ -56,7 +56,7 @@ struct CreateQuery {
 /// The changes to a topic.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Changes {
+struct TopicChanges {
     /// The new partition count, which cannot be lower than the current one.
     partitions: Option<i32>,
     /// Configs and their new values; `null` resets a config to the broker default.
@@ -67,15 +67,15 @@ struct Changes {
 #[derive(Serialize, JsonSchema)]
 struct TopicDetails {
     #[serde(flatten)]
-    topic: Topic,
+    topic: TopicListEntry,
     /// The topic's config overrides.
     settings: BTreeMap<String, Option<String>>,
     /// The partitions, ordered by index.
-    partition_details: Vec<Partition>,
+    partition_details: Vec<PartitionDetails>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Partition {
+struct PartitionDetails {
     partition: i32,
     /// The leader's node id; `null` if there is no leader.
     leader: Option<i32>,
@@ -92,17 +92,17 @@ struct Partition {
 
 /// A deleted topic.
 #[derive(Serialize, JsonSchema)]
-struct Deleted {
+struct DeletedTopic {
     deleted: String,
 }
 
-pub(crate) fn add(routes: Routes<crate::Shared>) -> Routes<crate::Shared> {
+pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::SharedRestState> {
     let path = "/v1/topics/{topic}";
     routes
         .add(
             Operation::get("/v1/topics", "list_topics", "Lists the topics")
                 .for_the_served()
-                .answers::<Topics>("The topics, sorted by name"),
+                .answers::<TopicList>("The topics, sorted by name"),
             list,
         )
         .add(
@@ -126,7 +126,7 @@ pub(crate) fn add(routes: Routes<crate::Shared>) -> Routes<crate::Shared> {
             Operation::new(Method::PATCH, path, "alter_topic", "Adds partitions and alters configs")
                 .writes_in_their_name()
                 .path::<String>("topic", TOPIC)
-                .body::<Changes>("The changes")
+                .body::<TopicChanges>("The changes")
                 .answers::<TopicDetails>("The updated topic")
                 .refuses(404, "The topic does not exist"),
             alter,
@@ -135,17 +135,17 @@ pub(crate) fn add(routes: Routes<crate::Shared>) -> Routes<crate::Shared> {
             Operation::new(Method::DELETE, path, "delete_topic", "Deletes a topic and its records")
                 .writes_in_their_name()
                 .path::<String>("topic", TOPIC)
-                .answers::<Deleted>("The topic was deleted")
+                .answers::<DeletedTopic>("The topic was deleted")
                 .refuses(404, "The topic does not exist"),
             delete,
         )
 }
 
-async fn list(asker: Asker) -> Result<Json<Topics>, ApiError> {
+async fn list(asker: Asker) -> Result<Json<TopicList>, ApiError> {
     let metadata = client_of(&asker).metadata(None, false).await.map_err(refusal)?;
-    let mut topics: Vec<Topic> = metadata.topics.iter().map(Topic::from).collect();
+    let mut topics: Vec<TopicListEntry> = metadata.topics.iter().map(TopicListEntry::from).collect();
     topics.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Json(Topics { topics }))
+    Ok(Json(TopicList { topics }))
 }
 
 async fn create(
@@ -170,7 +170,7 @@ async fn create(
         let settings = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
         let count = |number: Option<i32>| usize::try_from(number.unwrap_or_default()).unwrap_or_default();
         let (partitions, replicas) = (count(partitions), count(replicas.map(i32::from)));
-        let topic = Topic { name, id: String::new(), internal: false, partitions, replicas };
+        let topic = TopicListEntry { name, id: String::new(), internal: false, partitions, replicas };
         return Ok(Json(TopicDetails { topic, settings, partition_details: Vec::new() }));
     }
     details(&client, &name).await.map(Json)
@@ -183,7 +183,7 @@ async fn describe(asker: Asker, Path(topic): Path<String>) -> Result<Json<TopicD
 async fn alter(
     asker: Asker,
     Path(topic): Path<String>,
-    Json(changes): Json<Changes>,
+    Json(changes): Json<TopicChanges>,
 ) -> Result<Json<TopicDetails>, ApiError> {
     let client = client_of(&asker);
     if changes.partitions.is_none() && changes.settings.is_empty() {
@@ -203,13 +203,13 @@ async fn alter(
     details(&client, &topic).await.map(Json)
 }
 
-async fn delete(asker: Asker, Path(topic): Path<String>) -> Result<Json<Deleted>, ApiError> {
+async fn delete(asker: Asker, Path(topic): Path<String>) -> Result<Json<DeletedTopic>, ApiError> {
     for (_, outcome) in
         client_of(&asker).delete_topics(std::slice::from_ref(&topic)).await.map_err(refusal)?
     {
         outcome.map_err(refusal)?;
     }
-    Ok(Json(Deleted { deleted: topic }))
+    Ok(Json(DeletedTopic { deleted: topic }))
 }
 
 async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDetails, ApiError> {
@@ -228,7 +228,7 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDet
         own.map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string))).collect();
     let partition = |(partition, key): (&_, &TopicPartition)| {
         let partition: &chronik_client::protocol::messages::metadata::MetadataResponsePartition = partition;
-        Partition {
+        PartitionDetails {
             partition: partition.partition_index,
             leader: (partition.leader_id >= 0).then_some(partition.leader_id),
             replicas: partition.replica_nodes.clone(),
@@ -238,12 +238,13 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDet
             bytes: sizes.get(key).and_then(|nodes| nodes.values().max().copied()),
         }
     };
-    let mut partition_details: Vec<Partition> = found.partitions.iter().zip(&keys).map(partition).collect();
+    let mut partition_details: Vec<PartitionDetails> =
+        found.partitions.iter().zip(&keys).map(partition).collect();
     partition_details.sort_by_key(|partition| partition.partition);
-    Ok(TopicDetails { topic: Topic::from(&found), settings, partition_details })
+    Ok(TopicDetails { topic: TopicListEntry::from(&found), settings, partition_details })
 }
 
-impl From<&MetadataResponseTopic> for Topic {
+impl From<&MetadataResponseTopic> for TopicListEntry {
     fn from(topic: &MetadataResponseTopic) -> Self {
         Self {
             name: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),

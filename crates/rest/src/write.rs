@@ -109,13 +109,13 @@ pub(crate) struct NewRecord {
 
 /// An idempotent producer: its records are written once, however often they are sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Producer {
+pub(crate) struct IdempotentProducer {
     id: i64,
     epoch: i16,
     turn: u32,
 }
 
-impl Producer {
+impl IdempotentProducer {
     pub(crate) async fn new(client: &Client) -> Result<Self, ApiError> {
         let (id, epoch) = client.producer_id().await.map_err(refusal)?;
         Ok(Self { id, epoch, turn: next_turn() })
@@ -129,18 +129,18 @@ impl Producer {
 }
 
 /// A batch of records for one partition.
-struct Part {
+struct PartitionBatch {
     batch: BatchBuilder,
     /// The indexes of the records in the request.
     places: Vec<usize>,
     bytes: usize,
 }
 
-impl Part {
+impl PartitionBatch {
     /// Starts a batch that follows `records` earlier records of the partition.
-    fn after(records: usize, producer: Option<Producer>) -> Self {
+    fn after(records: usize, producer: Option<IdempotentProducer>) -> Self {
         let options = match producer {
-            Some(Producer { id, epoch, .. }) => BatchOptions {
+            Some(IdempotentProducer { id, epoch, .. }) => BatchOptions {
                 producer_id: id,
                 producer_epoch: epoch,
                 base_sequence: i32::try_from(records).unwrap_or(i32::MAX),
@@ -153,7 +153,7 @@ impl Part {
 }
 
 /// The partition and offset of a record.
-pub(crate) type Written = (i32, i64);
+pub(crate) type PartitionAndOffset = (i32, i64);
 
 /// Produces records, preserving their order per partition, and returns the location or the error of each.
 ///
@@ -163,8 +163,8 @@ pub(crate) async fn write(
     client: &Client,
     topic: &str,
     records: Vec<NewRecord>,
-    producer: Option<Producer>,
-) -> Result<Vec<Result<Written, ApiError>>, ApiError> {
+    producer: Option<IdempotentProducer>,
+) -> Result<Vec<Result<PartitionAndOffset, ApiError>>, ApiError> {
     let known = client.topic(topic, true).await.map_err(refusal)?;
     let partitions = i32::try_from(known.partitions.len()).unwrap_or(i32::MAX);
     // Records without a key in one request go to the same partition.
@@ -174,7 +174,7 @@ pub(crate) async fn write(
     // A retry must find all its batches deduplicated, and brokers retain only a producer's last five.
     let all: usize = if producer.is_some() { records.iter().map(size_of).sum() } else { 0 };
     let bytes_max = BATCH_BYTES_MAX.max(all / 3);
-    let mut batches: BTreeMap<i32, Vec<Part>> = BTreeMap::new();
+    let mut batches: BTreeMap<i32, Vec<PartitionBatch>> = BTreeMap::new();
     let count = records.len();
     for (at, record) in records.iter().enumerate() {
         let by_key = || record.key.as_ref().map(|key| partition_for_key(key, partitions));
@@ -188,7 +188,7 @@ pub(crate) async fn write(
         let bytes = size_of(record);
         if parts.last().is_none_or(|part| part.bytes + bytes > bytes_max) {
             let before = parts.iter().map(|part| part.places.len()).sum();
-            parts.push(Part::after(before, producer));
+            parts.push(PartitionBatch::after(before, producer));
         }
         let Some(part) = parts.last_mut() else { continue };
         let headers: Vec<(&[u8], Option<&[u8]>)> =
@@ -221,7 +221,7 @@ pub(crate) async fn write(
     }
     let lost =
         || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the write ended without a response");
-    let mut written: Vec<Result<Written, ApiError>> = (0..count).map(|_| Err(lost())).collect();
+    let mut written: Vec<Result<PartitionAndOffset, ApiError>> = (0..count).map(|_| Err(lost())).collect();
     while let Some(ended) = writes.join_next().await {
         let Ok((partition, parts)) = ended else { continue };
         for (places, appended) in parts {

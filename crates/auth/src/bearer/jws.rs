@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 
 use super::BearerProblem;
 use super::claims::Claims;
-use crate::ecdsa::{Curve, Encoding};
+use crate::ecdsa::{Curve, SignatureFormat};
 use crate::shown::shown;
 
 /// An asymmetric signature algorithm. `none` and the HMAC algorithms are never accepted.
@@ -144,7 +144,7 @@ impl<'a> Token<'a> {
             PublicKey::Ecdsa(Curve::P256, point) => with_ring(&signature::ECDSA_P256_SHA256_FIXED, point),
             PublicKey::Ecdsa(Curve::P384, point) => with_ring(&signature::ECDSA_P384_SHA384_FIXED, point),
             PublicKey::Ecdsa(Curve::P521, point) => {
-                Curve::P521.verifies(point, &SHA512, message, (Encoding::Fixed, signature))
+                Curve::P521.verifies(point, &SHA512, message, (SignatureFormat::Fixed, signature))
             }
             PublicKey::Ed25519(key) => with_ring(&signature::ED25519, key),
         }

@@ -36,23 +36,23 @@ pub enum KeysProblem {
 
 /// Signature verification keys.
 #[derive(Debug, Default)]
-pub(super) struct Keys(Vec<Entry>);
+pub(super) struct KeySet(Vec<KeySetEntry>);
 
 #[derive(Debug)]
-struct Entry {
+struct KeySetEntry {
     id: Option<String>,
     /// The key, or why it can't be used.
-    key: Result<Key, String>,
+    key: Result<VerificationKey, String>,
 }
 
 #[derive(Debug)]
-struct Key {
+struct VerificationKey {
     public: PublicKey,
     /// The only algorithm that the provider allows for it.
     algorithm: Option<Algorithm>,
 }
 
-impl Keys {
+impl KeySet {
     pub(super) fn parse(jwks: &str) -> Result<Self, KeysProblem> {
         let set: Value = serde_json::from_str(jwks).map_err(|error| KeysProblem::NoSet(error.to_string()))?;
         let Some(keys) = set.get("keys").and_then(Value::as_array) else {
@@ -64,10 +64,11 @@ impl Keys {
         if keys.len() > MAX_KEYS {
             return Err(KeysProblem::TooMany(keys.len()));
         }
-        let entry = |jwk| Entry { id: text(jwk, "kid").map(str::to_owned), key: Key::parse(jwk) };
-        let entries: Vec<Entry> = keys.iter().map(entry).collect();
+        let entry =
+            |jwk| KeySetEntry { id: text(jwk, "kid").map(str::to_owned), key: VerificationKey::parse(jwk) };
+        let entries: Vec<KeySetEntry> = keys.iter().map(entry).collect();
         if entries.iter().all(|entry| entry.key.is_err()) {
-            let mut reasons: Vec<String> = entries.iter().take(5).filter_map(Entry::problem).collect();
+            let mut reasons: Vec<String> = entries.iter().take(5).filter_map(KeySetEntry::problem).collect();
             reasons.push("publish an RSA, P-256, P-384, P-521 or Ed25519 signing key".to_owned());
             return Err(KeysProblem::NoneFits(entries.len(), reasons.join("; ")));
         }
@@ -84,18 +85,18 @@ impl Keys {
 
     /// Returns why the key with this id was skipped, if it was.
     pub(super) fn problem_of(&self, id: &str) -> Option<String> {
-        self.0.iter().filter(|entry| entry.id.as_deref() == Some(id)).find_map(Entry::problem)
+        self.0.iter().filter(|entry| entry.id.as_deref() == Some(id)).find_map(KeySetEntry::problem)
     }
 }
 
-impl Entry {
+impl KeySetEntry {
     fn problem(&self) -> Option<String> {
         let reason = self.key.as_ref().err()?;
         Some(format!("key {} {reason}", shown(self.id.as_deref().unwrap_or_default())))
     }
 }
 
-impl Key {
+impl VerificationKey {
     fn parse(jwk: &Value) -> Result<Self, String> {
         let name = text(jwk, "alg").unwrap_or_default();
         let operations = jwk.get("key_ops").and_then(Value::as_array).filter(|list| !list.is_empty());

@@ -13,7 +13,7 @@ pub use keys::KeysProblem;
 
 use crate::shown::shown;
 use jws::Token;
-use keys::Keys;
+use keys::KeySet;
 
 /// Requirements on a token's claims. The corresponding Kafka settings have the prefix `sasl.oauthbearer.`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,12 +80,12 @@ impl BearerProblem {
 #[derive(Debug)]
 pub struct Bearers {
     rules: BearerRules,
-    state: Mutex<State>,
+    state: Mutex<KeyRefreshState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    keys: Arc<Keys>,
+struct KeyRefreshState {
+    keys: Arc<KeySet>,
     /// When the keys were last fetched.
     fetched_ms: Option<Timestamp>,
     /// When a fetch was last requested.
@@ -123,9 +123,10 @@ impl Bearers {
 
     /// Loads the content of a JWKS file or URL. If it is invalid, the old keys are kept.
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
-        let keys = Arc::new(Keys::parse(jwks)?);
+        let keys = Arc::new(KeySet::parse(jwks)?);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        *state = State { keys, fetched_ms: Some(now_ms), asked_ms: Some(now_ms), unknown_key: false };
+        *state =
+            KeyRefreshState { keys, fetched_ms: Some(now_ms), asked_ms: Some(now_ms), unknown_key: false };
         Ok(())
     }
 

@@ -6,10 +6,10 @@ use crate::Secret;
 
 /// The client side of one SASL exchange, after its first message.
 #[derive(Debug)]
-pub struct SaslClient(State);
+pub struct SaslClient(SaslClientState);
 
 #[derive(Debug)]
-enum State {
+enum SaslClientState {
     Plain,
     Scram(ScramClient),
     Bearer,
@@ -19,7 +19,7 @@ enum State {
 
 /// Why a client aborts the exchange.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ClientError {
+pub enum SaslClientError {
     /// The user name or password cannot be sent.
     #[error("{0}")]
     Unsendable(&'static str),
@@ -52,15 +52,15 @@ impl SaslClient {
         mechanism: Mechanism,
         user: &str,
         password: &Secret,
-    ) -> Result<(Self, Vec<u8>), ClientError> {
+    ) -> Result<(Self, Vec<u8>), SaslClientError> {
         check(user, password)?;
         Ok(match mechanism {
-            Mechanism::Plain => (Self(State::Plain), plain::message(user, password)),
+            Mechanism::Plain => (Self(SaslClientState::Plain), plain::message(user, password)),
             Mechanism::Scram(mechanism) => {
                 return Self::with_bound_password(mechanism, user, password, Binding::Unsupported);
             }
             Mechanism::OauthBearer => {
-                return Err(ClientError::Unsendable(
+                return Err(SaslClientError::Unsendable(
                     "OAUTHBEARER requires a token, not a user name and password",
                 ));
             }
@@ -73,15 +73,15 @@ impl SaslClient {
         user: &str,
         password: &Secret,
         binding: Binding,
-    ) -> Result<(Self, Vec<u8>), ClientError> {
+    ) -> Result<(Self, Vec<u8>), SaslClientError> {
         check(user, password)?;
         let (client, message) = ScramClient::begin(mechanism, user, password, false, binding);
-        Ok((Self(State::Scram(client)), message))
+        Ok((Self(SaslClientState::Scram(client)), message))
     }
 
     /// Starts authentication with a token from an identity provider (OAUTHBEARER).
-    pub fn with_bearer_token(token: &Secret) -> Result<(Self, Vec<u8>), ClientError> {
-        Ok((Self(State::Bearer), oauthbearer::message(token)?))
+    pub fn with_bearer_token(token: &Secret) -> Result<(Self, Vec<u8>), SaslClientError> {
+        Ok((Self(SaslClientState::Bearer), oauthbearer::message(token)?))
     }
 
     /// Starts authentication with a delegation token: its id, and its HMAC in Base64 (KIP-48).
@@ -89,42 +89,42 @@ impl SaslClient {
         mechanism: chronik_access::ScramMechanism,
         id: &str,
         hmac: &Secret,
-    ) -> Result<(Self, Vec<u8>), ClientError> {
+    ) -> Result<(Self, Vec<u8>), SaslClientError> {
         check(id, hmac)?;
         let (client, message) = ScramClient::begin(mechanism, id, hmac, true, Binding::Unsupported);
-        Ok((Self(State::Scram(client)), message))
+        Ok((Self(SaslClientState::Scram(client)), message))
     }
 
     /// Processes the server's response. Returns the next message, or `None` when the exchange is complete. The server
     /// is not authenticated until then.
-    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
+    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslClientError> {
         if answer.len() > MAX_MESSAGE_BYTES {
-            return Err(ClientError::Malformed("too long"));
+            return Err(SaslClientError::Malformed("too long"));
         }
-        let text = str::from_utf8(answer).map_err(|_| ClientError::Malformed("invalid UTF-8"))?;
-        match std::mem::replace(&mut self.0, State::Over) {
-            State::Plain | State::Bearer if text.is_empty() => Ok(None),
-            State::Plain => Err(ClientError::Malformed("PLAIN expects an empty response")),
-            State::Scram(client) => Ok(client.step(text)?.map(|(client, message)| {
-                self.0 = State::Scram(client);
+        let text = str::from_utf8(answer).map_err(|_| SaslClientError::Malformed("invalid UTF-8"))?;
+        match std::mem::replace(&mut self.0, SaslClientState::Over) {
+            SaslClientState::Plain | SaslClientState::Bearer if text.is_empty() => Ok(None),
+            SaslClientState::Plain => Err(SaslClientError::Malformed("PLAIN expects an empty response")),
+            SaslClientState::Scram(client) => Ok(client.step(text)?.map(|(client, message)| {
+                self.0 = SaslClientState::Scram(client);
                 message
             })),
-            State::Bearer => {
-                self.0 = State::Refused(text.to_owned());
+            SaslClientState::Bearer => {
+                self.0 = SaslClientState::Refused(text.to_owned());
                 Ok(Some(oauthbearer::END.as_bytes().to_vec()))
             }
-            State::Refused(reason) => Err(ClientError::Refused(reason)),
-            State::Over => Err(ClientError::Over),
+            SaslClientState::Refused(reason) => Err(SaslClientError::Refused(reason)),
+            SaslClientState::Over => Err(SaslClientError::Over),
         }
     }
 }
 
-fn check(user: &str, password: &Secret) -> Result<(), ClientError> {
+fn check(user: &str, password: &Secret) -> Result<(), SaslClientError> {
     if user.is_empty() || password.expose().is_empty() {
-        return Err(ClientError::Unsendable("the user name or the password is empty"));
+        return Err(SaslClientError::Unsendable("the user name or the password is empty"));
     }
     if user.contains('\0') || password.expose().contains('\0') {
-        return Err(ClientError::Unsendable("the user name or the password contains a NUL character"));
+        return Err(SaslClientError::Unsendable("the user name or the password contains a NUL character"));
     }
     Ok(())
 }

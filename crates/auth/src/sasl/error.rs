@@ -14,12 +14,12 @@ pub struct AuthError {
 
 /// An authentication failure whose message to the client may not be determined yet.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct SaslRejection {
     to_client: Option<String>,
     reason: String,
 }
 
-impl Refusal {
+impl SaslRejection {
     /// The client receives only the generic invalid-credentials message.
     pub(super) fn silent(reason: impl Into<String>) -> Self {
         Self { to_client: None, reason: reason.into() }

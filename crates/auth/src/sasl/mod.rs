@@ -12,7 +12,7 @@ mod scram;
 mod server;
 
 pub use binding::Binding;
-pub use client::{ClientError, SaslClient};
+pub use client::{SaslClient, SaslClientError};
 pub use credentials::{Credentials, DelegationToken, Strangers};
 pub use error::AuthError;
 pub use mechanism::{Mechanism, UnknownMechanism};

@@ -2,10 +2,10 @@
 
 use chronik_base::Timestamp;
 
-use super::error::Refusal;
+use super::error::SaslRejection;
 use super::scram::name_of;
-use super::server::Proof;
-use super::{ClientError, Credentials};
+use super::server::VerifiedIdentity;
+use super::{Credentials, SaslClientError};
 use crate::Secret;
 use crate::shown::shown;
 
@@ -13,9 +13,9 @@ use crate::shown::shown;
 pub(super) const END: &str = "\u{1}";
 
 /// Builds the client's only message.
-pub(super) fn message(token: &Secret) -> Result<Vec<u8>, ClientError> {
+pub(super) fn message(token: &Secret) -> Result<Vec<u8>, SaslClientError> {
     if !is_token(token.expose()) {
-        return Err(ClientError::Unsendable("the token is empty or contains invalid characters"));
+        return Err(SaslClientError::Unsendable("the token is empty or contains invalid characters"));
     }
     Ok(format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.expose()).into_bytes())
 }
@@ -25,8 +25,8 @@ pub(super) fn check(
     message: &str,
     credentials: &impl Credentials,
     now_ms: Timestamp,
-) -> Result<Result<Proof, Refused>, Refusal> {
-    let malformed = || Refusal::silent("the client's OAUTHBEARER message is malformed");
+) -> Result<Result<VerifiedIdentity, PendingRejection>, SaslRejection> {
+    let malformed = || SaslRejection::silent("the client's OAUTHBEARER message is malformed");
     let (header, pairs) = message.split_once('\u{1}').ok_or_else(malformed)?;
     let authorization =
         header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(',')).ok_or_else(malformed)?;
@@ -40,7 +40,7 @@ pub(super) fn check(
     }
     let bearers = credentials
         .bearers()
-        .ok_or_else(|| Refusal::silent("no keys are configured to verify OAUTHBEARER tokens"))?;
+        .ok_or_else(|| SaslRejection::silent("no keys are configured to verify OAUTHBEARER tokens"))?;
     let bearer = match bearers.check(token, now_ms) {
         Ok(bearer) => bearer,
         Err(problem) => {
@@ -53,7 +53,7 @@ pub(super) fn check(
                 }
                 None => "{\"status\":\"invalid_token\"}".to_owned(),
             };
-            return Ok(Err(Refused { to_client, reason: problem.to_string() }));
+            return Ok(Err(PendingRejection { to_client, reason: problem.to_string() }));
         }
     };
     if let Some(authorization) = authorization.strip_prefix("a=") {
@@ -64,18 +64,18 @@ pub(super) fn check(
                     "Authentication failed: Client requested an authorization id ({wanted}) that is different from the token's principal name ({name})"
                 )
             };
-            return Err(Refusal::told(text(&wanted, name), text(&shown(&wanted), &shown(name))));
+            return Err(SaslRejection::told(text(&wanted, name), text(&shown(&wanted), &shown(name))));
         }
     } else if !authorization.is_empty() {
         return Err(malformed());
     }
     let expires_ms = Some(bearer.expires_ms);
-    Ok(Ok(Proof { answer: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
+    Ok(Ok(VerifiedIdentity { answer: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
 }
 
 /// A rejection that the client has not acknowledged yet.
 #[derive(Debug)]
-pub(super) struct Refused {
+pub(super) struct PendingRejection {
     pub(super) to_client: String,
     pub(super) reason: String,
 }

@@ -2,7 +2,7 @@
 
 use chronik_access::{Principal, ScramMechanism};
 
-use super::error::Refusal;
+use super::error::SaslRejection;
 use super::{AuthError, Credentials, Mechanism, scram};
 use crate::Secret;
 use crate::password::is_password_of;
@@ -14,17 +14,19 @@ pub(super) fn message(user: &str, password: &Secret) -> Vec<u8> {
 }
 
 /// Authenticates a PLAIN message. Takes as long for an unknown user as for a wrong password.
-pub(super) fn check(message: &str, credentials: &impl Credentials) -> Result<Principal, Refusal> {
+pub(super) fn check(message: &str, credentials: &impl Credentials) -> Result<Principal, SaslRejection> {
     let parts: Vec<&str> = message.splitn(4, '\0').collect();
     let &[authorization, user, password] = parts.as_slice() else {
         let found = parts.len();
-        return Err(Refusal::open(format!("Invalid SASL/PLAIN response: expected 3 tokens, got {found}")));
+        return Err(SaslRejection::open(format!(
+            "Invalid SASL/PLAIN response: expected 3 tokens, got {found}"
+        )));
     };
     if user.is_empty() {
-        return Err(Refusal::open("Authentication failed: username not specified"));
+        return Err(SaslRejection::open("Authentication failed: username not specified"));
     }
     if password.is_empty() {
-        return Err(Refusal::open("Authentication failed: password not specified"));
+        return Err(SaslRejection::open("Authentication failed: password not specified"));
     }
     check_user(user, password, credentials)?;
     if !authorization.is_empty() && authorization != user {
@@ -45,7 +47,7 @@ pub fn check_password(
         .map_err(|refusal| refusal.into_error(Mechanism::Plain, false))
 }
 
-fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Result<(), Refusal> {
+fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Result<(), SaslRejection> {
     let found = ScramMechanism::ALL.map(|mechanism| credentials.credential(user, mechanism));
     if found.iter().flatten().any(|credential| PROVEN.knows(password, credential)) {
         return Ok(());
@@ -62,5 +64,5 @@ fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Res
     }
     let exists = found.iter().any(Option::is_some);
     let reason = if exists { scram::wrong_password(user) } else { scram::no_such_user(user) };
-    Err(Refusal::told("Authentication failed: Invalid username or password", reason))
+    Err(SaslRejection::told("Authentication failed: Invalid username or password", reason))
 }

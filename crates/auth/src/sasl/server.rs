@@ -3,8 +3,8 @@
 use chronik_access::Principal;
 use chronik_base::Timestamp;
 
-use super::error::Refusal;
-use super::oauthbearer::{self, Refused};
+use super::error::SaslRejection;
+use super::oauthbearer::{self, PendingRejection};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
 
@@ -13,16 +13,16 @@ use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain
 pub struct SaslServer {
     mechanism: Mechanism,
     binding: Binding,
-    state: State,
+    state: SaslServerState,
     session_max_ms: Option<i64>,
     before: Option<(Mechanism, Principal)>,
 }
 
 #[derive(Debug)]
-enum State {
+enum SaslServerState {
     Begins,
     Scram(Box<ScramServer>),
-    Refused(Refused),
+    Refused(PendingRejection),
     Over,
 }
 
@@ -57,7 +57,7 @@ impl Done {
 }
 
 /// The authenticated identity, before session rules are applied.
-pub(super) struct Proof {
+pub(super) struct VerifiedIdentity {
     pub(super) answer: Vec<u8>,
     pub(super) principal: Principal,
     pub(super) expires_ms: Option<Timestamp>,
@@ -70,7 +70,7 @@ impl SaslServer {
         Self {
             mechanism,
             binding: Binding::Unsupported,
-            state: State::Begins,
+            state: SaslServerState::Begins,
             session_max_ms: None,
             before: None,
         }
@@ -114,64 +114,69 @@ impl SaslServer {
         credentials: &impl Credentials,
         now_ms: Timestamp,
     ) -> Result<Step, AuthError> {
-        let state = std::mem::replace(&mut self.state, State::Over);
+        let state = std::mem::replace(&mut self.state, SaslServerState::Over);
         let step = self.next(state, message, credentials, now_ms);
         step.map_err(|refusal| refusal.into_error(self.mechanism, self.before.is_some()))
     }
 
     fn next(
         &mut self,
-        state: State,
+        state: SaslServerState,
         message: &[u8],
         credentials: &impl Credentials,
         now_ms: Timestamp,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<Step, SaslRejection> {
         if let Some((mechanism, _)) = self.before.as_ref().filter(|(before, _)| *before != self.mechanism) {
-            return Err(Refusal::open(format!(
+            return Err(SaslRejection::open(format!(
                 "SASL mechanism '{}' requested by client is not supported for re-authentication of mechanism '{mechanism}'",
                 self.mechanism
             )));
         }
         if message.len() > MAX_MESSAGE_BYTES {
             let bytes = message.len();
-            return Err(Refusal::silent(format!(
+            return Err(SaslRejection::silent(format!(
                 "SASL message of {bytes} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"
             )));
         }
-        let text = str::from_utf8(message).map_err(|_| Refusal::silent("the SASL message is not UTF-8"))?;
+        let text =
+            str::from_utf8(message).map_err(|_| SaslRejection::silent("the SASL message is not UTF-8"))?;
         let proof = match (state, self.mechanism) {
-            (State::Begins, Mechanism::Plain) => Proof {
+            (SaslServerState::Begins, Mechanism::Plain) => VerifiedIdentity {
                 answer: Vec::new(),
                 principal: plain::check(text, credentials)?,
                 expires_ms: None,
                 by_token: false,
             },
-            (State::Begins, Mechanism::Scram(mechanism)) => {
+            (SaslServerState::Begins, Mechanism::Scram(mechanism)) => {
                 let (server, challenge) = ScramServer::begin(mechanism, text, credentials, self.binding)?;
-                self.state = State::Scram(Box::new(server));
+                self.state = SaslServerState::Scram(Box::new(server));
                 return Ok(Step::Challenge(challenge));
             }
-            (State::Scram(server), _) => server.finish(text, now_ms)?,
-            (State::Begins, Mechanism::OauthBearer) => match oauthbearer::check(text, credentials, now_ms)? {
-                Ok(proof) => proof,
-                Err(refused) => {
-                    let challenge = refused.to_client.clone().into_bytes();
-                    self.state = State::Refused(refused);
-                    return Ok(Step::Challenge(challenge));
+            (SaslServerState::Scram(server), _) => server.finish(text, now_ms)?,
+            (SaslServerState::Begins, Mechanism::OauthBearer) => {
+                match oauthbearer::check(text, credentials, now_ms)? {
+                    Ok(proof) => proof,
+                    Err(refused) => {
+                        let challenge = refused.to_client.clone().into_bytes();
+                        self.state = SaslServerState::Refused(refused);
+                        return Ok(Step::Challenge(challenge));
+                    }
                 }
-            },
-            (State::Refused(refused), _) => return Err(Refusal::told(refused.to_client, refused.reason)),
-            (State::Over, _) => {
-                return Err(Refusal::silent("unexpected SASL message after the exchange completed"));
+            }
+            (SaslServerState::Refused(refused), _) => {
+                return Err(SaslRejection::told(refused.to_client, refused.reason));
+            }
+            (SaslServerState::Over, _) => {
+                return Err(SaslRejection::silent("unexpected SASL message after the exchange completed"));
             }
         };
         self.done(proof, now_ms).map(Step::Done)
     }
 
-    fn done(&self, proof: Proof, now_ms: Timestamp) -> Result<Done, Refusal> {
-        let Proof { answer, principal, expires_ms, by_token } = proof;
+    fn done(&self, proof: VerifiedIdentity, now_ms: Timestamp) -> Result<Done, SaslRejection> {
+        let VerifiedIdentity { answer, principal, expires_ms, by_token } = proof;
         if let Some((_, before)) = self.before.as_ref().filter(|(_, before)| *before != principal) {
-            return Err(Refusal::open(format!(
+            return Err(SaslRejection::open(format!(
                 "Cannot change principals during re-authentication from {}.{}: {}.{}",
                 before.kind(),
                 before.name(),

@@ -14,7 +14,7 @@ use rustls::pki_types::{
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
-use crate::ecdsa::{Curve, Encoding};
+use crate::ecdsa::{Curve, SignatureFormat};
 
 #[derive(Debug)]
 struct Ecdsa {
@@ -31,7 +31,7 @@ static P256_SHA512: Ecdsa = Ecdsa { curve: Curve::P256, hash: &SHA512, id: alg_i
 
 impl SignatureVerificationAlgorithm for Ecdsa {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let is_valid = self.curve.verifies(key, self.hash, message, (Encoding::Der, signature));
+        let is_valid = self.curve.verifies(key, self.hash, message, (SignatureFormat::Der, signature));
         is_valid.then_some(()).ok_or(InvalidSignature)
     }
 

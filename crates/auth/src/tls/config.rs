@@ -9,16 +9,16 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::certificate::NO_HOST_NAME;
-use super::verifier::{Clients, Servers};
+use super::verifier::{ClientVerifier, ServerVerifier};
 use super::{
-    ClientAuth, ClientTls, Loaded, Protocols, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
+    ClientAuth, ClientTls, LoadedTls, Protocols, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
 };
 use super::{algorithms, groups, identity, trust};
 
 impl TlsSettings for ServerTls {
     type Config = ServerConfigs;
 
-    fn load(&self, now_ms: Timestamp) -> Result<Loaded<ServerConfigs>, TlsError> {
+    fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<ServerConfigs>, TlsError> {
         let (provider, versions) = spoken(&self.protocols)?;
         let mut shown = identity::load(&self.identity, &provider, now_ms)?;
         if shown.is_version_1 {
@@ -35,7 +35,7 @@ impl TlsSettings for ServerTls {
                 let mandatory = asked == ClientAuth::Required;
                 let (trusted, warnings) = trust::load(store, now_ms)?;
                 shown.warnings.extend(warnings);
-                let clients = Clients::new(trusted, mandatory, &provider);
+                let clients = ClientVerifier::new(trusted, mandatory, &provider);
                 Some(clients.map_err(|error| TlsError::new(&store.source, error))?)
             }
         };
@@ -49,7 +49,7 @@ impl TlsSettings for ServerTls {
             Ok(builder.with_cert_resolver(shown.resolver.clone()))
         };
         let usual = with(groups::usual((*provider).clone()))?;
-        Ok(Loaded {
+        Ok(LoadedTls {
             config: Arc::new(ServerConfigs::new(usual, with((*provider).clone())?)),
             certificates: shown.certificates,
             warnings: shown.warnings,
@@ -65,13 +65,13 @@ impl TlsSettings for ServerTls {
 impl TlsSettings for ClientTls {
     type Config = ClientConfig;
 
-    fn load(&self, now_ms: Timestamp) -> Result<Loaded<ClientConfig>, TlsError> {
+    fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<ClientConfig>, TlsError> {
         let (provider, versions) = spoken(&self.protocols)?;
         let (trusted, mut warnings) = match &self.trust {
             Some(store) => trust::load(store, now_ms)?,
             None => (trust::of_system()?, Vec::new()),
         };
-        let servers = Servers::new(trusted, self.any_name, &provider);
+        let servers = ServerVerifier::new(trusted, self.any_name, &provider);
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
             .map_err(unusable)?
@@ -79,7 +79,7 @@ impl TlsSettings for ClientTls {
             .with_custom_certificate_verifier(servers);
         let Some(identity) = &self.identity else {
             let config = Arc::new(builder.with_no_client_auth());
-            return Ok(Loaded { config, certificates: Vec::new(), warnings, invalid: None });
+            return Ok(LoadedTls { config, certificates: Vec::new(), warnings, invalid: None });
         };
         let shown = identity::load(identity, &provider, now_ms)?;
         // Every server would reject this certificate.
@@ -88,7 +88,7 @@ impl TlsSettings for ClientTls {
         }
         warnings.extend(shown.warnings);
         let config = Arc::new(builder.with_client_cert_resolver(shown.resolver));
-        Ok(Loaded { config, certificates: shown.certificates, warnings, invalid: None })
+        Ok(LoadedTls { config, certificates: shown.certificates, warnings, invalid: None })
     }
 
     fn sources(&self) -> Vec<&Source> {

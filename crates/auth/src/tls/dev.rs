@@ -58,7 +58,7 @@ pub fn make_dev_certificates(
     Ok(files)
 }
 
-struct Made {
+struct DevCertificates {
     authority: String,
     authority_key: String,
     node: (String, String),
@@ -70,7 +70,7 @@ pub(super) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-fn make(names: Vec<String>, now_ms: Timestamp) -> Result<Made, rcgen::Error> {
+fn make(names: Vec<String>, now_ms: Timestamp) -> Result<DevCertificates, rcgen::Error> {
     let mut params = params("Chronik development authority", Vec::new(), now_ms)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -87,7 +87,7 @@ fn make(names: Vec<String>, now_ms: Timestamp) -> Result<Made, rcgen::Error> {
     };
     // Nodes are also clients of each other.
     let both = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(Made {
+    Ok(DevCertificates {
         node: signed("node", names, both)?,
         client: signed("client", Vec::new(), vec![ExtendedKeyUsagePurpose::ClientAuth])?,
         authority: authority.pem(),

@@ -14,7 +14,7 @@ use super::{CertificateDates, Identity, TlsError, algorithms, ec_key};
 const MAX_RSA_BITS: usize = 4096;
 
 /// The certificate chain presented to peers, with diagnostics.
-pub(super) struct Shown {
+pub(super) struct LoadedIdentity {
     pub(super) resolver: Arc<SingleCertAndKey>,
     pub(super) certificates: Vec<CertificateDates>,
     pub(super) warnings: Vec<String>,
@@ -28,7 +28,7 @@ pub(super) fn load(
     identity: &Identity,
     provider: &CryptoProvider,
     now_ms: Timestamp,
-) -> Result<Shown, TlsError> {
+) -> Result<LoadedIdentity, TlsError> {
     let purpose = Purpose::Identity {
         store_password: identity.store_password.as_ref(),
         key_password: identity.key_password.as_ref(),
@@ -89,7 +89,7 @@ pub(super) fn load(
         return Err(TlsError::new(key_source, problem));
     }
     let key = CertifiedKey::new(contents.chain, key);
-    Ok(Shown {
+    Ok(LoadedIdentity {
         resolver: Arc::new(SingleCertAndKey::from(key)),
         certificates,
         warnings,

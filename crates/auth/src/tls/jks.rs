@@ -70,7 +70,7 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
 fn certificates(body: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     const KEY_ENTRY: usize = 1;
     const CERTIFICATE_ENTRY: usize = 2;
-    let mut reader = Reader(body);
+    let mut reader = JksReader(body);
     let (_magic, version, entries) = (reader.take(4)?, reader.number(4)?, reader.number(4)?);
     let mut found = Vec::new();
     for _ in 0..entries {
@@ -93,9 +93,9 @@ fn certificates(body: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     reader.0.is_empty().then_some(found)
 }
 
-struct Reader<'a>(&'a [u8]);
+struct JksReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> JksReader<'a> {
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         self.0.split_off(..length)
     }

@@ -20,9 +20,9 @@ use rustls::{
 
 use super::config::provider;
 use super::dev::new_key;
-use super::verifier::{Clients, verify_tls13_signature};
+use super::verifier::{ClientVerifier, verify_tls13_signature};
 use super::{
-    Identity, Loaded, PrincipalRules, Source, TlsError, TlsSettings, TrustStore, groups, identity, trust,
+    Identity, LoadedTls, PrincipalRules, Source, TlsError, TlsSettings, TrustStore, groups, identity, trust,
 };
 
 /// TLS 1.3 for both ends of a connection.
@@ -36,13 +36,13 @@ pub struct LinkTls {
     pub server: Arc<ServerConfig>,
     /// For the side that connects.
     pub client: Arc<ClientConfig>,
-    known: Option<Known>,
+    known: Option<PeerTrust>,
 }
 
 /// The trusted certificates, and their mapping to principals.
 #[derive(Clone, Debug)]
-struct Known {
-    trusted: Arc<Clients>,
+struct PeerTrust {
+    trusted: Arc<ClientVerifier>,
     rules: PrincipalRules,
 }
 
@@ -71,9 +71,10 @@ impl LinkTls {
         Self::showing(Arc::new(SingleCertAndKey::from(key)), None)
     }
 
-    fn showing(own: Arc<SingleCertAndKey>, known: Option<Known>) -> Result<Self, TlsError> {
+    fn showing(own: Arc<SingleCertAndKey>, known: Option<PeerTrust>) -> Result<Self, TlsError> {
         let provider = Arc::new(groups::usual(provider()));
-        let anybody = Arc::new(Anybody { algorithms: provider.signature_verification_algorithms });
+        let anybody =
+            Arc::new(AcceptAnyCertificate { algorithms: provider.signature_verification_algorithms });
         let server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?;
@@ -117,16 +118,16 @@ impl LinkTls {
 impl TlsSettings for LinkSettings {
     type Config = LinkTls;
 
-    fn load(&self, now_ms: Timestamp) -> Result<Loaded<LinkTls>, TlsError> {
+    fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<LinkTls>, TlsError> {
         let provider = Arc::new(provider());
         let shown = identity::load(&self.identity, &provider, now_ms)?;
         let (trusted, mut warnings) = trust::load(&self.trust, now_ms)?;
-        let trusted = Clients::new(trusted, false, &provider)
+        let trusted = ClientVerifier::new(trusted, false, &provider)
             .map_err(|error| TlsError::new(&self.trust.source, error))?;
-        let known = Known { trusted, rules: self.rules.clone() };
+        let known = PeerTrust { trusted, rules: self.rules.clone() };
         let config = Arc::new(LinkTls::showing(shown.resolver, Some(known))?);
         warnings.extend(shown.warnings);
-        Ok(Loaded { config, certificates: shown.certificates, warnings, invalid: shown.invalid })
+        Ok(LoadedTls { config, certificates: shown.certificates, warnings, invalid: shown.invalid })
     }
 
     fn sources(&self) -> Vec<&Source> {
@@ -141,11 +142,11 @@ fn unusable(problem: impl std::fmt::Display) -> TlsError {
 
 /// Accepts any certificate whose private key the peer holds.
 #[derive(Debug)]
-struct Anybody {
+struct AcceptAnyCertificate {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _certificate: &CertificateDer<'_>,
@@ -180,7 +181,7 @@ impl ServerCertVerifier for Anybody {
     }
 }
 
-impl ClientCertVerifier for Anybody {
+impl ClientCertVerifier for AcceptAnyCertificate {
     fn client_auth_mandatory(&self) -> bool {
         false
     }

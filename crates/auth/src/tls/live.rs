@@ -14,14 +14,14 @@ pub trait TlsSettings {
     type Config;
 
     /// Reads and validates the files.
-    fn load(&self, now_ms: Timestamp) -> Result<Loaded<Self::Config>, TlsError>;
+    fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<Self::Config>, TlsError>;
 
     /// Returns the sources of all certificates and keys.
     fn sources(&self) -> Vec<&Source>;
 }
 
 /// A loaded configuration, with diagnostics.
-pub struct Loaded<C> {
+pub struct LoadedTls<C> {
     /// The configuration for new connections.
     pub config: Arc<C>,
     /// The validity periods of our certificate chain.
@@ -36,11 +36,11 @@ pub struct Loaded<C> {
 /// A reloadable configuration. New connections use [`Live::current`]; existing connections are unaffected.
 pub struct Live<S: TlsSettings> {
     settings: S,
-    state: Mutex<State<S::Config>>,
+    state: Mutex<ReloadState<S::Config>>,
 }
 
-struct State<C> {
-    loaded: Arc<Loaded<C>>,
+struct ReloadState<C> {
+    loaded: Arc<LoadedTls<C>>,
     /// The digest of the files that `loaded` came from.
     sum: Option<digest::Digest>,
     /// The error of the last failed reload.
@@ -48,16 +48,16 @@ struct State<C> {
 }
 
 impl<S: TlsSettings> Live<S> {
-    /// Performs the initial load. An invalid certificate is accepted here: see [`Loaded::invalid`].
+    /// Performs the initial load. An invalid certificate is accepted here: see [`LoadedTls::invalid`].
     pub fn new(settings: S, now_ms: Timestamp) -> Result<Self, TlsError> {
         // Computed before loading, so that the next refresh detects a concurrent change.
         let sum = sum_of(&settings).ok();
         let loaded = Arc::new(settings.load(now_ms)?);
-        Ok(Self { settings, state: Mutex::new(State { loaded, sum, problem: None }) })
+        Ok(Self { settings, state: Mutex::new(ReloadState { loaded, sum, problem: None }) })
     }
 
     /// Returns the configuration for new connections.
-    pub fn current(&self) -> Arc<Loaded<S::Config>> {
+    pub fn current(&self) -> Arc<LoadedTls<S::Config>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).loaded.clone()
     }
 

@@ -28,7 +28,7 @@ pub use dev::{DevFiles, make_dev_certificates};
 pub use error::TlsError;
 pub use groups::ServerConfigs;
 pub use link::{LinkSettings, LinkTls};
-pub use live::{Live, Loaded, TlsSettings};
+pub use live::{Live, LoadedTls, TlsSettings};
 pub use principal::{PrincipalRules, RuleProblem};
 pub use settings::{ClientAuth, ClientTls, Identity, Protocols, ServerTls, TrustStore, UnknownClientAuth};
 pub use source::Source;

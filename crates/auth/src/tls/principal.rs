@@ -14,7 +14,7 @@ const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(
 
 /// Maps a certificate's subject to a principal. The first matching rule applies.
 #[derive(Clone, Debug)]
-pub struct PrincipalRules(Vec<Rule>);
+pub struct PrincipalRules(Vec<MappingRule>);
 
 /// An invalid rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,19 +27,19 @@ pub struct RuleProblem {
 }
 
 #[derive(Clone, Debug)]
-enum Rule {
+enum MappingRule {
     /// Uses the name unchanged.
     Default,
     Replace {
         whole: Regex,
         part: Regex,
-        replacement: Vec<Piece>,
+        replacement: Vec<ReplacementToken>,
         case: Case,
     },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum ReplacementToken {
     Text(String),
     Group(usize),
 }
@@ -53,7 +53,7 @@ enum Case {
 
 impl Default for PrincipalRules {
     fn default() -> Self {
-        Self(vec![Rule::Default])
+        Self(vec![MappingRule::Default])
     }
 }
 
@@ -92,7 +92,7 @@ impl FromStr for PrincipalRules {
                     )
                 })?;
             if parts.get(1).is_some() {
-                rules.push(Rule::Default);
+                rules.push(MappingRule::Default);
             } else if let Some(pattern) = parts.get(2) {
                 let replacement = parts.get(4).map_or("", |part| part.as_str());
                 let case = match parts.get(6).map(|part| part.as_str()) {
@@ -100,14 +100,14 @@ impl FromStr for PrincipalRules {
                     Some("U") => Case::Upper,
                     _ => Case::Keep,
                 };
-                rules.push(Rule::new(pattern.as_str(), replacement, case).map_err(problem)?);
+                rules.push(MappingRule::new(pattern.as_str(), replacement, case).map_err(problem)?);
             }
         }
         Ok(Self(rules))
     }
 }
 
-impl Rule {
+impl MappingRule {
     fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, String> {
         let pattern = &in_ascii(pattern);
         let part = compile(pattern)?;
@@ -130,8 +130,8 @@ impl Rule {
             result.push_str(&name[done..all.start()]);
             for piece in replacement {
                 match piece {
-                    Piece::Text(text) => result.push_str(text),
-                    Piece::Group(group) => {
+                    ReplacementToken::Text(text) => result.push_str(text),
+                    ReplacementToken::Group(group) => {
                         result.push_str(found.get(*group).map_or("", |part| part.as_str()))
                     }
                 }
@@ -178,7 +178,7 @@ fn in_ascii(pattern: &str) -> String {
 }
 
 /// Parses a replacement in Java's syntax: `$1` is a group, and a backslash escapes the next character.
-fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
+fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<ReplacementToken>, String> {
     let groups = pattern.captures_len() - 1;
     let mut pieces = Vec::new();
     let mut text = String::new();
@@ -208,14 +208,14 @@ fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
                     group = longer;
                     rest.next();
                 }
-                pieces.push(Piece::Text(std::mem::take(&mut text)));
-                pieces.push(Piece::Group(group));
+                pieces.push(ReplacementToken::Text(std::mem::take(&mut text)));
+                pieces.push(ReplacementToken::Group(group));
             }
             other => text.push(other),
         }
     }
-    pieces.push(Piece::Text(text));
-    pieces.retain(|piece| *piece != Piece::Text(String::new()));
+    pieces.push(ReplacementToken::Text(text));
+    pieces.retain(|piece| *piece != ReplacementToken::Text(String::new()));
     Ok(pieces)
 }
 

@@ -25,13 +25,13 @@ const MAX_RSA_BITS: usize = 8192;
 
 /// Verifies server certificates.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(super) struct ServerVerifier {
     trusted: Trusted,
     any_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Servers {
+impl ServerVerifier {
     pub(super) fn new(trusted: Trusted, any_name: bool, provider: &CryptoProvider) -> Arc<Self> {
         Arc::new(Self { trusted, any_name, algorithms: provider.signature_verification_algorithms })
     }
@@ -92,7 +92,7 @@ fn check_known(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Er
     if valid { Ok(()) } else { Err(Error::InvalidCertificate(CertificateError::Expired)) }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -150,7 +150,7 @@ impl ServerCertVerifier for Servers {
 
 /// Verifies client certificates.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     certificates: HashSet<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
     mandatory: bool,
@@ -160,7 +160,7 @@ pub(super) struct Clients {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Clients {
+impl ClientVerifier {
     pub(super) fn new(
         trusted: Trusted,
         mandatory: bool,
@@ -179,7 +179,7 @@ impl Clients {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.mandatory
     }

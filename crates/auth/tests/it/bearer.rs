@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    BearerRules, Bearers, ClientError, Credentials, Mechanism, SaslClient, SaslServer, Secret, Step,
+    BearerRules, Bearers, Credentials, Mechanism, SaslClient, SaslClientError, SaslServer, Secret, Step,
 };
 use proptest::prelude::*;
 use ring::rand::SystemRandom;
@@ -227,7 +227,7 @@ fn a_refusal_is_told_as_rfc_7628_wants_it() {
         assert_eq!(end, [1]);
         let error = server.step(&end, &users, NOW_MS).unwrap_err();
         assert_eq!(error.to_client, told);
-        assert_eq!(client.step(b""), Err(ClientError::Refused(told.to_owned())));
+        assert_eq!(client.step(b""), Err(SaslClientError::Refused(told.to_owned())));
         assert!(
             !format!("{error:?} {error} {server:?} {client:?} {users:?}", users = users.0).contains(&token)
         );

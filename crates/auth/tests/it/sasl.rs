@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    AuthError, Binding, ClientError, Credentials, DelegationToken, Done, LinkTls, Mechanism, SaslClient,
+    AuthError, Binding, Credentials, DelegationToken, Done, LinkTls, Mechanism, SaslClient, SaslClientError,
     SaslServer, Secret, Step, check_password, credential_of, random_salt,
 };
 use proptest::prelude::*;
@@ -54,7 +54,7 @@ fn talk(
             Step::Challenge(challenge) => message = client.step(&challenge).unwrap().unwrap(),
             Step::Done(done) => {
                 assert_eq!(client.step(&done.answer), Ok(None));
-                assert_eq!(client.step(b""), Err(ClientError::Over));
+                assert_eq!(client.step(b""), Err(SaslClientError::Over));
                 assert!(server.step(b"", users, NOW_MS).is_err());
                 return Ok(done);
             }
@@ -222,10 +222,10 @@ fn a_client_finds_out_a_server_that_does_not_know_the_password() {
     let nonce = |first: &[u8]| str::from_utf8(first).unwrap().split_once(",r=").unwrap().1.to_owned();
     let (mut client, first) = start();
     client.step(format!("r={}x,s=c2FsdA==,i=4096", nonce(&first)).as_bytes()).unwrap();
-    assert_eq!(client.step(b"v=AAAA"), Err(ClientError::WrongServer));
+    assert_eq!(client.step(b"v=AAAA"), Err(SaslClientError::WrongServer));
 
     for (iterations, problem) in
-        [("1", ClientError::Iterations(1)), ("4000000000", ClientError::Iterations(4_000_000_000))]
+        [("1", SaslClientError::Iterations(1)), ("4000000000", SaslClientError::Iterations(4_000_000_000))]
     {
         let (mut client, first) = start();
         let answer = format!("r={}x,s=c2FsdA==,i={iterations}", nonce(&first));

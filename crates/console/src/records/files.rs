@@ -9,11 +9,11 @@ use chronik_rest::client_of;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::find::{Content, Kept};
-use super::places::{self, Places};
-use crate::Shared;
+use super::find::{PageRecord, RecordContent};
+use super::places::{self, RecordSelection};
+use crate::SharedConsole;
 use crate::form::bad;
-use crate::page::Failure;
+use crate::page::PageError;
 use crate::values::{hexadecimal, utc};
 
 /// Characters that start a spreadsheet formula, or are skipped before one.
@@ -21,20 +21,20 @@ const FORMULA: [char; 7] = ['=', '+', '-', '@', '\t', '\r', '\n'];
 
 /// The query of a download.
 #[derive(Deserialize)]
-pub(super) struct File {
+pub(super) struct DownloadQuery {
     /// `jsonl` or `csv`.
     form: String,
     records: String,
 }
 
 /// Returns the download URL for these records.
-pub(super) fn path(topic: &str, form: &str, places: &Places) -> String {
+pub(super) fn path(topic: &str, form: &str, places: &RecordSelection) -> String {
     format!("/console/topics/{topic}/records/file?form={form}&records={places}")
 }
 
 /// Renders the download links for a page's records.
-pub(super) fn links(topic: &str, records: &[Kept]) -> Markup {
-    let places = Places::of(records);
+pub(super) fn links(topic: &str, records: &[PageRecord]) -> Markup {
+    let places = RecordSelection::of(records);
     html! {
         @if !records.is_empty() {
             p #files {
@@ -51,12 +51,12 @@ pub(super) fn links(topic: &str, records: &[Kept]) -> Markup {
 }
 
 pub(super) async fn send(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
     Path(topic): Path<String>,
-    Query(wanted): Query<File>,
-) -> Result<Response, Failure> {
-    let write: fn(&str, &[Kept]) -> String = match wanted.form.as_str() {
+    Query(wanted): Query<DownloadQuery>,
+) -> Result<Response, PageError> {
+    let write: fn(&str, &[PageRecord]) -> String = match wanted.form.as_str() {
         "jsonl" => json_lines,
         "csv" => csv,
         other => {
@@ -75,8 +75,8 @@ pub(super) async fn send(
         .into_response())
 }
 
-fn json_lines(topic: &str, records: &[Kept]) -> String {
-    let line = |record: &Kept| {
+fn json_lines(topic: &str, records: &[PageRecord]) -> String {
+    let line = |record: &PageRecord| {
         let place = (record.partition, record.offset, record.timestamp);
         let mut line = JsonRecord::new(topic, place, headers(record));
         for (name, content) in [("key", &record.key), ("value", &record.value)] {
@@ -93,18 +93,18 @@ fn json_lines(topic: &str, records: &[Kept]) -> String {
     records.iter().map(line).collect()
 }
 
-fn headers(record: &Kept) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+fn headers(record: &PageRecord) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
 }
 
-fn csv(_: &str, records: &[Kept]) -> String {
+fn csv(_: &str, records: &[PageRecord]) -> String {
     // The byte order mark makes spreadsheets read the file as UTF-8.
     let mut lines = "\u{feff}partition,offset,time (UTC),key,value,headers\r\n".to_owned();
-    let text = |content: &Content| match String::from_utf8(content.shown().to_vec()) {
+    let text = |content: &RecordContent| match String::from_utf8(content.shown().to_vec()) {
         Ok(text) => text,
         Err(error) => format!("0x{}", hexadecimal(error.as_bytes())),
     };
-    let text = |content: &Option<Content>| content.as_ref().map(text).unwrap_or_default();
+    let text = |content: &Option<RecordContent>| content.as_ref().map(text).unwrap_or_default();
     for record in records {
         let time = utc(record.timestamp).unwrap_or_else(|| record.timestamp.to_string());
         lines.push_str(&format!("{},{},{time}", record.partition, record.offset));
@@ -137,11 +137,13 @@ mod tests {
 
     use super::*;
 
-    fn record(value: &'static [u8]) -> Kept {
-        let content = |bytes| Some(Content { bytes: bytes::Bytes::from_static(bytes), ..Content::default() });
+    fn record(value: &'static [u8]) -> PageRecord {
+        let content = |bytes| {
+            Some(RecordContent { bytes: bytes::Bytes::from_static(bytes), ..RecordContent::default() })
+        };
         let headers = vec![("h".to_owned(), None)];
         let (key, value) = (content(b"k\"1"), content(value));
-        Kept { offset: 7, timestamp: 1500, key, value, headers, ..Kept::default() }
+        PageRecord { offset: 7, timestamp: 1500, key, value, headers, ..PageRecord::default() }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use chronik_schema_registry::Decoded;
 use serde::Deserialize;
 
 use crate::form::bad;
-use crate::page::Failure;
+use crate::page::PageError;
 use crate::values::time_from;
 
 /// Records per page.
@@ -29,7 +29,7 @@ const TIME_MAX: Duration = Duration::from_secs(3);
 /// The query that selects a page's records.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Wanted {
+pub(super) struct RecordQuery {
     /// `newest`, `oldest`, `offset` or `time`.
     pub(super) from: String,
     /// The offset or the time.
@@ -44,7 +44,7 @@ pub(super) struct Wanted {
     pub(super) again: Option<String>,
 }
 
-impl Wanted {
+impl RecordQuery {
     pub(super) fn partition(&self) -> Option<i32> {
         self.partition.parse().ok()
     }
@@ -61,12 +61,12 @@ impl Wanted {
 
 /// A record on a page.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct PageRecord {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp: i64,
-    pub(super) key: Option<Content>,
-    pub(super) value: Option<Content>,
+    pub(super) key: Option<RecordContent>,
+    pub(super) value: Option<RecordContent>,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
     /// The record's header count, if `headers` is truncated.
     pub(super) truncated_headers: Option<usize>,
@@ -74,7 +74,7 @@ pub(super) struct Kept {
 
 /// A key or a value.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Content {
+pub(super) struct RecordContent {
     /// The bytes, possibly truncated.
     pub(super) bytes: Bytes,
     /// The full size in bytes.
@@ -85,7 +85,7 @@ pub(super) struct Content {
     pub(super) meaning: Option<Decoded>,
 }
 
-impl Content {
+impl RecordContent {
     /// Returns the decoded JSON if available, or else the raw bytes.
     pub(super) fn shown(&self) -> &[u8] {
         match &self.meaning {
@@ -95,7 +95,7 @@ impl Content {
     }
 }
 
-impl Kept {
+impl PageRecord {
     /// Copies a record, and truncates long content.
     pub(super) fn of(partition: i32, record: &Record<'_>) -> Self {
         Self::up_to(VALUE_BYTES_MAX, HEADERS_MAX, partition, record)
@@ -112,7 +112,12 @@ impl Kept {
             let header = record.headers.find_last(part.schema_header().as_bytes());
             let schema_header =
                 header.and_then(|header| header.value).map(|value| begin(value, VALUE_BYTES_MAX));
-            Some(Content { bytes: begin(bytes, bytes_max), size: bytes.len(), schema_header, meaning: None })
+            Some(RecordContent {
+                bytes: begin(bytes, bytes_max),
+                size: bytes.len(),
+                schema_header,
+                meaning: None,
+            })
         };
         let (mut headers, mut size) = (Vec::new(), 0);
         for header in record.headers.to_copy().take(headers_max) {
@@ -138,7 +143,7 @@ impl Kept {
         }
     }
 
-    pub(super) fn part(&mut self, part: RecordPart) -> Option<&mut Content> {
+    pub(super) fn part(&mut self, part: RecordPart) -> Option<&mut RecordContent> {
         match part {
             RecordPart::Key => self.key.as_mut(),
             RecordPart::Value => self.value.as_mut(),
@@ -148,8 +153,8 @@ impl Kept {
 
 /// The result of a scan.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) records: Vec<Kept>,
+pub(super) struct RecordScan {
+    pub(super) records: Vec<PageRecord>,
     /// The number of records scanned.
     pub(super) scanned: u64,
     /// Whether records were filtered by content.
@@ -160,10 +165,10 @@ pub(super) struct Found {
     newest: Option<usize>,
 }
 
-impl Found {
+impl RecordScan {
     /// Adds a record. At twice the displayed count, the older half is dropped: each partition is read as if it held the
     /// newest records of all.
-    fn add(&mut self, record: Kept) {
+    fn add(&mut self, record: PageRecord) {
         self.records.push(record);
         if let Some(newest) = self.newest.filter(|newest| self.records.len() >= 2 * newest) {
             self.keep_newest(newest);
@@ -179,7 +184,11 @@ impl Found {
 /// A half-open offset range per partition.
 type Ranges = BTreeMap<i32, (i64, i64)>;
 
-pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Result<Found, Failure> {
+pub(super) async fn find(
+    client: &Client,
+    topic: &str,
+    wanted: &RecordQuery,
+) -> Result<RecordScan, PageError> {
     let known = client.topic(topic, false).await?;
     let partitions =
         known.partitions.keys().copied().filter(|one| wanted.partition().is_none_or(|it| it == *one));
@@ -190,7 +199,7 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
         keys.iter().filter_map(|key| Some((key.1, (*starts.get(key)?, *ends.get(key)?)))).collect();
     let limit = wanted.limit.unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
     let is_filtered = !wanted.text.is_empty() || !wanted.key.is_empty();
-    let mut found = Found { is_filtered, ..Found::default() };
+    let mut found = RecordScan { is_filtered, ..RecordScan::default() };
     let began = Instant::now();
     match wanted.from.as_str() {
         "" | "newest" => {
@@ -229,12 +238,12 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
 async fn newest(
     client: &Client,
     topic: &str,
-    wanted: &Wanted,
+    wanted: &RecordQuery,
     mut ranges: Ranges,
     limit: usize,
-    found: &mut Found,
+    found: &mut RecordScan,
     began: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), PageError> {
     let mut step = limit as i64;
     loop {
         // Offsets may have no record, because of compaction or transaction markers.
@@ -263,12 +272,12 @@ async fn newest(
 async fn read(
     client: &Client,
     topic: &str,
-    wanted: &Wanted,
+    wanted: &RecordQuery,
     ranges: &Ranges,
     limit: usize,
-    found: &mut Found,
+    found: &mut RecordScan,
     began: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), PageError> {
     let open = ranges.iter().filter(|(_, (start, end))| start < end);
     let positions: BTreeMap<i32, i64> = open.map(|(partition, (start, _))| (*partition, *start)).collect();
     let options = ReadOptions { max_wait: Duration::ZERO, ..ReadOptions::default() };
@@ -291,7 +300,7 @@ async fn read(
                 }
                 found.scanned += 1;
                 if wanted.fits(record) {
-                    found.add(Kept::of(partition, record));
+                    found.add(PageRecord::of(partition, record));
                 }
                 found.records.len() < limit && found.scanned < SCANNED_MAX && has_time
             })
@@ -316,9 +325,9 @@ mod tests {
 
     #[test]
     fn of_many_records_the_newest_are_kept() {
-        let mut found = Found { newest: Some(50), ..Found::default() };
+        let mut found = RecordScan { newest: Some(50), ..RecordScan::default() };
         for offset in 0..10_000 {
-            found.add(Kept { offset, timestamp: offset % 1_000, ..Kept::default() });
+            found.add(PageRecord { offset, timestamp: offset % 1_000, ..PageRecord::default() });
             assert!(found.records.len() <= 100, "{}", found.records.len());
         }
         found.keep_newest(50);

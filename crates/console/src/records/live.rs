@@ -12,10 +12,10 @@ use chronik_rest::{ENDED, Events, authorize_topic, client_of};
 use serde::Serialize;
 use tokio::sync::mpsc::Sender;
 
-use super::find::Kept;
+use super::find::PageRecord;
 use super::{DECODED_BYTES_MAX, in_short, key_in_short};
-use crate::Shared;
-use crate::page::Failure;
+use crate::SharedConsole;
+use crate::page::PageError;
 
 /// The interval between events, about as fast as a person can follow.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -28,15 +28,15 @@ const SCANNED_BYTES_MAX: usize = 128 << 20;
 
 /// The records since the previous event.
 #[derive(Serialize)]
-struct News {
+struct LiveUpdate {
     /// The number of new records.
     count: u64,
     /// The most recent of them.
-    records: Vec<Line>,
+    records: Vec<LiveRecord>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct LiveRecord {
     partition: i32,
     offset: i64,
     timestamp: i64,
@@ -44,8 +44,8 @@ struct Line {
     value: String,
 }
 
-impl Line {
-    fn of(record: &Kept) -> Self {
+impl LiveRecord {
+    fn of(record: &PageRecord) -> Self {
         Self {
             partition: record.partition,
             offset: record.offset,
@@ -57,11 +57,11 @@ impl Line {
 }
 
 pub(super) async fn follow(
-    State(console): State<Shared>,
+    State(console): State<SharedConsole>,
     asker: Asker,
     request: InProgress,
     Path(topic): Path<String>,
-) -> Result<Sse<Events>, Failure> {
+) -> Result<Sse<Events>, PageError> {
     authorize_topic(&asker, Right::Read, &topic)?;
     let client = client_of(&asker);
     let known = client.topic(&topic, false).await?;
@@ -77,7 +77,13 @@ pub(super) async fn follow(
 }
 
 /// Sends events until the client disconnects or is no longer authorized.
-async fn send(console: Shared, asker: Asker, topic: String, mut reader: TopicReader, events: Sender<Event>) {
+async fn send(
+    console: SharedConsole,
+    asker: Asker,
+    topic: String,
+    mut reader: TopicReader,
+    events: Sender<Event>,
+) {
     loop {
         if asker.rights.have_ended() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
@@ -89,14 +95,14 @@ async fn send(console: Shared, asker: Asker, topic: String, mut reader: TopicRea
             if last.len() == RECORDS_MAX {
                 last.pop_front();
             }
-            last.push_back(Kept::of(partition, record));
+            last.push_back(PageRecord::of(partition, record));
             bytes += record.encoded_size();
             bytes < SCANNED_BYTES_MAX
         });
         let event = match read.await {
             Ok(_) => {
                 super::decode(&console, &asker, &topic, last.make_contiguous(), DECODED_BYTES_MAX).await;
-                let news = News { count, records: last.iter().map(Line::of).collect() };
+                let news = LiveUpdate { count, records: last.iter().map(LiveRecord::of).collect() };
                 Event::default().json_data(&news).unwrap_or_default()
             }
             Err(error) => {

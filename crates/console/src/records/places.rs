@@ -10,9 +10,9 @@ use chronik_client::{Client, ReadOptions};
 use chronik_http::ApiError;
 use chronik_status::bytes;
 
-use super::find::{Kept, RECORDS_MAX};
+use super::find::{PageRecord, RECORDS_MAX};
 use crate::form::bad;
-use crate::page::Failure;
+use crate::page::PageError;
 
 /// The maximum record bytes in one file: 32 MiB.
 pub(super) const BYTES_MAX: usize = 32 << 20;
@@ -22,10 +22,10 @@ const HEADER_BYTES: usize = 64;
 
 /// A set of offsets per partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Places(BTreeMap<i32, BTreeSet<i64>>);
+pub(super) struct RecordSelection(BTreeMap<i32, BTreeSet<i64>>);
 
-impl Places {
-    pub(super) fn of<'a>(records: impl IntoIterator<Item = &'a Kept>) -> Self {
+impl RecordSelection {
+    pub(super) fn of<'a>(records: impl IntoIterator<Item = &'a PageRecord>) -> Self {
         let mut places = BTreeMap::<i32, BTreeSet<i64>>::new();
         for record in records {
             places.entry(record.partition).or_default().insert(record.offset);
@@ -38,7 +38,7 @@ impl Places {
     }
 }
 
-impl fmt::Display for Places {
+impl fmt::Display for RecordSelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (partition, offsets)) in self.0.iter().enumerate() {
             write!(f, "{}{partition}:", if at > 0 { ";" } else { "" })?;
@@ -60,7 +60,7 @@ impl fmt::Display for Places {
     }
 }
 
-impl FromStr for Places {
+impl FromStr for RecordSelection {
     type Err = ApiError;
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
@@ -89,9 +89,9 @@ impl FromStr for Places {
 pub(super) async fn read(
     client: &Client,
     topic: &str,
-    places: &Places,
+    places: &RecordSelection,
     bytes_max: usize,
-) -> Result<Vec<Kept>, Failure> {
+) -> Result<Vec<PageRecord>, PageError> {
     let (mut left, mut found, mut size) = (places.0.clone(), Vec::new(), 0);
     while !left.is_empty() {
         let firsts = left.iter().filter_map(|(partition, offsets)| Some((*partition, *offsets.first()?)));
@@ -103,7 +103,7 @@ pub(super) async fn read(
                 if left.get(&partition).is_some_and(|offsets| offsets.contains(&record.offset)) {
                     size += record.encoded_size() + HEADER_BYTES * record.headers.len();
                     if size <= bytes_max {
-                        found.push(Kept::whole(partition, record));
+                        found.push(PageRecord::whole(partition, record));
                     }
                 }
                 size <= bytes_max
@@ -140,13 +140,13 @@ mod tests {
     #[test]
     fn places_are_written_and_read() {
         for text in ["0:10-59,70;1:3", "7:0", "0:1,3,5-6"] {
-            assert_eq!(text.parse::<Places>().map(|places| places.to_string()), Ok(text.to_owned()));
+            assert_eq!(text.parse::<RecordSelection>().map(|places| places.to_string()), Ok(text.to_owned()));
         }
         let many = format!("0:0-{}", RECORDS_MAX - 1);
-        assert_eq!(many.parse::<Places>().map(|places| places.count()), Ok(RECORDS_MAX));
+        assert_eq!(many.parse::<RecordSelection>().map(|places| places.count()), Ok(RECORDS_MAX));
         let too_many = format!("0:0-{RECORDS_MAX}");
         for wrong in ["", "0", "0:", "a:1", "0:2-1", "0:-1", "0:1;", &too_many, "0:0-9223372036854775807"] {
-            assert!(wrong.parse::<Places>().is_err(), "{wrong}");
+            assert!(wrong.parse::<RecordSelection>().is_err(), "{wrong}");
         }
     }
 }

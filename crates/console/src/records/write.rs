@@ -8,10 +8,10 @@ use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use super::find::{Content, Kept, RECORDS};
-use super::places::{self, Places};
+use super::find::{PageRecord, RECORDS, RecordContent};
+use super::places::{self, RecordSelection};
 use crate::form::{Form, bad, go_to};
-use crate::page::Failure;
+use crate::page::PageError;
 use crate::values::{from_hexadecimal, hexadecimal, now_ms};
 
 /// The produce timeout.
@@ -25,7 +25,7 @@ const HEADERS_MAX: usize = 10_000;
 
 /// The values in the produce form.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Draft {
+pub(super) struct RecordDraft {
     key: String,
     value: String,
     headers: String,
@@ -37,15 +37,15 @@ pub(super) struct Draft {
 }
 
 /// Builds a draft from an existing record. `place` has the form `0:10`.
-pub(super) async fn again(client: &Client, topic: &str, place: &str) -> Result<Draft, Failure> {
-    let places: Places = place.parse()?;
+pub(super) async fn again(client: &Client, topic: &str, place: &str) -> Result<RecordDraft, PageError> {
+    let places: RecordSelection = place.parse()?;
     let found = places::read(client, topic, &places, FORM_BYTES_MAX).await?;
-    Ok(found.first().map(Draft::of).unwrap_or_default())
+    Ok(found.first().map(RecordDraft::of).unwrap_or_default())
 }
 
-impl Draft {
-    fn of(record: &Kept) -> Self {
-        let bytes = |content: &Option<Content>| content.as_ref().map(|content| content.bytes.clone());
+impl RecordDraft {
+    fn of(record: &PageRecord) -> Self {
+        let bytes = |content: &Option<RecordContent>| content.as_ref().map(|content| content.bytes.clone());
         let (key, value) = (bytes(&record.key), bytes(&record.value));
         let headers = record.headers.iter().filter_map(|(_, value)| value.as_deref());
         let mut all = key.as_deref().into_iter().chain(value.as_deref()).chain(headers.clone());
@@ -79,8 +79,8 @@ fn fits_a_form(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_kept))
 }
 
-pub(super) fn form(topic: &str, partitions: usize, draft: Option<&Draft>) -> Markup {
-    let empty = Draft::default();
+pub(super) fn form(topic: &str, partitions: usize, draft: Option<&RecordDraft>) -> Markup {
+    let empty = RecordDraft::default();
     let filled = draft.unwrap_or(&empty);
     html! {
         details #write open[draft.is_some()] {
@@ -102,8 +102,12 @@ pub(super) fn form(topic: &str, partitions: usize, draft: Option<&Draft>) -> Mar
     }
 }
 
-pub(super) async fn write(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
-    let record = Sent::of(&form)?;
+pub(super) async fn write(
+    asker: Asker,
+    Path(topic): Path<String>,
+    form: Form,
+) -> Result<Response, PageError> {
+    let record = SubmittedRecord::of(&form)?;
     let client = client_of(&asker);
     let count = i32::try_from(client.topic(&topic, false).await?.partitions.len()).unwrap_or(i32::MAX);
     let partition = match form.number::<i32>("partition")? {
@@ -123,13 +127,13 @@ pub(super) async fn write(asker: Asker, Path(topic): Path<String>, form: Form) -
 
 /// The record that a form describes.
 #[derive(Debug, PartialEq, Eq)]
-struct Sent {
+struct SubmittedRecord {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-impl Sent {
+impl SubmittedRecord {
     fn of(form: &Form) -> Result<Self, ApiError> {
         let is_hexadecimal = form.text("as") == Some("hex");
         let bytes = |name: &str, text: &str| match is_hexadecimal {
@@ -162,7 +166,7 @@ mod tests {
     use super::*;
 
     /// What a browser sends of a form that is filled in so.
-    fn sent(draft: &Draft) -> Sent {
+    fn sent(draft: &RecordDraft) -> SubmittedRecord {
         let lines = |text: &str| text.replace('\n', "\r\n");
         let mut fields = vec![
             ("key", draft.key.clone()),
@@ -171,7 +175,7 @@ mod tests {
             ("as", if draft.is_hexadecimal { "hex" } else { "text" }.to_owned()),
         ];
         fields.extend(draft.is_null.then(|| ("null", "1".to_owned())));
-        Sent::of(&Form::from_iter(fields)).unwrap()
+        SubmittedRecord::of(&Form::from_iter(fields)).unwrap()
     }
 
     #[test]
@@ -190,13 +194,18 @@ mod tests {
                 for header in texts {
                     let bytes = |text: Option<&'static [u8]>| text.map(Bytes::from_static);
                     let headers = vec![("name".to_owned(), bytes(header)), ("n".to_owned(), None)];
-                    let content = |text| bytes(text).map(|bytes| Content { bytes, ..Content::default() });
-                    let record =
-                        Kept { key: content(key), value: content(value), headers, ..Kept::default() };
+                    let content =
+                        |text| bytes(text).map(|bytes| RecordContent { bytes, ..RecordContent::default() });
+                    let record = PageRecord {
+                        key: content(key),
+                        value: content(value),
+                        headers,
+                        ..PageRecord::default()
+                    };
                     let owned = |text: Option<&[u8]>| text.map(<[u8]>::to_vec);
                     let headers = vec![("name".to_owned(), owned(header)), ("n".to_owned(), None)];
-                    let expected = Sent { key: owned(key), value: owned(value), headers };
-                    assert_eq!(sent(&Draft::of(&record)), expected, "{record:?}");
+                    let expected = SubmittedRecord { key: owned(key), value: owned(value), headers };
+                    assert_eq!(sent(&RecordDraft::of(&record)), expected, "{record:?}");
                 }
             }
         }

@@ -12,7 +12,7 @@ use super::STEPS_MAX;
 const OVERSHOOT: f64 = 4.0 / 3.0;
 
 /// The load of one node.
-pub(super) struct Scale {
+pub(super) struct NodeWeights {
     node: NodeId,
     amount: u64,
     capacity: f64,
@@ -20,7 +20,7 @@ pub(super) struct Scale {
     items: Vec<(u64, usize)>,
 }
 
-impl Scale {
+impl NodeWeights {
     pub(super) fn new(
         node: NodeId,
         amount: u64,
@@ -52,7 +52,7 @@ pub(super) struct Gap {
 ///
 /// Returns the widest gap if there is one and nothing was accepted.
 pub(super) fn level(
-    mut scales: Vec<Scale>,
+    mut scales: Vec<NodeWeights>,
     tolerance_percent: u64,
     min_gap: u64,
     mut accept: impl FnMut(usize, &Gap) -> bool,

@@ -15,7 +15,7 @@ use chronik_status::{BalanceKind, bytes, count};
 
 use crate::board::Board;
 use crate::{Move, Node, listed};
-use level::{Gap, Scale};
+use level::{Gap, NodeWeights};
 
 /// The maximum steps of one kind in a plan. The next plan continues from there.
 pub const STEPS_MAX: usize = 1_000;
@@ -117,7 +117,7 @@ pub struct Step {
 
 /// A node's usage once the reassignments in progress have completed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct NodeUsage {
     /// The total size of its replicas, in bytes.
     pub replica_bytes: u64,
     /// Bytes per second received and sent for producers, followers and consumers.
@@ -132,7 +132,7 @@ pub struct Plan {
     /// Why work is deferred, for the operator.
     pub waiting: Vec<String>,
     /// Each node's usage before the steps.
-    pub usage: BTreeMap<NodeId, Usage>,
+    pub usage: BTreeMap<NodeId, NodeUsage>,
     /// How many pairs of a replica and a target were examined: the cost of the plan.
     pub examined: u64,
 }
@@ -222,7 +222,7 @@ impl<'a> Planner<'a> {
         };
         let mut room: BTreeMap<_, _> = snapshot.nodes.iter().map(|node| (node.id, room(node))).collect();
         let mut usage: BTreeMap<_, _> =
-            snapshot.nodes.iter().map(|node| (node.id, Usage::default())).collect();
+            snapshot.nodes.iter().map(|node| (node.id, NodeUsage::default())).collect();
         for partition in partitions {
             for id in &partition.replicas {
                 let usage = usage.entry(*id).or_default();
@@ -296,13 +296,13 @@ impl<'a> Planner<'a> {
         is_included: fn(&NodeState) -> bool,
         amount_and_capacity: impl Fn(&NodeState) -> (u64, u64),
         weight: impl Fn(NodeId, &PartitionState) -> u64,
-    ) -> Vec<Scale> {
+    ) -> Vec<NodeWeights> {
         let scale = |node: &&NodeState| {
             let held = self.board.held_by(node.id, 0).filter_map(|at| Some((at, self.partitions.get(at)?)));
             let items =
                 held.filter(|(_, one)| one.is_movable(node.id)).map(|(at, one)| (weight(node.id, one), at));
             let (amount, capacity) = amount_and_capacity(node);
-            Scale::new(node.id, amount, capacity, items)
+            NodeWeights::new(node.id, amount, capacity, items)
         };
         self.nodes.values().filter(|node| is_included(node)).map(scale).collect()
     }

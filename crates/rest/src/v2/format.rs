@@ -19,7 +19,7 @@ pub(super) const JSON_SCHEMA: &str = "application/vnd.kafka.jsonschema.v2+json";
 pub(super) const PROTOBUF: &str = "application/vnd.kafka.protobuf.v2+json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum EmbeddedFormat {
     /// Base64.
     Binary,
     Json,
@@ -27,7 +27,7 @@ pub(super) enum Format {
     BySchema(SchemaType),
 }
 
-impl Format {
+impl EmbeddedFormat {
     /// Each format with its name in consumer configurations, and its media type.
     const ALL: [(&'static str, &'static str, Self); 5] = [
         ("binary", BINARY, Self::Binary),
@@ -60,21 +60,21 @@ impl Format {
     ) -> Result<Option<Bytes>, ApiError> {
         match (self, &value.value, schema) {
             (_, Value::Null, _) => Ok(None),
-            (Format::Json, ..) => Ok(Some(Bytes::from(value.to_text()))),
-            (Format::Binary, Value::String(text), _) => {
+            (EmbeddedFormat::Json, ..) => Ok(Some(Bytes::from(value.to_text()))),
+            (EmbeddedFormat::Binary, Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
                 let problem =
                     |problem| error(422, 42_203, format!("{text:?} is not valid Base64: {problem}"));
                 bytes.map(|bytes| Some(Bytes::from(bytes))).map_err(problem)
             }
-            (Format::Binary, other, _) => {
+            (EmbeddedFormat::Binary, other, _) => {
                 Err(error(422, 42_203, format!("{other} is not valid Base64: send a string, or use {JSON}")))
             }
-            (Format::BySchema(_), _, Some(schema)) => {
+            (EmbeddedFormat::BySchema(_), _, Some(schema)) => {
                 let bytes = schemas::encode(schema, JsonForm::Standard, value);
                 bytes.map(Some).map_err(|problem| problem.numbered())
             }
-            (Format::BySchema(_), _, None) => {
+            (EmbeddedFormat::BySchema(_), _, None) => {
                 let (name, number) = (part.name(), if part == RecordPart::Key { 42_201 } else { 42_202 });
                 let message = format!("Request includes {name}s but does not include {name} schema");
                 Err(error(422, number, message))
@@ -86,8 +86,8 @@ impl Format {
     pub(super) fn value(self, bytes: Option<&[u8]>) -> Exact {
         match (self, bytes) {
             (_, None) => Exact::default(),
-            (Format::Binary, Some(bytes)) => Value::String(BASE64_STANDARD.encode(bytes)).into(),
-            (Format::Json | Format::BySchema(_), Some(bytes)) => Exact::parse(bytes)
+            (EmbeddedFormat::Binary, Some(bytes)) => Value::String(BASE64_STANDARD.encode(bytes)).into(),
+            (EmbeddedFormat::Json | EmbeddedFormat::BySchema(_), Some(bytes)) => Exact::parse(bytes)
                 .unwrap_or_else(|| Value::String(String::from_utf8_lossy(bytes).into_owned()).into()),
         }
     }

@@ -24,19 +24,19 @@ const MEDIA_TYPE: &str = "application/vnd.kafka.v2+json";
 
 /// State shared by all requests. Each handler extracts the part that it needs.
 #[derive(Clone)]
-struct Shared {
+struct V2State {
     consumers: Consumers,
     registry: Arc<Registry>,
 }
 
-impl FromRef<Shared> for Consumers {
-    fn from_ref(shared: &Shared) -> Self {
+impl FromRef<V2State> for Consumers {
+    fn from_ref(shared: &V2State) -> Self {
         shared.consumers.clone()
     }
 }
 
-impl FromRef<Shared> for Arc<Registry> {
-    fn from_ref(shared: &Shared) -> Self {
+impl FromRef<V2State> for Arc<Registry> {
+    fn from_ref(shared: &V2State) -> Self {
         shared.registry.clone()
     }
 }
@@ -44,7 +44,7 @@ impl FromRef<Shared> for Arc<Registry> {
 pub(crate) fn routes(registry: Arc<Registry>) -> Routes {
     let routes = Routes::new("rest-proxy", "Confluent REST Proxy v2 compatible API");
     let routes = write::add(topics::add(routes));
-    consumers::add(routes).with_state(Shared { consumers: Arc::default(), registry })
+    consumers::add(routes).with_state(V2State { consumers: Arc::default(), registry })
 }
 
 /// A response with a specific media type.

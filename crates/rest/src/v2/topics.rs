@@ -8,7 +8,7 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Operation, Path, Routes};
 use serde::Serialize;
 
-use super::{MEDIA_TYPE, Shared, Typed, error, refusal};
+use super::{MEDIA_TYPE, Typed, V2State, error, refusal};
 use crate::client::client_of;
 
 pub(super) const TOPIC: &str = "The topic";
@@ -21,15 +21,15 @@ struct Brokers {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Topic {
+struct V2Topic {
     name: String,
     /// The topic configs.
     configs: BTreeMap<String, String>,
-    partitions: Vec<Partition>,
+    partitions: Vec<V2Partition>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Partition {
+struct V2Partition {
     partition: i32,
     /// The leader's node id; -1 if there is no leader.
     leader: i32,
@@ -44,12 +44,12 @@ struct Replica {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Ends {
+struct PartitionOffsetRange {
     beginning_offset: i64,
     end_offset: i64,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let get = |path, id, about| Operation::get(path, id, about).for_the_served().numbers_errors();
     routes
         .add(
@@ -65,14 +65,14 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(
             get("/topics/{topic}", "rest_topic", "Describes a topic with its configs and partitions")
                 .path::<String>("topic", TOPIC)
-                .answers_as::<Topic>(MEDIA_TYPE, "The topic")
+                .answers_as::<V2Topic>(MEDIA_TYPE, "The topic")
                 .refuses(404, NO_TOPIC),
             topic,
         )
         .add(
             get("/topics/{topic}/partitions", "rest_partitions", "Lists the partitions of a topic")
                 .path::<String>("topic", TOPIC)
-                .answers_as::<Vec<Partition>>(MEDIA_TYPE, "The partitions")
+                .answers_as::<Vec<V2Partition>>(MEDIA_TYPE, "The partitions")
                 .refuses(404, NO_TOPIC),
             partitions,
         )
@@ -80,7 +80,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get("/topics/{topic}/partitions/{partition}", "rest_partition", "Describes a partition")
                 .path::<String>("topic", TOPIC)
                 .path::<i32>("partition", PARTITION)
-                .answers_as::<Partition>(MEDIA_TYPE, "The partition")
+                .answers_as::<V2Partition>(MEDIA_TYPE, "The partition")
                 .refuses(404, NO_TOPIC),
             partition,
         )
@@ -92,7 +92,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             )
             .path::<String>("topic", TOPIC)
             .path::<i32>("partition", PARTITION)
-            .answers_as::<Ends>(MEDIA_TYPE, "The offsets")
+            .answers_as::<PartitionOffsetRange>(MEDIA_TYPE, "The offsets")
             .refuses(404, NO_TOPIC),
             offsets,
         )
@@ -111,22 +111,22 @@ async fn topics(asker: Asker) -> Result<Typed<Vec<String>>, ApiError> {
     Ok(Typed(MEDIA_TYPE, names))
 }
 
-async fn topic(asker: Asker, Path(name): Path<String>) -> Result<Typed<Topic>, ApiError> {
+async fn topic(asker: Asker, Path(name): Path<String>) -> Result<Typed<V2Topic>, ApiError> {
     let partitions = partitions_of(&asker, &name).await?;
     let configs = client_of(&asker).topic_configs(&name, None).await.unwrap_or_default();
     let configs =
         configs.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-    Ok(Typed(MEDIA_TYPE, Topic { configs: configs.collect(), name, partitions }))
+    Ok(Typed(MEDIA_TYPE, V2Topic { configs: configs.collect(), name, partitions }))
 }
 
-async fn partitions(asker: Asker, Path(name): Path<String>) -> Result<Typed<Vec<Partition>>, ApiError> {
+async fn partitions(asker: Asker, Path(name): Path<String>) -> Result<Typed<Vec<V2Partition>>, ApiError> {
     Ok(Typed(MEDIA_TYPE, partitions_of(&asker, &name).await?))
 }
 
 async fn partition(
     asker: Asker,
     Path((name, index)): Path<(String, i32)>,
-) -> Result<Typed<Partition>, ApiError> {
+) -> Result<Typed<V2Partition>, ApiError> {
     let found = partitions_of(&asker, &name).await?.into_iter().find(|one| one.partition == index);
     Ok(Typed(MEDIA_TYPE, found.ok_or_else(no_partition)?))
 }
@@ -135,16 +135,16 @@ pub(super) fn no_partition() -> ApiError {
     error(404, 40_402, "Partition not found.")
 }
 
-async fn partitions_of(asker: &Asker, name: &str) -> Result<Vec<Partition>, ApiError> {
+async fn partitions_of(asker: &Asker, name: &str) -> Result<Vec<V2Partition>, ApiError> {
     let metadata = client_of(asker).metadata(Some(&[name]), false).await.map_err(refusal)?;
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
-    let mut partitions: Vec<Partition> = found.partitions.iter().map(Partition::from).collect();
+    let mut partitions: Vec<V2Partition> = found.partitions.iter().map(V2Partition::from).collect();
     partitions.sort_by_key(|one| one.partition);
     Ok(partitions)
 }
 
-impl From<&MetadataResponsePartition> for Partition {
+impl From<&MetadataResponsePartition> for V2Partition {
     fn from(one: &MetadataResponsePartition) -> Self {
         let replica = |broker: &i32| Replica {
             broker: *broker,
@@ -156,13 +156,19 @@ impl From<&MetadataResponsePartition> for Partition {
     }
 }
 
-async fn offsets(asker: Asker, Path((name, index)): Path<(String, i32)>) -> Result<Typed<Ends>, ApiError> {
+async fn offsets(
+    asker: Asker,
+    Path((name, index)): Path<(String, i32)>,
+) -> Result<Typed<PartitionOffsetRange>, ApiError> {
     if !partitions_of(&asker, &name).await?.iter().any(|one| one.partition == index) {
         return Err(no_partition());
     }
     let client = client_of(&asker);
     let begin = client.offset_at(&name, index, EARLIEST).await.map_err(refusal)?;
     let end = client.offset_at(&name, index, LATEST).await.map_err(refusal)?;
-    let ends = Ends { beginning_offset: begin.unwrap_or_default(), end_offset: end.unwrap_or_default() };
+    let ends = PartitionOffsetRange {
+        beginning_offset: begin.unwrap_or_default(),
+        end_offset: end.unwrap_or_default(),
+    };
     Ok(Typed(MEDIA_TYPE, ends))
 }

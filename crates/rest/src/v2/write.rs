@@ -12,11 +12,11 @@ use chronik_schema_registry::{Registry, SubjectSchema, Which};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::format::{AVRO, BINARY, Format, JSON, JSON_SCHEMA, PROTOBUF};
+use super::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
 use super::topics::{NO_TOPIC, PARTITION, TOPIC, no_partition};
-use super::{MEDIA_TYPE, Shared, Typed, error};
+use super::{MEDIA_TYPE, Typed, V2State, error};
 use crate::client::{client_of, refusal};
-use crate::schemas::{Choice, Schemas, Subject, Wanted};
+use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy};
 use crate::write::{NewRecord, RequestSize, bounded_records, write};
 
 /// The maximum body size.
@@ -24,9 +24,9 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// The records to produce. The schema fields apply only to schema-based content types.
 #[derive(Deserialize, JsonSchema)]
-struct Records {
+struct V2ProduceRequest {
     #[serde(deserialize_with = "bounded_records")]
-    records: Vec<NewOne>,
+    records: Vec<V2ProduceRecord>,
     /// The schema of all keys, which is registered if necessary.
     key_schema: Option<String>,
     /// The schema id of all keys.
@@ -38,7 +38,7 @@ struct Records {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct NewOne {
+struct V2ProduceRecord {
     #[serde(default)]
     #[schemars(with = "Value")]
     key: Exact,
@@ -49,15 +49,15 @@ struct NewOne {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Written {
+struct V2ProduceResponse {
     /// One entry per record, in request order.
-    offsets: Vec<Place>,
+    offsets: Vec<V2ProduceResult>,
     key_schema_id: Option<i32>,
     value_schema_id: Option<i32>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Place {
+struct V2ProduceResult {
     partition: Option<i32>,
     offset: Option<i64>,
     /// 1 for a non-retriable error, 2 for a retriable error.
@@ -65,20 +65,20 @@ struct Place {
     error: Option<String>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let post = |path, id| {
         Operation::post(path, id, "Produces records, in the format that the content type selects")
             .writes_data()
             .recorded_by_cluster()
             .numbers_errors()
             .path::<String>("topic", TOPIC)
-            .body_as::<Records>(JSON, "The records, with keys and values in JSON")
-            .body_as::<Records>(BINARY, "The records, with keys and values in Base64")
-            .body_as::<Records>(AVRO, "The records in JSON, to be encoded with Avro schemas")
-            .body_as::<Records>(JSON_SCHEMA, "The records in JSON, to be encoded with JSON Schemas")
-            .body_as::<Records>(PROTOBUF, "The records in JSON, to be encoded with Protobuf schemas")
+            .body_as::<V2ProduceRequest>(JSON, "The records, with keys and values in JSON")
+            .body_as::<V2ProduceRequest>(BINARY, "The records, with keys and values in Base64")
+            .body_as::<V2ProduceRequest>(AVRO, "The records in JSON, to be encoded with Avro schemas")
+            .body_as::<V2ProduceRequest>(JSON_SCHEMA, "The records in JSON, to be encoded with JSON Schemas")
+            .body_as::<V2ProduceRequest>(PROTOBUF, "The records in JSON, to be encoded with Protobuf schemas")
             .body_limit(BODY_BYTES_MAX)
-            .answers_as::<Written>(MEDIA_TYPE, "The partition and offset of each record")
+            .answers_as::<V2ProduceResponse>(MEDIA_TYPE, "The partition and offset of each record")
             .refuses(404, NO_TOPIC)
             .refuses(422, "Invalid key, value or schema")
     };
@@ -94,7 +94,7 @@ async fn write_to_topic(
     asker: Asker,
     Path(topic): Path<String>,
     headers: HeaderMap,
-    Json(records): Json<Records>,
+    Json(records): Json<V2ProduceRequest>,
 ) -> Response {
     answer(&registry, &asker, (&topic, None), &headers, records).await
 }
@@ -104,7 +104,7 @@ async fn write_to_partition(
     asker: Asker,
     Path((topic, partition)): Path<(String, i32)>,
     headers: HeaderMap,
-    Json(records): Json<Records>,
+    Json(records): Json<V2ProduceRequest>,
 ) -> Response {
     answer(&registry, &asker, (&topic, Some(partition)), &headers, records).await
 }
@@ -114,25 +114,25 @@ async fn answer(
     asker: &Asker,
     place: (&str, Option<i32>),
     headers: &HeaderMap,
-    records: Records,
+    records: V2ProduceRequest,
 ) -> Response {
-    let mut schemas = Schemas::new(registry, asker, place.0);
+    let mut schemas = SchemaResolver::new(registry, asker, place.0);
     let written = write_records(&mut schemas, asker, place, headers, records).await;
     schemas.answer(written)
 }
 
 async fn write_records(
-    schemas: &mut Schemas<'_>,
+    schemas: &mut SchemaResolver<'_>,
     asker: &Asker,
     (topic, partition): (&str, Option<i32>),
     headers: &HeaderMap,
-    body: Records,
-) -> Result<Typed<Written>, ApiError> {
+    body: V2ProduceRequest,
+) -> Result<Typed<V2ProduceResponse>, ApiError> {
     let format = format_of(headers)?;
     let key_schema = schema_of(schemas, format, RecordPart::Key, body.key_schema_id, body.key_schema).await?;
     let value_schema =
         schema_of(schemas, format, RecordPart::Value, body.value_schema_id, body.value_schema).await?;
-    let record = |one: NewOne| {
+    let record = |one: V2ProduceRecord| {
         Ok(NewRecord {
             key: format.bytes(RecordPart::Key, key_schema.as_deref(), &one.key)?,
             value: format.bytes(RecordPart::Value, value_schema.as_deref(), &one.value)?,
@@ -153,17 +153,25 @@ async fn write_records(
     }
     let written = write(&client, topic, records, None).await.map_err(unwritten)?;
     let place = |one: Result<(i32, i64), ApiError>| match one {
-        Ok((partition, offset)) => {
-            Place { partition: Some(partition), offset: Some(offset), error_code: None, error: None }
-        }
+        Ok((partition, offset)) => V2ProduceResult {
+            partition: Some(partition),
+            offset: Some(offset),
+            error_code: None,
+            error: None,
+        },
         Err(refused) => {
             let may_pass = refused.status().is_server_error();
             let error = Some(refused.body().message.clone());
-            Place { partition: None, offset: None, error_code: Some(if may_pass { 2 } else { 1 }), error }
+            V2ProduceResult {
+                partition: None,
+                offset: None,
+                error_code: Some(if may_pass { 2 } else { 1 }),
+                error,
+            }
         }
     };
     let id = |schema: Option<Arc<SubjectSchema>>| schema.map(|schema| schema.id);
-    let written = Written {
+    let written = V2ProduceResponse {
         offsets: written.into_iter().map(place).collect(),
         key_schema_id: id(key_schema),
         value_schema_id: id(value_schema),
@@ -171,12 +179,12 @@ async fn write_records(
     Ok(Typed(MEDIA_TYPE, written))
 }
 
-fn format_of(headers: &HeaderMap) -> Result<Format, ApiError> {
+fn format_of(headers: &HeaderMap) -> Result<EmbeddedFormat, ApiError> {
     let media_type =
         headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     match media_type.split(';').next().map(str::trim).unwrap_or_default() {
-        "application/json" => Ok(Format::Json),
-        media_type => Format::of_media_type(media_type).ok_or_else(|| {
+        "application/json" => Ok(EmbeddedFormat::Json),
+        media_type => EmbeddedFormat::of_media_type(media_type).ok_or_else(|| {
             let served = [JSON, BINARY, AVRO, JSON_SCHEMA, PROTOBUF].join(", ");
             error(415, 415, format!("unsupported content type {media_type}: use one of {served}"))
         }),
@@ -185,17 +193,17 @@ fn format_of(headers: &HeaderMap) -> Result<Format, ApiError> {
 
 /// Resolves the schema that a request names for its keys or values.
 async fn schema_of(
-    schemas: &mut Schemas<'_>,
-    format: Format,
+    schemas: &mut SchemaResolver<'_>,
+    format: EmbeddedFormat,
     part: RecordPart,
     id: Option<i32>,
     text: Option<String>,
 ) -> Result<Option<Arc<SubjectSchema>>, ApiError> {
-    let Format::BySchema(kind) = format else { return Ok(None) };
+    let EmbeddedFormat::BySchema(kind) = format else { return Ok(None) };
     let choice = match (id, text) {
         (None, None) => return Ok(None),
-        (Some(id), None) => Choice::Known(Which::Id(id)),
-        (None, Some(text)) => Choice::Text(kind, text),
+        (Some(id), None) => SchemaChoice::Known(Which::Id(id)),
+        (None, Some(text)) => SchemaChoice::Text(kind, text),
         (Some(_), Some(_)) => {
             let name = part.name();
             return Err(error(
@@ -205,6 +213,6 @@ async fn schema_of(
             ));
         }
     };
-    let found = schemas.find(Wanted { part, subject: Subject::OfTopic, choice }).await;
+    let found = schemas.find(RequestedSchema { part, subject: SubjectStrategy::OfTopic, choice }).await;
     found.map(Some).map_err(|problem| problem.numbered())
 }

@@ -10,12 +10,12 @@ use chronik_http::{ApiError, Json, Operation, Query, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, Cluster, List, Resource, Shared, error, get, in_capitals, refusal};
+use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, get, in_capitals, refusal};
 
 /// An ACL, or an ACL filter. In a filter, every field is optional.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-struct Wanted {
+struct AclSpec {
     /// `TOPIC`, `GROUP`, `CLUSTER`, `TRANSACTIONAL_ID` or `DELEGATION_TOKEN`.
     resource_type: Option<String>,
     resource_name: Option<String>,
@@ -33,11 +33,11 @@ struct Wanted {
 
 /// A batch of ACLs.
 #[derive(Deserialize, JsonSchema)]
-struct Several {
-    data: Vec<Wanted>,
+struct AclBatch {
+    data: Vec<AclSpec>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let (path, several) = ("/v3/clusters/{cluster_id}/acls", "/v3/clusters/{cluster_id}/acls:batch");
     let filtered = |operation: Operation| {
         let names = [
@@ -64,14 +64,14 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(filtered(get(path, "v3_acls", "Lists ACLs")).answers::<List>("The ACLs"), list)
         .add(
             change(Method::POST, path, "v3_create_acl", "Creates an ACL")
-                .body::<Wanted>("The ACL")
+                .body::<AclSpec>("The ACL")
                 .answers_nothing(201, "The ACL was created")
                 .refuses(404, "Unknown cluster id"),
             create,
         )
         .add(
             change(Method::POST, several, "v3_create_acls", "Creates several ACLs")
-                .body::<Several>("The ACLs")
+                .body::<AclBatch>("The ACLs")
                 .answers_nothing(204, "The ACLs were created")
                 .refuses(404, "Unknown cluster id"),
             create_several,
@@ -108,7 +108,7 @@ const KINDS: [ResourceKind; 5] = [
     ResourceKind::DelegationToken,
 ];
 
-impl Wanted {
+impl AclSpec {
     fn operation(&self) -> Result<Option<Right>, ApiError> {
         named(self.operation.as_deref(), "operation", Right::ALL, |right| right.name().to_owned())
     }
@@ -186,7 +186,7 @@ impl Wanted {
 
 /// Returns the ACLs that match a filter. Filters locally, because the client's filters specify a resource fully or not
 /// at all, whereas here each part is optional.
-async fn find(cluster: &Cluster, filter: &Filter) -> Result<Vec<Acl>, ApiError> {
+async fn find(cluster: &ClusterContext, filter: &Filter) -> Result<Vec<Acl>, ApiError> {
     let mut acls = cluster.client.acls(&[AclFilter::default()]).await.map_err(refusal)?;
     acls.retain(|acl| {
         let Acl { permission, principal, operation, kind, pattern, host } = acl.clone();
@@ -197,7 +197,7 @@ async fn find(cluster: &Cluster, filter: &Filter) -> Result<Vec<Acl>, ApiError> 
     Ok(acls)
 }
 
-fn acl_of(cluster: &Cluster, acl: &Acl) -> Resource {
+fn acl_of(cluster: &ClusterContext, acl: &Acl) -> V3Resource {
     let fields = json!({
         "resource_type": in_capitals(&acl.kind.to_string()),
         "resource_name": acl.pattern.name(),
@@ -210,35 +210,35 @@ fn acl_of(cluster: &Cluster, acl: &Acl) -> Resource {
     cluster.resource("KafkaAcl", "/acls", &[("acl", &acl.resource())], fields)
 }
 
-async fn list(cluster: Cluster, Query(wanted): Query<Wanted>) -> Result<Json<List>, ApiError> {
+async fn list(cluster: ClusterContext, Query(wanted): Query<AclSpec>) -> Result<Json<List>, ApiError> {
     let found = find(&cluster, &wanted.filter(PatternFilter::Any)?).await?;
     let acls = found.iter().map(|acl| acl_of(&cluster, acl)).collect();
     Ok(Json(cluster.list("KafkaAclList", "/acls", acls)))
 }
 
-async fn create(cluster: Cluster, Json(wanted): Json<Wanted>) -> Result<StatusCode, ApiError> {
+async fn create(cluster: ClusterContext, Json(wanted): Json<AclSpec>) -> Result<StatusCode, ApiError> {
     create_all(&cluster, &[wanted]).await?;
     Ok(StatusCode::CREATED)
 }
 
 async fn create_several(
-    cluster: Cluster,
-    Json(Several { data }): Json<Several>,
+    cluster: ClusterContext,
+    Json(AclBatch { data }): Json<AclBatch>,
 ) -> Result<StatusCode, ApiError> {
     create_all(&cluster, &data).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Creates these ACLs, or none if any is invalid.
-async fn create_all(cluster: &Cluster, wanted: &[Wanted]) -> Result<(), ApiError> {
-    let acls = wanted.iter().map(Wanted::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
+async fn create_all(cluster: &ClusterContext, wanted: &[AclSpec]) -> Result<(), ApiError> {
+    let acls = wanted.iter().map(AclSpec::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
     match cluster.client.create_acls(acls).await.map_err(refusal)?.refusals.into_iter().next() {
         Some(refused) => Err(refusal(refused)),
         None => Ok(()),
     }
 }
 
-async fn delete(cluster: Cluster, Query(wanted): Query<Wanted>) -> Result<Json<List>, ApiError> {
+async fn delete(cluster: ClusterContext, Query(wanted): Query<AclSpec>) -> Result<Json<List>, ApiError> {
     // Default to the narrowest match, to avoid deleting more than intended.
     let filter = wanted.filter(PatternFilter::Literal)?;
     if wanted.has_gaps() {

@@ -11,9 +11,12 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::records::{BODY_BYTES_MAX, Place, Read, RecordToWrite, check_partitions, number_of, write_all};
-use super::{CLUSTER, Cluster, Shared, error};
-use crate::schemas::Schemas;
+use super::records::{
+    BODY_BYTES_MAX, PreparedRecord, V3ProduceRequest, V3RecordMetadata, check_partitions, number_of,
+    write_all,
+};
+use super::{CLUSTER, ClusterContext, V3State, error};
+use crate::schemas::SchemaResolver;
 use crate::write::{RequestSize, bounded_records};
 
 /// The maximum length of a record id.
@@ -25,30 +28,30 @@ const WRONG_BATCH: u32 = 42_208;
 
 /// The records to produce.
 #[derive(Deserialize, JsonSchema)]
-struct Batch {
+struct ProduceBatchRequest {
     #[serde(deserialize_with = "bounded_records")]
-    entries: Vec<Entry>,
+    entries: Vec<ProduceBatchEntry>,
 }
 
 /// A record with its id.
 #[derive(JsonSchema)]
-struct Entry {
+struct ProduceBatchEntry {
     /// 1 to 80 letters, digits, `-` and `_`, unique within the batch.
     id: String,
     #[schemars(flatten)]
-    record: RecordToWrite,
+    record: V3ProduceRequest,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct BatchEntryId {
     id: String,
 }
 
-impl<'de> Deserialize<'de> for Entry {
+impl<'de> Deserialize<'de> for ProduceBatchEntry {
     /// Parses the text twice, because a flattened field would lose the precision of long numbers.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = Box::<RawValue>::deserialize(deserializer)?;
-        let Named { id } = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
+        let BatchEntryId { id } = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
         let record = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
         Ok(Self { id, record })
     }
@@ -57,27 +60,27 @@ impl<'de> Deserialize<'de> for Entry {
 /// The result for each record.
 #[derive(Default, Serialize, JsonSchema)]
 struct BatchWritten {
-    successes: Vec<Success>,
-    failures: Vec<Failure>,
+    successes: Vec<ProduceBatchSuccess>,
+    failures: Vec<ProduceBatchFailure>,
 }
 
 /// A record that was written.
 #[derive(Serialize, JsonSchema)]
-struct Success {
+struct ProduceBatchSuccess {
     id: String,
     #[serde(flatten)]
-    place: Place,
+    place: V3RecordMetadata,
 }
 
 /// A record that was not written.
 #[derive(Serialize, JsonSchema)]
-struct Failure {
+struct ProduceBatchFailure {
     id: String,
     error_code: u32,
     message: String,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records:batch";
     routes.add(
         Operation::post(path, "v3_write_batch", "Produces a batch of records, each with an id")
@@ -86,7 +89,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             .numbers_errors()
             .path::<String>("cluster_id", CLUSTER)
             .path::<String>("topic_name", "The topic")
-            .body::<Batch>("The records")
+            .body::<ProduceBatchRequest>("The records")
             .body_limit(BODY_BYTES_MAX)
             .answers_with::<BatchWritten>(207, "application/json", "The result for each record")
             .refuses(404, "Unknown cluster id")
@@ -96,25 +99,25 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 }
 
 async fn answer(
-    State(registry): State<Shared>,
+    State(registry): State<V3State>,
     asker: Asker,
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
-    Json(Batch { entries }): Json<Batch>,
+    Json(ProduceBatchRequest { entries }): Json<ProduceBatchRequest>,
 ) -> Response {
-    let mut schemas = Schemas::new(&registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&registry, &asker, &topic);
     let written = write_batch(&mut schemas, &cluster, &topic, entries).await;
     schemas.answer(written.map(|written| (StatusCode::MULTI_STATUS, Json(written))))
 }
 
 /// Rejects a batch that is empty, or has invalid or duplicate ids.
-fn check(entries: &[Entry]) -> Result<(), ApiError> {
+fn check(entries: &[ProduceBatchEntry]) -> Result<(), ApiError> {
     let refused = |why: String| Err(error(422, WRONG_BATCH, why));
     if entries.is_empty() {
         return refused("the batch is empty: send a record".to_owned());
     }
     let mut ids = HashSet::new();
-    for (at, Entry { id, .. }) in entries.iter().enumerate() {
+    for (at, ProduceBatchEntry { id, .. }) in entries.iter().enumerate() {
         let is_plain = id.bytes().all(|each| each.is_ascii_alphanumeric() || matches!(each, b'-' | b'_'));
         if !is_plain || id.is_empty() || id.len() > ID_BYTES_MAX {
             return refused(format!(
@@ -129,14 +132,14 @@ fn check(entries: &[Entry]) -> Result<(), ApiError> {
 }
 
 async fn write_batch(
-    schemas: &mut Schemas<'_>,
-    cluster: &Cluster,
+    schemas: &mut SchemaResolver<'_>,
+    cluster: &ClusterContext,
     topic: &str,
-    entries: Vec<Entry>,
+    entries: Vec<ProduceBatchEntry>,
 ) -> Result<BatchWritten, ApiError> {
     check(&entries)?;
     let (mut ids, mut read, mut size) = (Vec::new(), Vec::new(), RequestSize::default());
-    for Entry { id, record } in entries {
+    for ProduceBatchEntry { id, record } in entries {
         ids.push(id);
         let record = record.into_new(schemas).await;
         size.add(record.as_ref().map(|(record, ..)| record))?;
@@ -153,10 +156,10 @@ async fn write_batch(
     let mut written = BatchWritten::default();
     for (id, place) in ids.into_iter().zip(places) {
         match place {
-            Ok(place) => written.successes.push(Success { id, place }),
+            Ok(place) => written.successes.push(ProduceBatchSuccess { id, place }),
             Err(refused) => {
                 let (error_code, message) = (number_of(&refused), refused.body().message.clone());
-                written.failures.push(Failure { id, error_code, message });
+                written.failures.push(ProduceBatchFailure { id, error_code, message });
             }
         }
     }
@@ -165,10 +168,10 @@ async fn write_batch(
 
 /// Sends no request if no record is valid, because a metadata request may auto-create the topic.
 async fn write_if_any(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     topic: &str,
-    mut read: Vec<Result<Read, ApiError>>,
-) -> Result<Vec<Result<Place, ApiError>>, ApiError> {
+    mut read: Vec<Result<PreparedRecord, ApiError>>,
+) -> Result<Vec<Result<V3RecordMetadata, ApiError>>, ApiError> {
     if let Some(Err(refused)) = read.first().filter(|_| read.iter().all(Result::is_err)) {
         return Err(refused.clone());
     }

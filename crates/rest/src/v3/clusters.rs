@@ -4,16 +4,16 @@ use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
 use chronik_http::{ApiError, Json, Operation, Path, Routes};
 use serde_json::json;
 
-use super::{Cluster, List, Resource, Shared, error, get};
+use super::{ClusterContext, List, V3Resource, V3State, error, get};
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes
         .add(
             Operation::get("/v3/clusters", "v3_clusters", "Lists the clusters (always one)")
                 .for_the_served()
                 .numbers_errors()
                 .answers::<List>("One cluster"),
-            async |cluster: Cluster| {
+            async |cluster: ClusterContext| {
                 let own = of(&cluster);
                 let mut list = cluster.list("KafkaClusterList", "", vec![own]);
                 list.metadata.this =
@@ -23,15 +23,15 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         )
         .add(
             get("/v3/clusters/{cluster_id}", "v3_cluster", "Describes the cluster")
-                .answers::<Resource>("The cluster")
+                .answers::<V3Resource>("The cluster")
                 .refuses(404, "Unknown cluster id"),
-            async |cluster: Cluster| Json(of(&cluster)),
+            async |cluster: ClusterContext| Json(of(&cluster)),
         )
         .add(
             get("/v3/clusters/{cluster_id}/brokers", "v3_brokers", "Lists the brokers")
                 .answers::<List>("The brokers")
                 .refuses(404, "Unknown cluster id"),
-            async |cluster: Cluster| {
+            async |cluster: ClusterContext| {
                 let brokers = cluster.metadata.brokers.iter().map(|one| broker_of(&cluster, one)).collect();
                 Json(cluster.list("KafkaBrokerList", "/brokers", brokers))
             },
@@ -39,13 +39,13 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(
             get("/v3/clusters/{cluster_id}/brokers/{broker_id}", "v3_broker", "Describes a broker")
                 .path::<i32>("broker_id", "The broker id")
-                .answers::<Resource>("The broker")
+                .answers::<V3Resource>("The broker")
                 .refuses(404, "The broker does not exist"),
             broker,
         )
 }
 
-fn of(cluster: &Cluster) -> Resource {
+fn of(cluster: &ClusterContext) -> V3Resource {
     let controller = format!("/brokers/{}", cluster.metadata.controller_id);
     let fields = json!({
         "controller": cluster.link(&controller),
@@ -59,7 +59,7 @@ fn of(cluster: &Cluster) -> Resource {
     cluster.resource("KafkaCluster", "", &[], fields)
 }
 
-fn broker_of(cluster: &Cluster, broker: &MetadataResponseBroker) -> Resource {
+fn broker_of(cluster: &ClusterContext, broker: &MetadataResponseBroker) -> V3Resource {
     let id = broker.node_id.to_string();
     let path = format!("/brokers/{id}");
     let fields = json!({
@@ -73,7 +73,10 @@ fn broker_of(cluster: &Cluster, broker: &MetadataResponseBroker) -> Resource {
     cluster.resource("KafkaBroker", &path, &[("broker", &id)], fields)
 }
 
-async fn broker(cluster: Cluster, Path((_, id)): Path<(String, i32)>) -> Result<Json<Resource>, ApiError> {
+async fn broker(
+    cluster: ClusterContext,
+    Path((_, id)): Path<(String, i32)>,
+) -> Result<Json<V3Resource>, ApiError> {
     let found = cluster.metadata.brokers.iter().find(|one| one.node_id == id);
     let found = found.ok_or_else(|| error(404, 404, format!("Broker {id} not found.")))?;
     Ok(Json(broker_of(&cluster, found)))

@@ -11,12 +11,12 @@ use chronik_http::{ApiError, Json, Operation, Path, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, Cluster, List, Resource, Shared, error, escaped, get, refusal};
+use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, refusal};
 
 const NONE: &str = "The config or its resource does not exist";
 
 /// The routes for one resource type.
-struct Settings {
+struct ConfigRoutes {
     about: &'static str,
     /// The paths for all configs, for one config, and for batch changes.
     paths: [&'static str; 3],
@@ -26,7 +26,7 @@ struct Settings {
     named: fn(Operation) -> Operation,
 }
 
-const OF_TOPIC: Settings = Settings {
+const OF_TOPIC: ConfigRoutes = ConfigRoutes {
     about: "Lists the configs of a topic",
     paths: [
         "/v3/clusters/{cluster_id}/topics/{topic_name}/configs",
@@ -43,7 +43,7 @@ const OF_TOPIC: Settings = Settings {
     named: |operation| operation.path::<String>("topic_name", "The topic"),
 };
 
-const OF_BROKER: Settings = Settings {
+const OF_BROKER: ConfigRoutes = ConfigRoutes {
     about: "Lists the configs of a broker",
     paths: [
         "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs",
@@ -60,7 +60,7 @@ const OF_BROKER: Settings = Settings {
     named: |operation| operation.path::<i32>("broker_id", "The broker id"),
 };
 
-const OF_ALL_BROKERS: Settings = Settings {
+const OF_ALL_BROKERS: ConfigRoutes = ConfigRoutes {
     about: "Lists the cluster-wide broker configs",
     paths: [
         "/v3/clusters/{cluster_id}/broker-configs",
@@ -84,22 +84,22 @@ struct NewValue {
 
 /// A batch of config changes.
 #[derive(Deserialize, JsonSchema)]
-struct Changes {
-    data: Vec<Change>,
+struct AlterConfigBatch {
+    data: Vec<AlterConfigEntry>,
     /// Only validates the changes.
     #[serde(default)]
     validate_only: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct Change {
+struct AlterConfigEntry {
     name: String,
     value: Option<String>,
     /// `SET`, or `DELETE` to reset to the default.
     operation: Option<String>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let path = "/v3/clusters/{cluster_id}/brokers/-/configs";
     let of_each = get(path, "v3_configs_of_each_broker", "Lists the configs of all brokers")
         .answers::<List>("The configs")
@@ -112,8 +112,8 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     [OF_TOPIC, OF_BROKER, OF_ALL_BROKERS].into_iter().fold(routes, |routes, settings| settings.add(routes))
 }
 
-impl Settings {
-    fn add(self, routes: Routes<Shared>) -> Routes<Shared> {
+impl ConfigRoutes {
+    fn add(self, routes: Routes<V3State>) -> Routes<V3State> {
         let Self { about, paths: [all, one, altered], ids, named } = self;
         let [list_id, show_id, set_id, unset_id, alter_id] = ids;
         let get = |path, id, about| named(get(path, id, about)).refuses(404, NONE);
@@ -124,7 +124,7 @@ impl Settings {
         let setting = |operation: Operation| operation.path::<String>("name", "The config name");
         routes
             .add(get(all, list_id, about).answers::<List>("The configs"), list)
-            .add(setting(get(one, show_id, "Describes a config")).answers::<Resource>("The config"), show)
+            .add(setting(get(one, show_id, "Describes a config")).answers::<V3Resource>("The config"), show)
             .add(
                 setting(change(Method::PUT, one, set_id, "Sets a config"))
                     .body::<NewValue>("The new value")
@@ -138,7 +138,7 @@ impl Settings {
             )
             .add(
                 change(Method::POST, altered, alter_id, "Alters several configs")
-                    .body::<Changes>("The changes")
+                    .body::<AlterConfigBatch>("The changes")
                     .answers_nothing(204, "The changes were applied"),
                 alter,
             )
@@ -147,14 +147,14 @@ impl Settings {
 
 /// The resource and the config name in a path.
 #[derive(Deserialize)]
-struct Place {
+struct ConfigPath {
     topic_name: Option<String>,
     broker_id: Option<i32>,
     #[serde(default)]
     name: String,
 }
 
-impl Place {
+impl ConfigPath {
     fn owner(&self) -> ConfigOwner<'_> {
         match (&self.topic_name, self.broker_id) {
             (Some(topic), _) => ConfigOwner::Topic(topic),
@@ -172,13 +172,13 @@ impl Place {
         }
     }
 
-    async fn read(&self, cluster: &Cluster) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    async fn read(&self, cluster: &ClusterContext) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
         self.check(cluster)?;
         cluster.client.configs(self.owner(), None).await.map_err(refusal)
     }
 
     /// Rejects an unknown broker.
-    fn check(&self, cluster: &Cluster) -> Result<(), ApiError> {
+    fn check(&self, cluster: &ClusterContext) -> Result<(), ApiError> {
         match self.owner() {
             ConfigOwner::Broker(id) if cluster.metadata.brokers.iter().all(|one| one.node_id != id) => {
                 Err(error(404, 404, format!("Broker {id} not found.")))
@@ -187,7 +187,7 @@ impl Place {
         }
     }
 
-    fn resource(&self, cluster: &Cluster, config: &DescribeConfigsResourceResult) -> Resource {
+    fn resource(&self, cluster: &ClusterContext, config: &DescribeConfigsResourceResult) -> V3Resource {
         let mut fields = json!({
             "name": &*config.name,
             "value": config.value.as_deref(),
@@ -221,13 +221,13 @@ impl Place {
 
     async fn alter(
         &self,
-        cluster: &Cluster,
-        changes: Vec<Change>,
+        cluster: &ClusterContext,
+        changes: Vec<AlterConfigEntry>,
         validate_only: bool,
     ) -> Result<StatusCode, ApiError> {
         self.check(cluster)?;
         let (mut set, mut unset) = (Vec::new(), Vec::new());
-        for Change { name, value, operation } in changes {
+        for AlterConfigEntry { name, value, operation } in changes {
             match operation.as_deref().map(str::to_uppercase).as_deref() {
                 None | Some("SET") => set.push((name, value.unwrap_or_default())),
                 Some("DELETE") => unset.push(name),
@@ -254,7 +254,7 @@ fn source(code: i8) -> &'static str {
     }
 }
 
-async fn list(cluster: Cluster, Path(place): Path<Place>) -> Result<Json<List>, ApiError> {
+async fn list(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<Json<List>, ApiError> {
     let configs = place.read(&cluster).await?;
     let data = configs.iter().map(|config| place.resource(&cluster, config)).collect();
     let kind = match place.owner() {
@@ -265,21 +265,21 @@ async fn list(cluster: Cluster, Path(place): Path<Place>) -> Result<Json<List>, 
     Ok(Json(cluster.list(kind, &place.path(), data)))
 }
 
-async fn list_of_each_broker(cluster: Cluster) -> Result<Json<List>, ApiError> {
+async fn list_of_each_broker(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let mut data = Vec::new();
     for broker in &cluster.metadata.brokers {
-        let place = Place { topic_name: None, broker_id: Some(broker.node_id), name: String::new() };
+        let place = ConfigPath { topic_name: None, broker_id: Some(broker.node_id), name: String::new() };
         data.extend(place.read(&cluster).await?.iter().map(|config| place.resource(&cluster, config)));
     }
     Ok(Json(cluster.list("KafkaBrokerConfigList", "/brokers/-/configs", data)))
 }
 
-async fn list_of_each_topic(cluster: Cluster) -> Result<Json<List>, ApiError> {
+async fn list_of_each_topic(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let metadata = cluster.client.metadata(None, false).await.map_err(refusal)?;
     let names: BTreeSet<&str> = metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut data = Vec::new();
     for name in names {
-        let place = Place { topic_name: Some(name.to_owned()), broker_id: None, name: String::new() };
+        let place = ConfigPath { topic_name: Some(name.to_owned()), broker_id: None, name: String::new() };
         match cluster.client.configs(place.owner(), None).await {
             Ok(configs) => data.extend(configs.iter().map(|config| place.resource(&cluster, config))),
             Err(refused) => match refused.code() {
@@ -292,7 +292,7 @@ async fn list_of_each_topic(cluster: Cluster) -> Result<Json<List>, ApiError> {
     Ok(Json(cluster.list("KafkaTopicConfigList", "/topics/-/configs", data)))
 }
 
-async fn show(cluster: Cluster, Path(place): Path<Place>) -> Result<Json<Resource>, ApiError> {
+async fn show(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<Json<V3Resource>, ApiError> {
     let configs = place.read(&cluster).await?;
     let found = configs.iter().find(|config| *config.name == *place.name);
     let found = found.ok_or_else(|| error(404, 404, format!("Config {} cannot be found", place.name)))?;
@@ -300,23 +300,24 @@ async fn show(cluster: Cluster, Path(place): Path<Place>) -> Result<Json<Resourc
 }
 
 async fn set(
-    cluster: Cluster,
-    Path(place): Path<Place>,
+    cluster: ClusterContext,
+    Path(place): Path<ConfigPath>,
     Json(new): Json<NewValue>,
 ) -> Result<StatusCode, ApiError> {
-    let change = Change { name: place.name.clone(), value: new.value, operation: None };
+    let change = AlterConfigEntry { name: place.name.clone(), value: new.value, operation: None };
     place.alter(&cluster, vec![change], false).await
 }
 
-async fn unset(cluster: Cluster, Path(place): Path<Place>) -> Result<StatusCode, ApiError> {
-    let change = Change { name: place.name.clone(), value: None, operation: Some("DELETE".to_owned()) };
+async fn unset(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<StatusCode, ApiError> {
+    let change =
+        AlterConfigEntry { name: place.name.clone(), value: None, operation: Some("DELETE".to_owned()) };
     place.alter(&cluster, vec![change], false).await
 }
 
 async fn alter(
-    cluster: Cluster,
-    Path(place): Path<Place>,
-    Json(Changes { data, validate_only }): Json<Changes>,
+    cluster: ClusterContext,
+    Path(place): Path<ConfigPath>,
+    Json(AlterConfigBatch { data, validate_only }): Json<AlterConfigBatch>,
 ) -> Result<StatusCode, ApiError> {
     place.alter(&cluster, data, validate_only).await
 }

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error;
-use crate::schemas::{Choice, Problem, Schemas, Subject, Wanted, encode};
+use crate::schemas::{
+    EncodingProblem, RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode,
+};
 
 /// The valid combinations of fields.
 const TYPES: &str = "AVRO, JSONSCHEMA and PROTOBUF require `schema`; schema_id, schema_version or subject is used \
@@ -51,32 +53,36 @@ pub(super) struct Encoded {
     schema_version: Option<i32>,
 }
 
-type Part = (Option<Bytes>, Encoded);
+type EncodedField = (Option<Bytes>, Encoded);
 
 /// How the data is interpreted.
-enum Meaning {
+enum DataInterpretation {
     Binary,
     Json,
     Text,
-    Written(Wanted),
+    Written(RequestedSchema),
     /// The request specifies no type. This is the candidate schema.
-    Unsaid(Wanted),
+    Unsaid(RequestedSchema),
 }
 
 impl Data {
     /// Returns the bytes to produce.
-    pub(super) async fn encode(&self, part: RecordPart, schemas: &mut Schemas<'_>) -> Result<Part, ApiError> {
+    pub(super) async fn encode(
+        &self,
+        part: RecordPart,
+        schemas: &mut SchemaResolver<'_>,
+    ) -> Result<EncodedField, ApiError> {
         match self.meaning(part)? {
-            Meaning::Written(wanted) => {
+            DataInterpretation::Written(wanted) => {
                 let schema = schemas.find(wanted).await.map_err(|problem| problem.numbered())?;
                 self.by_schema(&schema).map_err(|problem| problem.numbered())
             }
-            Meaning::Unsaid(latest) => self.guessed(latest, schemas).await,
+            DataInterpretation::Unsaid(latest) => self.guessed(latest, schemas).await,
             plain => self.plain(&plain),
         }
     }
 
-    fn meaning(&self, part: RecordPart) -> Result<Meaning, ApiError> {
+    fn meaning(&self, part: RecordPart) -> Result<DataInterpretation, ApiError> {
         let names_schema = self.subject.is_some()
             || self.subject_name_strategy.is_some()
             || self.schema_id.is_some()
@@ -87,9 +93,9 @@ impl Data {
             Some(kind @ ("BINARY" | "JSON" | "STRING")) if names_schema => {
                 return Err(error(400, 400, format!("the type {kind} does not use schemas: {TYPES}")));
             }
-            Some("BINARY") => return Ok(Meaning::Binary),
-            Some("JSON") => return Ok(Meaning::Json),
-            Some("STRING") => return Ok(Meaning::Text),
+            Some("BINARY") => return Ok(DataInterpretation::Binary),
+            Some("JSON") => return Ok(DataInterpretation::Json),
+            Some("STRING") => return Ok(DataInterpretation::Text),
             Some("AVRO") => self.given(SchemaType::Avro)?,
             Some("JSONSCHEMA") => self.given(SchemaType::Json)?,
             Some("PROTOBUF") => self.given(SchemaType::Protobuf)?,
@@ -97,16 +103,20 @@ impl Data {
                 let known = "BINARY, STRING, JSON, AVRO, JSONSCHEMA or PROTOBUF";
                 return Err(error(422, 422, format!("unsupported type {other}: use {known}")));
             }
-            None => Choice::Known(self.named()?),
+            None => SchemaChoice::Known(self.named()?),
         };
-        let wanted = Wanted { part, subject: self.subject()?, choice };
-        Ok(if names_schema { Meaning::Written(wanted) } else { Meaning::Unsaid(wanted) })
+        let wanted = RequestedSchema { part, subject: self.subject()?, choice };
+        Ok(if names_schema {
+            DataInterpretation::Written(wanted)
+        } else {
+            DataInterpretation::Unsaid(wanted)
+        })
     }
 
     /// Selects the schema given as text.
-    fn given(&self, kind: SchemaType) -> Result<Choice, ApiError> {
+    fn given(&self, kind: SchemaType) -> Result<SchemaChoice, ApiError> {
         match (&self.schema, self.schema_id, self.schema_version) {
-            (Some(text), None, None) => Ok(Choice::Text(kind, text.clone())),
+            (Some(text), None, None) => Ok(SchemaChoice::Text(kind, text.clone())),
             _ => Err(error(400, 400, TYPES)),
         }
     }
@@ -121,15 +131,15 @@ impl Data {
         }
     }
 
-    fn subject(&self) -> Result<Subject, ApiError> {
+    fn subject(&self) -> Result<SubjectStrategy, ApiError> {
         match (&self.subject, self.subject_name_strategy.as_deref()) {
             (Some(_), Some(_)) => {
                 Err(error(400, 400, "subject and subject_name_strategy are mutually exclusive"))
             }
-            (Some(name), None) => Ok(Subject::Named(name.clone())),
-            (None, None | Some("TOPIC_NAME")) => Ok(Subject::OfTopic),
-            (None, Some("RECORD_NAME")) => Ok(Subject::OfRecord),
-            (None, Some("TOPIC_RECORD_NAME")) => Ok(Subject::OfTopicAndRecord),
+            (Some(name), None) => Ok(SubjectStrategy::Named(name.clone())),
+            (None, None | Some("TOPIC_NAME")) => Ok(SubjectStrategy::OfTopic),
+            (None, Some("RECORD_NAME")) => Ok(SubjectStrategy::OfRecord),
+            (None, Some("TOPIC_RECORD_NAME")) => Ok(SubjectStrategy::OfTopicAndRecord),
             (None, Some(other)) => {
                 let known = "TOPIC_NAME, RECORD_NAME or TOPIC_RECORD_NAME";
                 Err(error(400, 400, format!("the subject_name_strategy is {other:?}: expected {known}")))
@@ -137,16 +147,16 @@ impl Data {
         }
     }
 
-    fn plain(&self, meaning: &Meaning) -> Result<Part, ApiError> {
+    fn plain(&self, meaning: &DataInterpretation) -> Result<EncodedField, ApiError> {
         let name = match meaning {
-            Meaning::Json => "JSON",
-            Meaning::Text => "STRING",
+            DataInterpretation::Json => "JSON",
+            DataInterpretation::Text => "STRING",
             _ => "BINARY",
         };
         let bytes = match (&self.data.value, meaning) {
             (Value::Null, _) => None,
-            (_, Meaning::Json) => Some(Bytes::from(self.data.to_text())),
-            (Value::String(text), Meaning::Text) => Some(Bytes::from(text.clone())),
+            (_, DataInterpretation::Json) => Some(Bytes::from(self.data.to_text())),
+            (Value::String(text), DataInterpretation::Text) => Some(Bytes::from(text.clone())),
             (Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
                 let problem = |problem| error(422, 422, format!("{text:?} is not valid Base64: {problem}"));
@@ -159,7 +169,7 @@ impl Data {
         Ok(Encoded::of(bytes, name, None))
     }
 
-    fn by_schema(&self, schema: &SubjectSchema) -> Result<Part, Problem> {
+    fn by_schema(&self, schema: &SubjectSchema) -> Result<EncodedField, EncodingProblem> {
         let name = match schema.schema.kind() {
             SchemaType::Avro => "AVRO",
             SchemaType::Json => "JSONSCHEMA",
@@ -175,25 +185,29 @@ impl Data {
     /// Encodes untyped data with the topic's latest schema, as Confluent's proxy does. Clients may also rely on the
     /// `BINARY` default, so that is the fallback if there is no schema, the bytes already carry a schema id, or the
     /// data does not conform.
-    async fn guessed(&self, latest: Wanted, schemas: &mut Schemas<'_>) -> Result<Part, ApiError> {
+    async fn guessed(
+        &self,
+        latest: RequestedSchema,
+        schemas: &mut SchemaResolver<'_>,
+    ) -> Result<EncodedField, ApiError> {
         let bytes = self.data.value.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
         let names_schema = bytes.as_ref().is_some_and(|bytes| written_by(bytes, None).is_some());
         if self.data.value.is_null() || names_schema {
-            return self.plain(&Meaning::Binary);
+            return self.plain(&DataInterpretation::Binary);
         }
         match schemas.find(latest).await {
             Ok(schema) => match self.by_schema(&schema) {
-                Err(_) if bytes.is_some() => self.plain(&Meaning::Binary),
+                Err(_) if bytes.is_some() => self.plain(&DataInterpretation::Binary),
                 written => written.map_err(|problem| problem.numbered()),
             },
-            Err(problem) if problem.is_missing() => self.plain(&Meaning::Binary),
+            Err(problem) if problem.is_missing() => self.plain(&DataInterpretation::Binary),
             Err(problem) => Err(problem.numbered()),
         }
     }
 }
 
 impl Encoded {
-    fn of(bytes: Option<Bytes>, kind: &str, schema: Option<&SubjectSchema>) -> Part {
+    fn of(bytes: Option<Bytes>, kind: &str, schema: Option<&SubjectSchema>) -> EncodedField {
         let encoded = Self {
             size: bytes.as_ref().map_or(0, Bytes::len),
             r#type: kind.to_owned(),

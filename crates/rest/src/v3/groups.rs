@@ -5,13 +5,13 @@ use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
 
 use super::topics::TOPIC;
-use super::{Cluster, List, Resource, Shared, error, escaped, get, in_capitals, refusal};
+use super::{ClusterContext, List, V3Resource, V3State, error, escaped, get, in_capitals, refusal};
 
 const GROUP: &str = "The group";
 const MEMBER: &str = "The member's id";
 const NO_GROUP: &str = "The group does not exist";
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let one = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}";
     let assignments_path = concat!(
         "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}",
@@ -35,7 +35,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 .refuses(404, "Unknown cluster id"),
             list,
         )
-        .add(below(one, "v3_group", "Describes a consumer group").answers::<Resource>("The group"), show)
+        .add(below(one, "v3_group", "Describes a consumer group").answers::<V3Resource>("The group"), show)
         .add(
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/consumers",
@@ -52,7 +52,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "Describes a group member",
             )
             .path::<String>("consumer_id", MEMBER)
-            .answers::<Resource>("The member"),
+            .answers::<V3Resource>("The member"),
             consumer,
         )
         .add(
@@ -66,7 +66,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 .path::<String>("consumer_id", MEMBER)
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<Resource>("The partition"),
+                .answers::<V3Resource>("The partition"),
             assignment,
         )
         .add(
@@ -82,7 +82,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             below(lag_path, "v3_group_lag", "Returns the lag of a group in one partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<Resource>("The lag"),
+                .answers::<V3Resource>("The lag"),
             lag,
         )
         .add(
@@ -91,7 +91,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "v3_group_lag_summary",
                 "Returns the lag summary of a group",
             )
-            .answers::<Resource>("The lag"),
+            .answers::<V3Resource>("The lag"),
             lag_summary,
         )
 }
@@ -101,13 +101,13 @@ fn path_of(group: &str) -> String {
 }
 
 fn group_of(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     group: &str,
     state: &str,
     assignor: &str,
     kind: &str,
     is_simple: bool,
-) -> Resource {
+) -> V3Resource {
     let path = path_of(group);
     let fields = json!({
         "consumer_group_id": group,
@@ -123,7 +123,7 @@ fn group_of(
     cluster.resource("KafkaConsumerGroup", &path, &[("consumer-group", group)], fields)
 }
 
-async fn list(cluster: Cluster) -> Result<Json<List>, ApiError> {
+async fn list(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let mut found = cluster.client.groups(&[]).await.map_err(refusal)?.groups;
     found.sort_by(|one, other| one.group.cmp(&other.group));
     let groups = found
@@ -133,20 +133,20 @@ async fn list(cluster: Cluster) -> Result<Json<List>, ApiError> {
     Ok(Json(cluster.list("KafkaConsumerGroupList", "/consumer-groups", groups)))
 }
 
-async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription, ApiError> {
+async fn describe(cluster: &ClusterContext, group: &str) -> Result<GroupDescription, ApiError> {
     cluster.client.describe_group(group).await.map_err(refusal)
 }
 
 async fn show(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group)): Path<(String, String)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let is_simple = found.members.is_empty() && found.protocol.is_empty();
     Ok(Json(group_of(&cluster, &group, &found.state, &found.protocol, "classic", is_simple)))
 }
 
-fn member_of(cluster: &Cluster, group: &str, member: &GroupMember) -> Resource {
+fn member_of(cluster: &ClusterContext, group: &str, member: &GroupMember) -> V3Resource {
     let own = format!("{}/consumers/{}", path_of(group), escaped(&member.id));
     let fields = json!({
         "consumer_group_id": group,
@@ -159,7 +159,7 @@ fn member_of(cluster: &Cluster, group: &str, member: &GroupMember) -> Resource {
 }
 
 async fn consumers(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group)): Path<(String, String)>,
 ) -> Result<Json<List>, ApiError> {
     let found = describe(&cluster, &group).await?;
@@ -167,20 +167,20 @@ async fn consumers(
     Ok(Json(cluster.list("KafkaConsumerList", &format!("{}/consumers", path_of(&group)), members)))
 }
 
-async fn find_member(cluster: &Cluster, group: &str, id: &str) -> Result<GroupMember, ApiError> {
+async fn find_member(cluster: &ClusterContext, group: &str, id: &str) -> Result<GroupMember, ApiError> {
     let found = describe(cluster, group).await?.members.into_iter().find(|member| member.id == id);
     found.ok_or_else(|| error(404, 404, format!("Consumer {id} of group {group} not found.")))
 }
 
 async fn consumer(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group, id)): Path<(String, String, String)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     Ok(Json(member_of(&cluster, &group, &find_member(&cluster, &group, &id).await?)))
 }
 
 /// Builds the resource for an assigned partition, such as `orders-0`.
-fn assignment_of(cluster: &Cluster, group: &str, member: &str, partition: &str) -> Option<Resource> {
+fn assignment_of(cluster: &ClusterContext, group: &str, member: &str, partition: &str) -> Option<V3Resource> {
     let (topic, index) = partition.rsplit_once('-')?;
     let below = format!("{}/partitions/{index}", escaped(topic));
     let fields = json!({
@@ -198,7 +198,7 @@ fn assignment_of(cluster: &Cluster, group: &str, member: &str, partition: &str) 
 }
 
 async fn assignments(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group, id)): Path<(String, String, String)>,
 ) -> Result<Json<List>, ApiError> {
     let member = find_member(&cluster, &group, &id).await?;
@@ -209,9 +209,9 @@ async fn assignments(
 }
 
 async fn assignment(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group, id, topic, index)): Path<(String, String, String, String, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let member = find_member(&cluster, &group, &id).await?;
     let name = format!("{topic}-{index}");
     let partition = member.partitions.iter().find(|one| **one == name);
@@ -227,7 +227,7 @@ fn owner<'a>(group: &'a GroupDescription, offset: &GroupOffset) -> (&'a str, Opt
 }
 
 /// Returns the lag in a partition, or `None` if it has no committed offset or no longer exists.
-fn lag_of(cluster: &Cluster, group: &GroupDescription, offset: &GroupOffset) -> Option<Resource> {
+fn lag_of(cluster: &ClusterContext, group: &GroupDescription, offset: &GroupOffset) -> Option<V3Resource> {
     let (consumer_id, instance_id, client_id) = owner(group, offset);
     let fields = json!({
         "consumer_group_id": group.group,
@@ -246,16 +246,19 @@ fn lag_of(cluster: &Cluster, group: &GroupDescription, offset: &GroupOffset) -> 
     Some(cluster.resource("KafkaConsumerLag", &own, &names, fields))
 }
 
-async fn lags(cluster: Cluster, Path((_, group)): Path<(String, String)>) -> Result<Json<List>, ApiError> {
+async fn lags(
+    cluster: ClusterContext,
+    Path((_, group)): Path<(String, String)>,
+) -> Result<Json<List>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let lags = found.offsets.iter().filter_map(|offset| lag_of(&cluster, &found, offset)).collect();
     Ok(Json(cluster.list("KafkaConsumerLagList", &format!("{}/lags", path_of(&group)), lags)))
 }
 
 async fn lag(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group, topic, index)): Path<(String, String, String, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let offset = found.offsets.iter().find(|one| one.topic == topic && one.partition == index);
     let lag = offset.and_then(|offset| lag_of(&cluster, &found, offset));
@@ -263,9 +266,9 @@ async fn lag(
 }
 
 async fn lag_summary(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, group)): Path<(String, String)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let path = path_of(&group);
     let largest = found.offsets.iter().max_by_key(|offset| offset.lag);

@@ -31,9 +31,9 @@ const CLUSTER: &str = "The cluster's id";
 const PREFIX: &str = "/kafka";
 
 /// State shared by all requests.
-type Shared = Arc<Registry>;
+type V3State = Arc<Registry>;
 
-pub(crate) fn routes(registry: Shared) -> Routes {
+pub(crate) fn routes(registry: V3State) -> Routes {
     let routes = Routes::new("rest-proxy-v3", "Confluent REST Proxy v3 compatible API");
     let routes = reassignments::add(topics::add(clusters::add(routes)));
     let routes = batch::add(records::add(configs::add(routes)));
@@ -42,17 +42,17 @@ pub(crate) fn routes(registry: Shared) -> Routes {
 
 /// A resource with its own URL.
 #[derive(Serialize, JsonSchema)]
-struct Resource {
+struct V3Resource {
     /// The resource type: `KafkaTopic`, and so on.
     kind: &'static str,
-    metadata: Metadata,
+    metadata: ResourceMetadata,
     /// The type-specific fields.
     #[serde(flatten)]
     fields: Map<String, Value>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Metadata {
+struct ResourceMetadata {
     /// The resource's URL.
     #[serde(rename = "self")]
     this: String,
@@ -67,12 +67,12 @@ struct Metadata {
 #[derive(Serialize, JsonSchema)]
 struct List {
     kind: &'static str,
-    metadata: Metadata,
-    data: Vec<Resource>,
+    metadata: ResourceMetadata,
+    data: Vec<V3Resource>,
 }
 
 /// The cluster that a request names, and the base URL of its links.
-struct Cluster {
+struct ClusterContext {
     id: String,
     /// `http://HOST/v3/clusters/ID`, with the `/kafka` prefix if the request used it.
     base: String,
@@ -81,11 +81,11 @@ struct Cluster {
     metadata: MetadataResponse,
 }
 
-impl Cluster {
+impl ClusterContext {
     /// Builds a resource under the cluster. `names` are pairs such as `topic` and its name.
-    fn resource(&self, kind: &'static str, path: &str, names: &[(&str, &str)], fields: Value) -> Resource {
+    fn resource(&self, kind: &'static str, path: &str, names: &[(&str, &str)], fields: Value) -> V3Resource {
         let names: String = names.iter().map(|(kind, name)| format!("/{kind}={name}")).collect();
-        let metadata = Metadata {
+        let metadata = ResourceMetadata {
             this: format!("{}{path}", self.base),
             resource_name: Some(format!("crn:///kafka={}{names}", self.id)),
             next: None,
@@ -94,12 +94,12 @@ impl Cluster {
         if let Value::Object(more) = fields {
             own.extend(more);
         }
-        Resource { kind, metadata, fields: own }
+        V3Resource { kind, metadata, fields: own }
     }
 
-    fn list(&self, kind: &'static str, path: &str, data: Vec<Resource>) -> List {
+    fn list(&self, kind: &'static str, path: &str, data: Vec<V3Resource>) -> List {
         let this = format!("{}{path}", self.base);
-        List { kind, metadata: Metadata { this, resource_name: None, next: Some(None) }, data }
+        List { kind, metadata: ResourceMetadata { this, resource_name: None, next: Some(None) }, data }
     }
 
     /// Builds a link to a resource under the cluster.
@@ -109,7 +109,7 @@ impl Cluster {
 }
 
 /// Extracts the cluster of a request under `/v3/clusters`, and checks the id in the path if there is one.
-impl<S: Send + Sync> FromRequestParts<S> for Cluster {
+impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {

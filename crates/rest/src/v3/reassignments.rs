@@ -8,11 +8,11 @@ use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
 
 use super::topics::{NO_TOPIC, TOPIC, find, path_of};
-use super::{Cluster, List, Resource, Shared, error, escaped, get, refusal};
+use super::{ClusterContext, List, V3Resource, V3State, error, escaped, get, refusal};
 
 const TIMEOUT_MS: i32 = 20_000;
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes
         .add(
             get(
@@ -22,7 +22,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             )
             .answers::<List>("The reassignments")
             .refuses(404, "Unknown cluster id"),
-            async |cluster: Cluster| {
+            async |cluster: ClusterContext| {
                 let moving = moving(&cluster, None).await?;
                 Ok::<_, ApiError>(Json(cluster.list(LIST, "/topics/-/partitions/-/reassignment", moving)))
             },
@@ -46,7 +46,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<Resource>("The reassignment")
+            .answers::<V3Resource>("The reassignment")
             .refuses(404, "The partition does not exist, or is not being reassigned"),
             of_partition,
         )
@@ -56,9 +56,9 @@ const LIST: &str = "KafkaReassignmentList";
 
 /// Lists the ongoing reassignments of all topics, or of these partitions.
 async fn moving(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     of: Option<ListPartitionReassignmentsTopics>,
-) -> Result<Vec<Resource>, ApiError> {
+) -> Result<Vec<V3Resource>, ApiError> {
     let request =
         ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: of.map(|topic| vec![topic]) };
     let answer = cluster.client.send(To::Controller, &request).await.map_err(refusal)?;
@@ -87,7 +87,10 @@ async fn moving(
     Ok(moving)
 }
 
-async fn of_topic(cluster: Cluster, Path((_, name)): Path<(String, String)>) -> Result<Json<List>, ApiError> {
+async fn of_topic(
+    cluster: ClusterContext,
+    Path((_, name)): Path<(String, String)>,
+) -> Result<Json<List>, ApiError> {
     let topic = find(&cluster, &name).await?;
     let partition_indexes = topic.partitions.iter().map(|one| one.partition_index).collect();
     let of = ListPartitionReassignmentsTopics { name: name.as_str().into(), partition_indexes };
@@ -96,9 +99,9 @@ async fn of_topic(cluster: Cluster, Path((_, name)): Path<(String, String)>) -> 
 }
 
 async fn of_partition(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name, index)): Path<(String, String, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let of = ListPartitionReassignmentsTopics { name: name.as_str().into(), partition_indexes: vec![index] };
     let found = moving(&cluster, Some(of)).await?.pop();
     found

@@ -15,9 +15,9 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::data::{Data, Encoded};
-use super::{CLUSTER, Cluster, Shared, error};
+use super::{CLUSTER, ClusterContext, V3State, error};
 use crate::client::{refusal, time};
-use crate::schemas::Schemas;
+use crate::schemas::SchemaResolver;
 use crate::write::{NewRecord, RequestSize, write};
 
 /// The maximum body size.
@@ -25,10 +25,10 @@ pub(super) const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// A record to produce.
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct RecordToWrite {
+pub(super) struct V3ProduceRequest {
     partition_id: Option<i32>,
     #[serde(default)]
-    headers: Vec<Header>,
+    headers: Vec<V3RecordHeader>,
     key: Option<Data>,
     value: Option<Data>,
     /// Such as `2026-01-31T12:00:00Z`; defaults to the current time.
@@ -36,7 +36,7 @@ pub(super) struct RecordToWrite {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct Header {
+struct V3RecordHeader {
     name: String,
     /// The value in Base64.
     value: Option<String>,
@@ -44,18 +44,18 @@ struct Header {
 
 /// The result for a record.
 #[derive(Serialize, JsonSchema)]
-struct Written {
+struct V3ProduceResponse {
     /// 200 if the record was written.
     error_code: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
     #[serde(flatten)]
-    place: Option<Place>,
+    place: Option<V3RecordMetadata>,
 }
 
 /// The location and encoding of a produced record.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct Place {
+pub(super) struct V3RecordMetadata {
     cluster_id: String,
     topic_name: String,
     partition_id: i32,
@@ -68,7 +68,7 @@ pub(super) struct Place {
     value: Option<Encoded>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let about = "Produces records: the body and the response are each one or more JSON values";
     routes.add(
         Operation::post("/v3/clusters/{cluster_id}/topics/{topic_name}/records", "v3_write_records", about)
@@ -77,9 +77,9 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             .numbers_errors()
             .path::<String>("cluster_id", CLUSTER)
             .path::<String>("topic_name", "The topic")
-            .body::<RecordToWrite>("A record")
+            .body::<V3ProduceRequest>("A record")
             .body_limit(BODY_BYTES_MAX)
-            .answers::<Written>("The result for the record")
+            .answers::<V3ProduceResponse>("The result for the record")
             .refuses(404, "Unknown cluster id, or the topic does not exist")
             .refuses(422, "No record is valid, or no schema is usable"),
         answer,
@@ -87,13 +87,13 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 }
 
 /// A record, with the encodings of its key and value.
-pub(super) type Read = (NewRecord, Option<Encoded>, Option<Encoded>);
+pub(super) type PreparedRecord = (NewRecord, Option<Encoded>, Option<Encoded>);
 
-impl RecordToWrite {
-    pub(super) async fn into_new(self, schemas: &mut Schemas<'_>) -> Result<Read, ApiError> {
+impl V3ProduceRequest {
+    pub(super) async fn into_new(self, schemas: &mut SchemaResolver<'_>) -> Result<PreparedRecord, ApiError> {
         let (key, key_encoded) = encode(self.key, RecordPart::Key, schemas).await?;
         let (value, value_encoded) = encode(self.value, RecordPart::Value, schemas).await?;
-        let header = |header: Header| {
+        let header = |header: V3RecordHeader| {
             let value = header.value.map(|text| BASE64_STANDARD.decode(text)).transpose();
             let value = value.map_err(|problem| {
                 error(422, 422, format!("the header {:?} is not valid Base64: {problem}", header.name))
@@ -110,7 +110,7 @@ impl RecordToWrite {
 async fn encode(
     data: Option<Data>,
     part: RecordPart,
-    schemas: &mut Schemas<'_>,
+    schemas: &mut SchemaResolver<'_>,
 ) -> Result<(Option<Bytes>, Option<Encoded>), ApiError> {
     let Some(data) = data else { return Ok((None, None)) };
     let (bytes, encoded) = data.encode(part, schemas).await?;
@@ -118,19 +118,19 @@ async fn encode(
 }
 
 async fn answer(
-    State(registry): State<Shared>,
+    State(registry): State<V3State>,
     asker: Asker,
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
     body: Bytes,
 ) -> Response {
-    let mut schemas = Schemas::new(&registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&registry, &asker, &topic);
     let written = write_records(&mut schemas, &cluster, &topic, &body).await;
     schemas.answer(written)
 }
 
 /// Rejects a request without any valid record.
-fn check_any(read: &[Result<Read, ApiError>]) -> Result<(), ApiError> {
+fn check_any(read: &[Result<PreparedRecord, ApiError>]) -> Result<(), ApiError> {
     match read.first() {
         None => Err(error(400, 400, "the body is empty: send a record")),
         Some(Err(refused)) if read.iter().all(Result::is_err) => Err(refused.clone()),
@@ -139,8 +139,8 @@ fn check_any(read: &[Result<Read, ApiError>]) -> Result<(), ApiError> {
 }
 
 async fn write_records(
-    schemas: &mut Schemas<'_>,
-    cluster: &Cluster,
+    schemas: &mut SchemaResolver<'_>,
+    cluster: &ClusterContext,
     topic: &str,
     body: &[u8],
 ) -> Result<Response, ApiError> {
@@ -149,7 +149,7 @@ async fn write_records(
     // Parse each record separately, so that an invalid one does not affect the others.
     for (at, text) in serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>().enumerate() {
         let text = text.map_err(|problem| error(400, 400, format!("record {at}: {problem}")))?;
-        let record = match serde_json::from_str::<RecordToWrite>(text.get()) {
+        let record = match serde_json::from_str::<V3ProduceRequest>(text.get()) {
             Ok(record) => record.into_new(schemas).await,
             Err(problem) => Err(error(400, 400, problem.to_string())),
         };
@@ -165,10 +165,10 @@ async fn write_records(
     let mut answers = Vec::new();
     for place in write_all(cluster, topic, read).await? {
         let answer = match place {
-            Ok(place) => Written { error_code: 200, message: None, place: Some(place) },
+            Ok(place) => V3ProduceResponse { error_code: 200, message: None, place: Some(place) },
             Err(refused) => {
                 let message = Some(refused.body().message.clone());
-                Written { error_code: number_of(&refused), message, place: None }
+                V3ProduceResponse { error_code: number_of(&refused), message, place: None }
             }
         };
         serde_json::to_writer(&mut answers, &answer)
@@ -191,9 +191,9 @@ fn unwritten(refused: ApiError) -> ApiError {
 
 /// Rejects records for unknown partitions, and all records if the topic does not exist.
 pub(super) async fn check_partitions(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     topic: &str,
-    read: &mut [Result<Read, ApiError>],
+    read: &mut [Result<PreparedRecord, ApiError>],
 ) -> Result<(), ApiError> {
     let known = cluster.client.topic(topic, true).await;
     let known = known.map_err(|refused| unwritten(refusal(refused)))?.partitions;
@@ -210,10 +210,10 @@ pub(super) async fn check_partitions(
 
 /// Produces the parsed records, and returns the location or the error of each.
 pub(super) async fn write_all(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     topic: &str,
-    read: Vec<Result<Read, ApiError>>,
-) -> Result<Vec<Result<Place, ApiError>>, ApiError> {
+    read: Vec<Result<PreparedRecord, ApiError>>,
+) -> Result<Vec<Result<V3RecordMetadata, ApiError>>, ApiError> {
     let (mut records, mut encoded) = (Vec::new(), Vec::new());
     for one in read {
         encoded.push(one.map(|(record, key, value)| {
@@ -223,12 +223,20 @@ pub(super) async fn write_all(
         }));
     }
     let mut written = write(&cluster.client, topic, records, None).await.map_err(unwritten)?.into_iter();
-    let places = encoded.into_iter().map(|one| -> Result<Place, ApiError> {
+    let places = encoded.into_iter().map(|one| -> Result<V3RecordMetadata, ApiError> {
         let (timestamp, key, value) = one?;
         let lost = || Err(error(500, 500, "the write ended without a response"));
         let (partition_id, offset) = written.next().unwrap_or_else(lost)?;
         let (cluster_id, topic_name) = (cluster.id.clone(), topic.to_owned());
-        Ok(Place { cluster_id, topic_name, partition_id, offset, timestamp: shown(timestamp), key, value })
+        Ok(V3RecordMetadata {
+            cluster_id,
+            topic_name,
+            partition_id,
+            offset,
+            timestamp: shown(timestamp),
+            key,
+            value,
+        })
     });
     Ok(places.collect())
 }

@@ -14,14 +14,14 @@ use chronik_http::{ApiError, Json, Operation, Path, Query, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, Cluster, List, Resource, Shared, error, escaped, get, in_capitals, refusal};
+use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, in_capitals, refusal};
 
 pub(super) const TOPIC: &str = "The topic";
 pub(super) const NO_TOPIC: &str = "The topic or partition does not exist";
 
 /// A topic to create.
 #[derive(Deserialize, JsonSchema)]
-struct TopicToCreate {
+struct V3CreateTopicRequest {
     topic_name: String,
     partitions_count: Option<i32>,
     replication_factor: Option<i16>,
@@ -45,7 +45,7 @@ struct PartitionsToHave {
     partitions_count: i32,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let (all, one) = ("/v3/clusters/{cluster_id}/topics", "/v3/clusters/{cluster_id}/topics/{topic_name}");
     let partitions = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions";
     let partition = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}";
@@ -68,9 +68,9 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         )
         .add(
             change(Method::POST, all, "v3_create_topic", "Creates a topic")
-                .body::<TopicToCreate>("The topic")
-                .answers_with::<Resource>(201, "application/json", "The topic")
-                .answers::<Resource>("The request is valid (validate_only)")
+                .body::<V3CreateTopicRequest>("The topic")
+                .answers_with::<V3Resource>(201, "application/json", "The topic")
+                .answers::<V3Resource>("The request is valid (validate_only)")
                 .refuses(404, "Unknown cluster id"),
             create,
         )
@@ -78,7 +78,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(one, "v3_topic", "Describes a topic")
                 .path::<String>("topic_name", TOPIC)
                 .query::<bool>("include_authorized_operations", "Include the caller's authorized operations")
-                .answers::<Resource>("The topic")
+                .answers::<V3Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             show,
         )
@@ -86,7 +86,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             change(Method::PATCH, one, "v3_alter_topic", "Adds partitions")
                 .path::<String>("topic_name", TOPIC)
                 .body::<PartitionsToHave>("The new partition count")
-                .answers::<Resource>("The topic")
+                .answers::<V3Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             alter,
         )
@@ -108,7 +108,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(partition, "v3_partition", "Describes a partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<Resource>("The partition")
+                .answers::<V3Resource>("The partition")
                 .refuses(404, NO_TOPIC),
             one_partition,
         )
@@ -120,7 +120,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<Resource>("The offsets")
+            .answers::<V3Resource>("The offsets")
             .refuses(404, NO_TOPIC),
             offsets,
         )
@@ -141,7 +141,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
                 .path::<i32>("broker_id", "The id of the replica's broker")
-                .answers::<Resource>("The replica")
+                .answers::<V3Resource>("The replica")
                 .refuses(404, NO_TOPIC),
             replica,
         )
@@ -158,7 +158,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         )
 }
 
-fn topic_of(cluster: &Cluster, topic: &MetadataResponseTopic) -> Resource {
+fn topic_of(cluster: &ClusterContext, topic: &MetadataResponseTopic) -> V3Resource {
     let name = topic.name.as_deref().unwrap_or_default();
     let path = format!("/topics/{}", escaped(name));
     let fields = json!({
@@ -174,14 +174,14 @@ fn topic_of(cluster: &Cluster, topic: &MetadataResponseTopic) -> Resource {
     cluster.resource("KafkaTopic", &path, &[("topic", name)], fields)
 }
 
-pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<MetadataResponseTopic, ApiError> {
+pub(super) async fn find(cluster: &ClusterContext, name: &str) -> Result<MetadataResponseTopic, ApiError> {
     let metadata = cluster.client.metadata(Some(&[name]), false).await.map_err(refusal)?;
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
     Ok(found)
 }
 
-async fn list(cluster: Cluster) -> Result<Json<List>, ApiError> {
+async fn list(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let metadata = cluster.client.metadata(None, false).await.map_err(refusal)?;
     let by_name: BTreeMap<&str, &MetadataResponseTopic> =
         metadata.topics.iter().map(|topic| (topic.name.as_deref().unwrap_or_default(), topic)).collect();
@@ -189,8 +189,11 @@ async fn list(cluster: Cluster) -> Result<Json<List>, ApiError> {
     Ok(Json(cluster.list("KafkaTopicList", "/topics", topics)))
 }
 
-async fn create(cluster: Cluster, Json(topic): Json<TopicToCreate>) -> Result<Response, ApiError> {
-    let TopicToCreate {
+async fn create(
+    cluster: ClusterContext,
+    Json(topic): Json<V3CreateTopicRequest>,
+) -> Result<Response, ApiError> {
+    let V3CreateTopicRequest {
         topic_name: name,
         partitions_count,
         replication_factor,
@@ -220,16 +223,16 @@ async fn create(cluster: Cluster, Json(topic): Json<TopicToCreate>) -> Result<Re
 }
 
 #[derive(Deserialize)]
-struct Shown {
+struct DescribeTopicQuery {
     #[serde(default)]
     include_authorized_operations: bool,
 }
 
 async fn show(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name)): Path<(String, String)>,
-    Query(query): Query<Shown>,
-) -> Result<Json<Resource>, ApiError> {
+    Query(query): Query<DescribeTopicQuery>,
+) -> Result<Json<V3Resource>, ApiError> {
     let mut topic = topic_of(&cluster, &find(&cluster, &name).await?);
     if query.include_authorized_operations {
         let allowed = authorized_operations(&cluster, &name).await?;
@@ -239,7 +242,7 @@ async fn show(
 }
 
 /// Returns the operations that the caller is authorized for on a topic.
-async fn authorized_operations(cluster: &Cluster, name: &str) -> Result<Vec<String>, ApiError> {
+async fn authorized_operations(cluster: &ClusterContext, name: &str) -> Result<Vec<String>, ApiError> {
     let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![topic]),
@@ -255,15 +258,18 @@ async fn authorized_operations(cluster: &Cluster, name: &str) -> Result<Vec<Stri
 }
 
 async fn alter(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name)): Path<(String, String)>,
     Json(wanted): Json<PartitionsToHave>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     cluster.client.add_partitions(&name, wanted.partitions_count).await.map_err(refusal)?;
     Ok(Json(topic_of(&cluster, &find(&cluster, &name).await?)))
 }
 
-async fn delete(cluster: Cluster, Path((_, name)): Path<(String, String)>) -> Result<StatusCode, ApiError> {
+async fn delete(
+    cluster: ClusterContext,
+    Path((_, name)): Path<(String, String)>,
+) -> Result<StatusCode, ApiError> {
     for (_, outcome) in cluster.client.delete_topics(&[name]).await.map_err(refusal)? {
         outcome.map_err(refusal)?;
     }
@@ -274,7 +280,7 @@ pub(super) fn path_of(topic: &str, partition: i32) -> String {
     format!("/topics/{}/partitions/{partition}", escaped(topic))
 }
 
-fn partition_of(cluster: &Cluster, topic: &str, one: &MetadataResponsePartition) -> Resource {
+fn partition_of(cluster: &ClusterContext, topic: &str, one: &MetadataResponsePartition) -> V3Resource {
     let path = path_of(topic, one.partition_index);
     let leader = (one.leader_id >= 0).then(|| cluster.link(&format!("{path}/replicas/{}", one.leader_id)));
     let fields = json!({
@@ -289,7 +295,7 @@ fn partition_of(cluster: &Cluster, topic: &str, one: &MetadataResponsePartition)
 }
 
 async fn partitions_of_topic(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name)): Path<(String, String)>,
 ) -> Result<Json<List>, ApiError> {
     let mut topic = find(&cluster, &name).await?;
@@ -303,7 +309,7 @@ async fn partitions_of_topic(
 }
 
 async fn find_partition(
-    cluster: &Cluster,
+    cluster: &ClusterContext,
     name: &str,
     index: i32,
 ) -> Result<MetadataResponsePartition, ApiError> {
@@ -313,17 +319,17 @@ async fn find_partition(
 }
 
 async fn one_partition(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name, index)): Path<(String, String, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let found = find_partition(&cluster, &name, index).await?;
     Ok(Json(partition_of(&cluster, &name, &found)))
 }
 
 async fn offsets(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name, index)): Path<(String, String, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     find_partition(&cluster, &name, index).await?;
     let earliest = cluster.client.offset_at(&name, index, EARLIEST).await.map_err(refusal)?;
     let latest = cluster.client.offset_at(&name, index, LATEST).await.map_err(refusal)?;
@@ -338,7 +344,12 @@ async fn offsets(
     Ok(Json(cluster.resource("KafkaPartitionWithOffsets", &path, &names, fields)))
 }
 
-fn replica_of(cluster: &Cluster, topic: &str, one: &MetadataResponsePartition, broker: i32) -> Resource {
+fn replica_of(
+    cluster: &ClusterContext,
+    topic: &str,
+    one: &MetadataResponsePartition,
+    broker: i32,
+) -> V3Resource {
     let index = one.partition_index;
     let fields = json!({
         "topic_name": topic,
@@ -354,7 +365,7 @@ fn replica_of(cluster: &Cluster, topic: &str, one: &MetadataResponsePartition, b
 }
 
 async fn replicas(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name, index)): Path<(String, String, i32)>,
 ) -> Result<Json<List>, ApiError> {
     let found = find_partition(&cluster, &name, index).await?;
@@ -364,9 +375,9 @@ async fn replicas(
 }
 
 async fn replica(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, name, index, broker)): Path<(String, String, i32, i32)>,
-) -> Result<Json<Resource>, ApiError> {
+) -> Result<Json<V3Resource>, ApiError> {
     let found = find_partition(&cluster, &name, index).await?;
     if !found.replica_nodes.contains(&broker) {
         let message = format!("Partition {index} of topic {name} has no replica on broker {broker}.");
@@ -376,7 +387,7 @@ async fn replica(
 }
 
 async fn replicas_of_broker(
-    cluster: Cluster,
+    cluster: ClusterContext,
     Path((_, broker)): Path<(String, i32)>,
 ) -> Result<Json<List>, ApiError> {
     if cluster.metadata.brokers.iter().all(|one| one.node_id != broker) {

@@ -10,7 +10,7 @@ use super::messages::{ClientFinal, ClientFirst, ServerFinal, ServerFirst, signed
 use crate::Secret;
 use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
-use crate::sasl::{Binding, ClientError, hashes};
+use crate::sasl::{Binding, SaslClientError, hashes};
 
 /// Higher counts are treated as a denial of service: this is about one second of CPU time.
 const MAX_ITERATIONS: u32 = 2_000_000;
@@ -55,17 +55,17 @@ impl ScramClient {
     }
 
     /// Processes the server's response. Returns the next message, or `None` once both sides are authenticated.
-    pub(in crate::sasl) fn step(self, answer: &str) -> Result<Option<(Self, Vec<u8>)>, ClientError> {
+    pub(in crate::sasl) fn step(self, answer: &str) -> Result<Option<(Self, Vec<u8>)>, SaslClientError> {
         match self {
             Self::First { mechanism, password, binding, nonce, bare } => {
                 let first =
-                    ServerFirst::parse(answer).map_err(|problem| ClientError::Malformed(problem.0))?;
+                    ServerFirst::parse(answer).map_err(|problem| SaslClientError::Malformed(problem.0))?;
                 if !first.nonce.starts_with(&nonce) || first.nonce.len() == nonce.len() {
-                    return Err(ClientError::Malformed("the nonce does not match"));
+                    return Err(SaslClientError::Malformed("the nonce does not match"));
                 }
                 let iterations = NonZeroU32::new(first.iterations)
                     .filter(|iterations| (MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations.get()))
-                    .ok_or(ClientError::Iterations(first.iterations))?;
+                    .ok_or(SaslClientError::Iterations(first.iterations))?;
                 let salted = hashes::salted_password(mechanism, password.expose(), &first.salt, iterations);
                 let client_key = hashes::client_key(mechanism, &salted);
                 let stored_key = hashes::hash(mechanism, client_key.as_ref());
@@ -80,10 +80,10 @@ impl ScramClient {
                 Ok(Some((Self::Proof { expected: expected.as_ref().to_vec() }, message)))
             }
             Self::Proof { expected } => {
-                match ServerFinal::parse(answer).map_err(|problem| ClientError::Malformed(problem.0))? {
-                    ServerFinal::Error(error) => Err(ClientError::Refused(error.to_owned())),
+                match ServerFinal::parse(answer).map_err(|problem| SaslClientError::Malformed(problem.0))? {
+                    ServerFinal::Error(error) => Err(SaslClientError::Refused(error.to_owned())),
                     ServerFinal::Signature(signature) if signature.ct_eq(&expected).into() => Ok(None),
-                    ServerFinal::Signature(_) => Err(ClientError::WrongServer),
+                    ServerFinal::Signature(_) => Err(SaslClientError::WrongServer),
                 }
             }
         }

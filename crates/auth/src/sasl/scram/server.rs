@@ -7,8 +7,8 @@ use subtle::ConstantTimeEq;
 use super::messages::{BadMessage, ClientFinal, ClientFirst, ServerFinal, ServerFirst, signed};
 use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
-use crate::sasl::error::Refusal;
-use crate::sasl::server::Proof;
+use crate::sasl::error::SaslRejection;
+use crate::sasl::server::VerifiedIdentity;
 use crate::sasl::{Binding, Credentials, hashes};
 use crate::shown::shown;
 
@@ -35,7 +35,7 @@ impl ScramServer {
         message: &str,
         credentials: &impl Credentials,
         binding: Binding,
-    ) -> Result<(Self, Vec<u8>), Refusal> {
+    ) -> Result<(Self, Vec<u8>), SaslRejection> {
         Self::with_nonce(mechanism, message, credentials, binding, &random_nonce())
     }
 
@@ -45,7 +45,7 @@ impl ScramServer {
         credentials: &impl Credentials,
         binding: Binding,
         own_nonce: &str,
-    ) -> Result<(Self, Vec<u8>), Refusal> {
+    ) -> Result<(Self, Vec<u8>), SaslRejection> {
         let first = ClientFirst::parse(message)?;
         check_binding(first.binding, binding)?;
         // Checked before the user lookup, so that unknown users get the same response.
@@ -66,7 +66,7 @@ impl ScramServer {
             None => (stranger, None),
         };
         if principal.is_some() && credential.iterations < MIN_ITERATIONS {
-            return Err(Refusal::silent(format!(
+            return Err(SaslRejection::silent(format!(
                 "the credential of {} has {} iterations, but {mechanism} requires at least \
                  {MIN_ITERATIONS}. Set the password again",
                 shown(&first.user),
@@ -91,27 +91,40 @@ impl ScramServer {
     }
 
     /// Verifies the client's proof and returns the server's signature.
-    pub(in crate::sasl) fn finish(self, message: &str, now_ms: Timestamp) -> Result<Proof, Refusal> {
+    pub(in crate::sasl) fn finish(
+        self,
+        message: &str,
+        now_ms: Timestamp,
+    ) -> Result<VerifiedIdentity, SaslRejection> {
         let last = ClientFinal::parse(message)?;
         if last.nonce != self.nonce {
-            return Err(Refusal::silent("the nonce in the client's final SCRAM message does not match"));
+            return Err(SaslRejection::silent(
+                "the nonce in the client's final SCRAM message does not match",
+            ));
         }
         if last.header != self.header {
-            return Err(Refusal::silent("channel binding mismatch between the client's SCRAM messages"));
+            return Err(SaslRejection::silent(
+                "channel binding mismatch between the client's SCRAM messages",
+            ));
         }
         let signed = signed(&self.client_first, &self.server_first, last.without_proof);
         let signature = hashes::sign(self.mechanism, &self.credential.stored_key, signed.as_bytes());
         let client_key = hashes::xor(signature.as_ref(), &last.proof);
         let fits = hashes::hash(self.mechanism, &client_key).ct_eq(&self.credential.stored_key);
-        let Some(principal) = self.principal else { return Err(Refusal::silent(no_such_user(&self.user))) };
+        let Some(principal) = self.principal else {
+            return Err(SaslRejection::silent(no_such_user(&self.user)));
+        };
         if !bool::from(fits) {
-            return Err(Refusal::silent(wrong_password(&self.user)));
+            return Err(SaslRejection::silent(wrong_password(&self.user)));
         }
         if self.token_expires_ms.is_some_and(|expires| expires <= now_ms) {
-            return Err(Refusal::silent(format!("the delegation token {} has expired", shown(&self.user))));
+            return Err(SaslRejection::silent(format!(
+                "the delegation token {} has expired",
+                shown(&self.user)
+            )));
         }
         let own = hashes::sign(self.mechanism, &self.credential.server_key, signed.as_bytes());
-        Ok(Proof {
+        Ok(VerifiedIdentity {
             answer: ServerFinal::text(own.as_ref()).into_bytes(),
             principal,
             expires_ms: self.token_expires_ms,
@@ -120,14 +133,14 @@ impl ScramServer {
     }
 }
 
-impl From<BadMessage> for Refusal {
+impl From<BadMessage> for SaslRejection {
     fn from(problem: BadMessage) -> Self {
-        Refusal::silent(format!("the client's SCRAM message is malformed: {}", problem.0))
+        SaslRejection::silent(format!("the client's SCRAM message is malformed: {}", problem.0))
     }
 }
 
 /// Checks that the client's channel binding matches ours.
-fn check_binding(theirs: &str, ours: Binding) -> Result<(), Refusal> {
+fn check_binding(theirs: &str, ours: Binding) -> Result<(), SaslRejection> {
     let problem = match (theirs, ours) {
         ("n" | "y", Binding::Unsupported)
         | ("n", Binding::Possible)
@@ -140,7 +153,7 @@ fn check_binding(theirs: &str, ours: Binding) -> Result<(), Refusal> {
         (_, Binding::Session(_)) => "the client does not use channel binding for this TLS session",
         _ => "the client's SCRAM message is malformed: channel binding is not supported",
     };
-    Err(Refusal::silent(problem))
+    Err(SaslRejection::silent(problem))
 }
 
 /// Only for the log, never for the client.
@@ -154,8 +167,8 @@ pub(in crate::sasl) fn no_such_user(user: &str) -> String {
 }
 
 /// The client requested an authorization id other than its user name.
-pub(in crate::sasl) fn for_somebody_else() -> Refusal {
-    Refusal::open(
+pub(in crate::sasl) fn for_somebody_else() -> SaslRejection {
+    SaslRejection::open(
         "Authentication failed: Client requested an authorization id that is different from username",
     )
 }

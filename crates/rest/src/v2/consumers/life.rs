@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::{ByName, Consumers, Instance, InstancePath, Reading, find, hold, of};
+use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, find, hold, of};
 use crate::client::{client_of, escaped};
-use crate::v2::format::Format;
-use crate::v2::{MEDIA_TYPE, Shared, Typed, error};
+use crate::v2::format::EmbeddedFormat;
+use crate::v2::{MEDIA_TYPE, Typed, V2State, error};
 
 /// A consumer that is idle for this long leaves its group.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -36,13 +36,13 @@ struct NewConsumer {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Created {
+struct CreatedConsumer {
     instance_id: String,
     /// The instance's URL, which is valid only on this node.
     base_uri: String,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     routes
         .add(
             Operation::post("/consumers/{group}", "rest_consumer_create", "Creates a consumer instance")
@@ -51,7 +51,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 .path::<String>("group", "The consumer group")
                 .body_as::<NewConsumer>(MEDIA_TYPE, "The consumer configuration")
                 .body_is_optional()
-                .answers_as::<Created>(MEDIA_TYPE, "The instance's id and URL")
+                .answers_as::<CreatedConsumer>(MEDIA_TYPE, "The instance's id and URL")
                 .refuses(409, "An instance with this name already exists")
                 .refuses(422, "Invalid consumer configuration"),
             create,
@@ -74,7 +74,7 @@ async fn create(
     Path(group): Path<String>,
     headers: HeaderMap,
     new: Result<Json<NewConsumer>, ApiError>,
-) -> Result<Typed<Created>, ApiError> {
+) -> Result<Typed<CreatedConsumer>, ApiError> {
     // The least that any consumer needs: even with assigned partitions it fetches the group's offsets.
     if !asker.rights.may(Right::Describe, ResourceKind::Group, &group) {
         let message = format!("{} is not authorized to access the group {group:?}", asker.principal);
@@ -92,7 +92,7 @@ async fn create(
     };
     let invalid = |what: String| error(422, 42_204, format!("Invalid consumer configuration: {what}"));
     let format = new.format.as_deref().unwrap_or("binary");
-    let format = Format::of_name(format).ok_or_else(|| {
+    let format = EmbeddedFormat::of_name(format).ok_or_else(|| {
         let served = "binary, json, avro, jsonschema or protobuf";
         invalid(format!("unsupported format {format:?}: use {served}"))
     })?;
@@ -120,7 +120,11 @@ async fn create(
         format,
         commits,
         used: Mutex::new(Instant::now()),
-        consumer: tokio::sync::Mutex::new(Reading { consumer, committed: Instant::now(), pattern: None }),
+        consumer: tokio::sync::Mutex::new(InstanceState {
+            consumer,
+            committed: Instant::now(),
+            pattern: None,
+        }),
         _slot: slot,
         _exists: exists,
     });
@@ -138,7 +142,7 @@ async fn create(
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let scheme = if asker.is_over_tls { "https" } else { "http" };
     let base_uri = format!("{scheme}://{host}/consumers/{}/instances/{}", escaped(&group), escaped(&name));
-    Ok(Typed(MEDIA_TYPE, Created { instance_id: name, base_uri }))
+    Ok(Typed(MEDIA_TYPE, CreatedConsumer { instance_id: name, base_uri }))
 }
 
 fn too_many(asker: &Asker, limit: NoSlot) -> ApiError {
@@ -162,7 +166,7 @@ fn has_no_body(headers: &HeaderMap) -> bool {
 
 /// Holds no strong reference while it waits, so a deleted consumer frees its slot and its memory at once.
 async fn end_when_idle(
-    consumers: Weak<Mutex<ByName>>,
+    consumers: Weak<Mutex<InstancesByName>>,
     key: (String, String),
     instance: Weak<Instance>,
     mut ended: oneshot::Receiver<()>,

@@ -17,47 +17,47 @@ use chronik_http::{ApiError, Asker, Operation, Path, Routes, Slot};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use self::subscriptions::Pattern;
-use super::format::Format;
-use super::{Shared, error};
+use self::subscriptions::PatternSubscription;
+use super::format::EmbeddedFormat;
+use super::{V2State, error};
 
 /// The consumers of this node, by group and name.
-pub(super) type Consumers = Arc<Mutex<ByName>>;
-type ByName = HashMap<(String, String), Arc<Instance>>;
+pub(super) type Consumers = Arc<Mutex<InstancesByName>>;
+type InstancesByName = HashMap<(String, String), Arc<Instance>>;
 
 pub(super) struct Instance {
     /// The only principal that may use the instance.
     principal: Arc<Principal>,
-    format: Format,
+    format: EmbeddedFormat,
     commits: bool,
     used: Mutex<Instant>,
-    consumer: tokio::sync::Mutex<Reading>,
+    consumer: tokio::sync::Mutex<InstanceState>,
     _slot: Slot,
     /// Dropping it ends the task that watches for idleness.
     _exists: oneshot::Sender<()>,
 }
 
-struct Reading {
+struct InstanceState {
     consumer: Consumer,
     committed: Instant,
     /// The topic pattern, for a pattern subscription.
-    pattern: Option<Pattern>,
+    pattern: Option<PatternSubscription>,
 }
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
-struct Place {
+struct ConsumerPartition {
     topic: String,
     partition: i32,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
-struct Places {
-    partitions: Vec<Place>,
+struct ConsumerPartitions {
+    partitions: Vec<ConsumerPartition>,
 }
 
 type InstancePath = Path<(String, String)>;
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     offsets::add(records::add(subscriptions::add(life::add(routes))))
 }
 
@@ -83,7 +83,7 @@ fn find(consumers: &Consumers, asker: &Asker, key: (String, String)) -> Result<A
     Ok(found)
 }
 
-impl Reading {
+impl InstanceState {
     /// Commits the current positions. If the group has rebalanced without this member, it rejoins.
     async fn commit(&mut self) {
         let positions = self.consumer.positions().clone();

@@ -10,9 +10,9 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Json, Path, Routes};
 use serde::{Deserialize, Serialize};
 
-use super::{Consumers, Instance, InstancePath, Places, find, of};
+use super::{ConsumerPartitions, Consumers, Instance, InstancePath, find, of};
 use crate::client::{client_of, time};
-use crate::v2::{MEDIA_TYPE, Shared, Typed, error, refusal};
+use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Offset {
@@ -24,7 +24,7 @@ struct Offset {
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
-struct Offsets {
+struct ConsumerOffsets {
     offsets: Vec<Offset>,
 }
 
@@ -33,31 +33,31 @@ struct Offsets {
 struct Positions {
     offsets: Option<Vec<Offset>>,
     /// Seeks to the first record at or after a time, or to the end if there is none.
-    timestamps: Option<Vec<Moment>>,
+    timestamps: Option<Vec<SeekTimestamp>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct Moment {
+struct SeekTimestamp {
     topic: String,
     partition: i32,
     /// Such as `2026-01-31T12:00:00Z`.
     timestamp: String,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let offsets = "/consumers/{group}/instances/{instance}/offsets";
     let post = |path, id, about| of(Method::POST, path, id, about);
     routes
         .add(
             post(offsets, "rest_consumer_commit", "Commits offsets; by default, for all consumed records")
-                .body_as::<Offsets>(MEDIA_TYPE, "The last consumed offsets")
+                .body_as::<ConsumerOffsets>(MEDIA_TYPE, "The last consumed offsets")
                 .answers_nothing(200, "The offsets were committed"),
             commit,
         )
         .add(
             of(Method::GET, offsets, "rest_consumer_committed", "Returns the group's committed offsets")
-                .body_as::<Places>(MEDIA_TYPE, "The partitions; all by default")
-                .answers_as::<Offsets>(MEDIA_TYPE, "The offsets"),
+                .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions; all by default")
+                .answers_as::<ConsumerOffsets>(MEDIA_TYPE, "The offsets"),
             committed,
         )
         .add(
@@ -76,7 +76,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "rest_consumer_seek_to_beginning",
                 "Seeks to the earliest offsets",
             )
-            .body_as::<Places>(MEDIA_TYPE, "The partitions")
+            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
             .answers_nothing(204, "The positions were updated"),
             seek_to_beginning,
         )
@@ -86,7 +86,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "rest_consumer_seek_to_end",
                 "Seeks to the end offsets",
             )
-            .body_as::<Places>(MEDIA_TYPE, "The partitions")
+            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
             .answers_nothing(204, "The positions were updated"),
             seek_to_end,
         )
@@ -109,7 +109,7 @@ async fn commit(
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let reading = instance.consumer.lock().await;
-    let given = if_any::<Offsets>(&body)?.offsets;
+    let given = if_any::<ConsumerOffsets>(&body)?.offsets;
     let offsets: BTreeMap<TopicPartition, i64> = if given.is_empty() {
         reading.consumer.positions().clone()
     } else {
@@ -124,17 +124,17 @@ async fn committed(
     asker: Asker,
     Path(key): InstancePath,
     body: Bytes,
-) -> Result<Typed<Offsets>, ApiError> {
+) -> Result<Typed<ConsumerOffsets>, ApiError> {
     let group = key.0.clone();
     find(&consumers, &asker, key)?;
-    let wanted = if_any::<Places>(&body)?.partitions;
+    let wanted = if_any::<ConsumerPartitions>(&body)?.partitions;
     let committed = client_of(&asker).committed_offsets(&group).await.map_err(refusal)?;
     let wanted: HashSet<TopicPartition> = wanted.into_iter().map(|one| (one.topic, one.partition)).collect();
     let is_wanted = |partition: &TopicPartition| wanted.is_empty() || wanted.contains(partition);
     let found = committed.into_iter().filter(|(partition, _)| is_wanted(partition));
     let offset =
         |((topic, partition), offset)| Offset { topic, partition, offset, metadata: Some(String::new()) };
-    Ok(Typed(MEDIA_TYPE, Offsets { offsets: found.map(offset).collect() }))
+    Ok(Typed(MEDIA_TYPE, ConsumerOffsets { offsets: found.map(offset).collect() }))
 }
 
 async fn seek(
@@ -167,7 +167,7 @@ async fn seek_to_beginning(
     State(consumers): State<Consumers>,
     asker: Asker,
     Path(key): InstancePath,
-    Json(places): Json<Places>,
+    Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     seek_to(&instance, &asker, places, EARLIEST).await
@@ -177,7 +177,7 @@ async fn seek_to_end(
     State(consumers): State<Consumers>,
     asker: Asker,
     Path(key): InstancePath,
-    Json(places): Json<Places>,
+    Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     seek_to(&instance, &asker, places, LATEST).await
@@ -186,7 +186,7 @@ async fn seek_to_end(
 async fn seek_to(
     instance: &Instance,
     asker: &Asker,
-    places: Places,
+    places: ConsumerPartitions,
     time: i64,
 ) -> Result<StatusCode, ApiError> {
     let partitions: Vec<TopicPartition> =

@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Consumers, InstancePath, Reading, find, hold, of};
+use super::{Consumers, InstancePath, InstanceState, find, hold, of};
 use crate::client::client_of;
-use crate::v2::format::{AVRO, BINARY, Format, JSON, JSON_SCHEMA, PROTOBUF};
-use crate::v2::{Shared, Typed, error, refusal};
+use crate::v2::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
+use crate::v2::{Typed, V2State, error, refusal};
 
 /// The default and the maximum time that a request waits for records.
 const WAIT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ const RECORD_OVERHEAD_BYTES: usize = 256;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, JsonSchema)]
-struct Answered {
+struct ConsumerRecord {
     topic: String,
     // Kept as text, which takes less memory than the parsed value.
     #[schemars(with = "Value")]
@@ -52,37 +52,37 @@ struct Answered {
 }
 
 #[derive(Deserialize)]
-struct Wanted {
+struct PollQuery {
     timeout: Option<i64>,
     max_bytes: Option<i64>,
 }
 
 /// A fetched record.
-struct Received {
+struct PolledRecord {
     topic: String,
     partition: i32,
     offset: i64,
-    key: Part,
-    value: Part,
+    key: RawField,
+    value: RawField,
 }
 
-struct Part {
+struct RawField {
     bytes: Option<Vec<u8>>,
     /// The header that identifies the schema, if any.
     header: Option<Vec<u8>>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let path = "/consumers/{group}/instances/{instance}/records";
     routes.add(
         of(Method::GET, path, "rest_consumer_records", "Fetches records")
             .query::<i64>("timeout", "How long to wait for records, in ms; 1000 by default")
             .query::<i64>("max_bytes", "The maximum total bytes of keys and values")
-            .answers_as::<Vec<Answered>>(JSON, "Records, with keys and values in JSON")
-            .answers_as::<Vec<Answered>>(BINARY, "Records, with keys and values in Base64")
-            .answers_as::<Vec<Answered>>(AVRO, "Records in JSON, decoded with Avro schemas")
-            .answers_as::<Vec<Answered>>(JSON_SCHEMA, "Records in JSON, decoded with JSON Schemas")
-            .answers_as::<Vec<Answered>>(PROTOBUF, "Records in JSON, decoded with Protobuf schemas"),
+            .answers_as::<Vec<ConsumerRecord>>(JSON, "Records, with keys and values in JSON")
+            .answers_as::<Vec<ConsumerRecord>>(BINARY, "Records, with keys and values in Base64")
+            .answers_as::<Vec<ConsumerRecord>>(AVRO, "Records in JSON, decoded with Avro schemas")
+            .answers_as::<Vec<ConsumerRecord>>(JSON_SCHEMA, "Records in JSON, decoded with JSON Schemas")
+            .answers_as::<Vec<ConsumerRecord>>(PROTOBUF, "Records in JSON, decoded with Protobuf schemas"),
         records,
     )
 }
@@ -92,8 +92,8 @@ async fn records(
     State(registry): State<Arc<Registry>>,
     asker: Asker,
     Path(key): InstancePath,
-    Query(wanted): Query<Wanted>,
-) -> Result<Typed<Vec<Answered>>, ApiError> {
+    Query(wanted): Query<PollQuery>,
+) -> Result<Typed<Vec<ConsumerRecord>>, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let mut reading = instance.consumer.lock().await;
     // A new request implies that the previous response was received.
@@ -108,15 +108,16 @@ async fn records(
     let (mut received, mut bytes) = (Vec::new(), 0);
     let read = reading.consumer.poll(timeout.min(WAIT_MAX), share, |topic, partition, record| {
         bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-        let (key, value) = (Part::of(record, RecordPart::Key), Part::of(record, RecordPart::Value));
+        let (key, value) = (RawField::of(record, RecordPart::Key), RawField::of(record, RecordPart::Value));
         bytes += [&key, &value].map(|part| part.header.as_ref().map_or(0, Vec::len)).iter().sum::<usize>();
-        received.push(Received { topic: topic.to_owned(), partition, offset: record.offset, key, value });
+        received.push(PolledRecord { topic: topic.to_owned(), partition, offset: record.offset, key, value });
         bytes < bytes_max && received.len() < RECORDS_MAX.min(share / RECORD_OVERHEAD_BYTES)
     });
     read.await.map_err(refusal)?;
 
     let scope = SchemaScope::Principal(asker);
-    let mut schemas = Schemas { registry: &registry, scope, format: instance.format, found: HashMap::new() };
+    let mut schemas =
+        RecordDecoder { registry: &registry, scope, format: instance.format, found: HashMap::new() };
     let (mut answered, mut bytes) = (Vec::with_capacity(received.len()), 0);
     for (at, one) in received.iter().enumerate() {
         let record = match schemas.show(one).await {
@@ -137,16 +138,16 @@ async fn records(
     Ok(Typed(instance.format.media_type(), answered))
 }
 
-impl Reading {
+impl InstanceState {
     /// Rewinds, so that the next poll returns these records again.
-    fn go_back(&mut self, records: &[Received]) {
+    fn go_back(&mut self, records: &[PolledRecord]) {
         for one in records.iter().rev() {
             self.consumer.seek(&(one.topic.clone(), one.partition), one.offset);
         }
     }
 }
 
-impl Part {
+impl RawField {
     fn of(record: &Record<'_>, part: RecordPart) -> Self {
         let header = record.headers.find_last(part.schema_header().as_bytes());
         Self {
@@ -157,17 +158,17 @@ impl Part {
 }
 
 /// Caches the schemas of the keys and values in one response.
-struct Schemas<'a> {
+struct RecordDecoder<'a> {
     registry: &'a Arc<Registry>,
     scope: SchemaScope,
-    format: Format,
+    format: EmbeddedFormat,
     /// The schemas by topic; `None` for unknown ones.
     found: HashMap<(String, SchemaName), Option<Arc<ParsedSchema>>>,
 }
 
-impl Schemas<'_> {
-    async fn show(&mut self, one: &Received) -> Result<Answered, ApiError> {
-        Ok(Answered {
+impl RecordDecoder<'_> {
+    async fn show(&mut self, one: &PolledRecord) -> Result<ConsumerRecord, ApiError> {
+        Ok(ConsumerRecord {
             key: self.part(&one.topic, &one.key).await?,
             value: self.part(&one.topic, &one.value).await?,
             topic: one.topic.clone(),
@@ -176,7 +177,7 @@ impl Schemas<'_> {
         })
     }
 
-    async fn part(&mut self, topic: &str, part: &Part) -> Result<Box<RawValue>, ApiError> {
+    async fn part(&mut self, topic: &str, part: &RawField) -> Result<Box<RawValue>, ApiError> {
         let value = match self.by_schema(topic, part).await? {
             Some(value) => value,
             None => self.format.value(part.bytes.as_deref()),
@@ -185,8 +186,10 @@ impl Schemas<'_> {
     }
 
     /// Decodes a key or a value with its schema. Returns `None` if no schema applies.
-    async fn by_schema(&mut self, topic: &str, part: &Part) -> Result<Option<Exact>, ApiError> {
-        let Some(bytes) = part.bytes.as_deref().filter(|_| matches!(self.format, Format::BySchema(_))) else {
+    async fn by_schema(&mut self, topic: &str, part: &RawField) -> Result<Option<Exact>, ApiError> {
+        let Some(bytes) =
+            part.bytes.as_deref().filter(|_| matches!(self.format, EmbeddedFormat::BySchema(_)))
+        else {
             return Ok(None);
         };
         let Some(written) = written_by(bytes, part.header.as_deref()) else { return Ok(None) };

@@ -10,9 +10,9 @@ use chronik_http::{ApiError, Asker, Json, Path, Routes};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use super::{Consumers, InstancePath, Place, Places, Reading, find, of};
+use super::{ConsumerPartition, ConsumerPartitions, Consumers, InstancePath, InstanceState, find, of};
 use crate::client::client_of;
-use crate::v2::{MEDIA_TYPE, Shared, Typed, error, refusal};
+use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
 
 /// How often a pattern subscription checks for new topics.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ const PATTERN_LENGTH_MAX: usize = 16 << 10;
 const UNICODE_PATTERN_LENGTH_MAX: usize = 128;
 
 /// A pattern subscription.
-pub(super) struct Pattern {
+pub(super) struct PatternSubscription {
     names: Regex,
     /// When the pattern was last matched against all topics.
     looked: Option<Instant>,
@@ -39,11 +39,11 @@ struct NewSubscription {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Subscription {
+struct ConsumerSubscription {
     topics: Vec<String>,
 }
 
-pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
+pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let subscription = "/consumers/{group}/instances/{instance}/subscription";
     let assignments = "/consumers/{group}/instances/{instance}/assignments";
     routes
@@ -55,7 +55,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         )
         .add(
             of(Method::GET, subscription, "rest_consumer_subscription", "Returns a consumer's subscription")
-                .answers_as::<Subscription>(MEDIA_TYPE, "The topics"),
+                .answers_as::<ConsumerSubscription>(MEDIA_TYPE, "The topics"),
             subscribed,
         )
         .add(
@@ -70,7 +70,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "rest_consumer_assign",
                 "Manually assigns partitions to a consumer",
             )
-            .body_as::<Places>(MEDIA_TYPE, "The partitions")
+            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
             .answers_nothing(204, "The partitions were assigned"),
             assign,
         )
@@ -81,7 +81,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 "rest_consumer_assignment",
                 "Returns a consumer's assigned partitions",
             )
-            .answers_as::<Places>(MEDIA_TYPE, "The partitions"),
+            .answers_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions"),
             assigned,
         )
 }
@@ -102,7 +102,7 @@ async fn subscribe(
         (None, Some(pattern)) => {
             let names = compile(&pattern)
                 .map_err(|problem| error(400, 400, format!("invalid topic_pattern: {problem}")))?;
-            reading.pattern = Some(Pattern { names, looked: None });
+            reading.pattern = Some(PatternSubscription { names, looked: None });
             reading.look_for_topics(&client_of(&asker), false).await.map_err(refusal)?;
         }
         (None, None) => return Err(error(400, 400, "specify topics or topic_pattern")),
@@ -138,10 +138,10 @@ async fn subscribed(
     State(consumers): State<Consumers>,
     asker: Asker,
     Path(key): InstancePath,
-) -> Result<Typed<Subscription>, ApiError> {
+) -> Result<Typed<ConsumerSubscription>, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let topics = instance.consumer.lock().await.consumer.subscription().to_vec();
-    Ok(Typed(MEDIA_TYPE, Subscription { topics }))
+    Ok(Typed(MEDIA_TYPE, ConsumerSubscription { topics }))
 }
 
 async fn unsubscribe(
@@ -160,7 +160,7 @@ async fn assign(
     State(consumers): State<Consumers>,
     asker: Asker,
     Path(key): InstancePath,
-    Json(places): Json<Places>,
+    Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let partitions = places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
@@ -174,14 +174,20 @@ async fn assigned(
     State(consumers): State<Consumers>,
     asker: Asker,
     Path(key): InstancePath,
-) -> Result<Typed<Places>, ApiError> {
+) -> Result<Typed<ConsumerPartitions>, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let reading = instance.consumer.lock().await;
-    let place = |(topic, partition): &TopicPartition| Place { topic: topic.clone(), partition: *partition };
-    Ok(Typed(MEDIA_TYPE, Places { partitions: reading.consumer.positions().keys().map(place).collect() }))
+    let place = |(topic, partition): &TopicPartition| ConsumerPartition {
+        topic: topic.clone(),
+        partition: *partition,
+    };
+    Ok(Typed(
+        MEDIA_TYPE,
+        ConsumerPartitions { partitions: reading.consumer.positions().keys().map(place).collect() },
+    ))
 }
 
-impl Reading {
+impl InstanceState {
     /// Refreshes a pattern subscription, unless it was refreshed recently. With `commits`, commits the current
     /// positions first.
     pub(super) async fn look_for_topics(
