@@ -99,7 +99,7 @@ mod tests {
             ("host:0", "\"0\" is not a number"),
             (":9092", "the host is missing"),
             ("::1", "in brackets, such as [::1]:9092"),
-            ("[::1", "isn't closed"),
+            ("[::1", "closing bracket is missing"),
             ("SASL_SSL://host:9093", "use host:9093, and set security.protocol"),
             ("INTERNAL://host:9092", "remove \"INTERNAL://\" and use host:9092"),
             ("1@host:9092", "remove \"1@\" and use host:9092"),

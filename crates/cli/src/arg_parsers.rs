@@ -178,7 +178,7 @@ mod tests {
         ] {
             assert_eq!(separator(typed), Ok(Separator(meant.to_vec())), "{typed}");
         }
-        for (typed, says) in [("", "empty"), ("\\n", "no line end"), ("\\xyz", "digits")] {
+        for (typed, says) in [("", "empty"), ("\\n", "cannot contain a line ending"), ("\\xyz", "digits")] {
             let error = separator(typed).unwrap_err();
             assert!(error.contains(says), "{typed}: {error}");
         }
@@ -188,7 +188,7 @@ mod tests {
     fn whole_numbers_are_read() {
         assert_eq!((number("0"), number("10k"), number("1_000")), (Ok(0i64), Ok(10_000), Ok(1_000)));
         assert_eq!(positive("6"), Ok(6i32));
-        assert!(number::<i16>("40000").unwrap_err().contains("more than"));
+        assert!(number::<i16>("40000").unwrap_err().contains("too large"));
         for wrong in ["", "-1", "1.5", "x"] {
             assert!(number::<i64>(wrong).unwrap_err().contains("for example 10"), "{wrong}");
         }

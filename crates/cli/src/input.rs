@@ -214,6 +214,6 @@ mod tests {
         let mut cut = utf16("\u{feff}a\nb", u16::to_le_bytes);
         cut.pop();
         let error = all(&cut, false).unwrap_err();
-        assert!(error.starts_with("line 2 ") && error.contains("saved whole"), "{error}");
+        assert!(error.starts_with("line 2 ") && error.contains("is it truncated"), "{error}");
     }
 }

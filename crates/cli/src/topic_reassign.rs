@@ -218,11 +218,11 @@ mod tests {
         assert_eq!(plan(vec![], vec![2, 3]).unwrap()[0].to, [2, 3]);
         assert_eq!(
             plan(vec![(0, vec![4])], vec![]).unwrap_err().to_string(),
-            "there is no node 4: the cluster has 1,2,3"
+            "node 4 does not exist; the cluster's nodes are 1,2,3"
         );
         assert_eq!(
             plan(vec![(9, vec![1])], vec![]).unwrap_err().to_string(),
-            "there is no partition 9 of t, which has 0 to 0"
+            "partition 9 of topic t does not exist: its partitions are 0 to 0"
         );
         assert!(plan(vec![], vec![3]).unwrap_err().to_string().contains("add a node"));
     }

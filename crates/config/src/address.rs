@@ -269,29 +269,29 @@ mod tests {
             let error = HostPort::parse(text).unwrap_err();
             assert!(error.contains(what), "{text}: {error}");
         };
-        wrong("localhost", "the port is missing: write localhost:9092");
-        wrong("[::1]", "the port is missing: write [::1]:9092");
+        wrong("localhost", "the port is missing: use localhost:9092");
+        wrong("[::1]", "the port is missing: use [::1]:9092");
         wrong("9092", "host is missing");
-        wrong("", "there is none");
+        wrong("", "the address is empty");
         wrong("localhost:0", "1 to 65535");
         wrong("localhost:65536", "1 to 65535");
         wrong("::1:9092", "brackets");
         wrong(":9092", "host is missing");
-        wrong("0.0.0.0:9092", "every address");
-        wrong("[::]:9092", "every address");
-        wrong("[::0]:9092", "every address");
-        wrong("a b:9092", "no host has a ' '");
-        wrong("${HOST}:9092", "no host has a '$'");
-        wrong("http://a:9092/", "leave out the protocol: write a:9092");
-        wrong("EXTERNAL://a:9092", "write a:9092");
-        wrong("SASL_SSL://a:9092", "for `listeners` and `advertised.listeners`: write a:9092 here");
-        wrong("PLAINTEXT://a:9092,PLAINTEXT://b:9092", "one address: write a:9092");
-        wrong("10.0.0.256:9092", "no address");
-        wrong("[::g]:9092", "no address");
-        wrong("255.255.255.255:9092", "no machine's own");
+        wrong("0.0.0.0:9092", "wildcard address");
+        wrong("[::]:9092", "wildcard address");
+        wrong("[::0]:9092", "wildcard address");
+        wrong("a b:9092", "a host name cannot contain ' '");
+        wrong("${HOST}:9092", "a host name cannot contain '$'");
+        wrong("http://a:9092/", "remove the protocol prefix: use a:9092");
+        wrong("EXTERNAL://a:9092", "use a:9092");
+        wrong("SASL_SSL://a:9092", "only in `listeners` and `advertised.listeners`: use a:9092 here");
+        wrong("PLAINTEXT://a:9092,PLAINTEXT://b:9092", "a single address: use a:9092");
+        wrong("10.0.0.256:9092", "not a valid IP address");
+        wrong("[::g]:9092", "not a valid IP address");
+        wrong("255.255.255.255:9092", "not a unicast address");
         assert!(Peer::parse("a:9092").unwrap_err().contains("the id is missing"));
-        assert!(Peer::parse("-1@a:9092").unwrap_err().contains("number from 0 on"));
-        assert!(Peer::parse("x@a:9092").unwrap_err().contains("number from 0 on"));
+        assert!(Peer::parse("-1@a:9092").unwrap_err().contains("non-negative integer"));
+        assert!(Peer::parse("x@a:9092").unwrap_err().contains("non-negative integer"));
     }
 
     #[test]

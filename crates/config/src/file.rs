@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn errors_name_the_line() {
         let error = |text| read("f", text).unwrap_err()[0].to_string();
-        assert!(error("[a]\nb.c = \n").starts_with("f:2: not valid TOML"));
+        assert!(error("[a]\nb.c = \n").starts_with("f:2: invalid TOML"));
         assert!(error("a = 1\na = 2\n").starts_with("f:2"));
     }
 }

@@ -273,11 +273,11 @@ mod tests {
     #[test]
     fn names_of_kafka_lead_to_ours() {
         for (name, value, write) in [
-            ("broker.id", "3", "write node.id = 3"),
-            ("log.dirs", "/a, /b", "write data.dir = \"/a\""),
+            ("broker.id", "3", "use node.id = 3"),
+            ("log.dirs", "/a, /b", "use data.dir = \"/a\""),
             ("sasl.jaas.config", "x", "chronik user"),
             ("process.roles", "broker", "`chronik standalone`"),
-            ("zookeeper.connect", "x", "no ZooKeeper"),
+            ("zookeeper.connect", "x", "ZooKeeper is not used"),
         ] {
             let text = instead(name, value).unwrap();
             assert!(text.contains(write), "{text}");

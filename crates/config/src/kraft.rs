@@ -193,7 +193,7 @@ mod tests {
         // Valid TOML by chance.
         let settings = load(Mode::Standalone, "server.properties", "broker.id=3").unwrap();
         assert_eq!(NodeConfig::from_settings(&settings).node_id, 3);
-        assert!(combined("broker.id=2").unwrap_err().contains("set in line 2 already"));
+        assert!(combined("broker.id=2").unwrap_err().contains("already set on line 2"));
         assert!(load(Mode::Standalone, "kafka.conf", &format!("{COMBINED}{NODE}")).is_ok());
     }
 
@@ -202,7 +202,7 @@ mod tests {
         let settings = load(Mode::Standalone, "server.properties", "data.dir = \"/a\"").unwrap();
         assert_eq!(NodeConfig::from_settings(&settings).data_dir, "/a");
         let error = load(Mode::Standalone, "server.properties", "data.dir = \"/a\"\nlisten=a:1").unwrap_err();
-        assert!(error.ends_with("write listen = \"a:1\""), "{error}");
+        assert!(error.ends_with("use listen = \"a:1\""), "{error}");
     }
 
     #[test]
@@ -230,6 +230,6 @@ mod tests {
         assert!(cluster(&format!("{broker}join=b:9092")).is_ok());
         let controller = "process.roles=controller\nlisteners=C://:9093\ncontroller.listener.names=C";
         let error = cluster(controller).unwrap_err();
-        assert!(error.contains("Don't start this node") && !error.contains('\n'), "{error}");
+        assert!(error.contains("Do not start this node") && !error.contains('\n'), "{error}");
     }
 }

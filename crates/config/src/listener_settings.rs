@@ -178,12 +178,12 @@ mod tests {
     #[test]
     fn invalid_listener_overrides_are_rejected_by_name() {
         for (line, what) in [
-            ("inner.num.partitions = 1", "it holds for the whole node"),
+            ("inner.num.partitions = 1", "it applies to the whole node"),
             ("inner.scram-sha-512.sasl.jaas.config = \"x\"", "`chronik user`"),
-            ("inner.no.such = 1", "there is no such setting. A listener can have for itself: connections."),
+            ("inner.no.such = 1", "unknown setting. These can be set per listener: connections."),
             (
                 "other.ssl.client.auth = \"none\"",
-                "(f:2) is for a listener that there is not: `listeners` has INNER, SASL_SSL",
+                "(f:2) refers to an unknown listener: `listeners` has INNER, SASL_SSL",
             ),
             ("inner.ssl.client.auth = \"maybe\"", "none, requested, required"),
         ] {

@@ -432,24 +432,27 @@ mod tests {
         let both = with_file(("listen", "a:1"), "\nlisteners = \"B://b:2\"").unwrap_err().to_string();
         assert_eq!(
             both,
-            "listen = a:1 (flag) and listeners = B://b:2 (f:2) mean the same: leave out one of them"
+            "listen = a:1 (flag) and listeners = B://b:2 (f:2) configure the same thing: remove one of them"
         );
     }
 
     #[test]
     fn conflicts_name_both_settings() {
         let two = ("listeners", "INNER://0.0.0.0:9092,OUTER://0.0.0.0:9094");
-        refused(&[("listeners", "A://a:1,a://b:2")], &["two of the name A", "a:1 and b:2"]);
+        refused(&[("listeners", "A://a:1,a://b:2")], &["two entries named A", "a:1 and b:2"]);
         refused(
             &[("listeners", "A://0.0.0.0:1,B://10.0.0.1:1")],
             &["A (0.0.0.0:1)", "B (10.0.0.1:1)", "another port"],
         );
         refused(&[("listeners", "A://:1,B://b:1")], &["A ([::]:1)", "B (b:1)"]);
         refused(&[("listeners", "a:1,b:2")], &["needs a name"]);
-        refused(&[("listeners", "A://a")], &["\"A://a\" is not NAME://HOST:PORT", "write a:9092"]);
+        refused(&[("listeners", "A://a")], &["\"A://a\" is not NAME://HOST:PORT", "use a:9092"]);
         refused(&[("listeners", "://a:1")], &["the name is missing"]);
         refused(&[two, ("advertised.listeners", "OTHER://a:1")], &["OTHER://a:1 (flag)", "INNER, OUTER"]);
-        refused(&[two, ("advertised.listeners", "OUTER://0.0.0.0:1")], &["by which this machine is reached"]);
+        refused(
+            &[two, ("advertised.listeners", "OUTER://0.0.0.0:1")],
+            &["at which this machine is reachable"],
+        );
         refused(&[two, ("inter.broker.listener.name", "OTHER")], &["= OTHER (flag)", "INNER, OUTER"]);
         refused(
             &[two, ("listener.security.protocol.map", "INNER:PLAINTEXT")],
@@ -458,7 +461,7 @@ mod tests {
         refused(&[two, ("listener.security.protocol.map", "INNER")], &["the protocol is missing"]);
         refused(
             &[two, ("listener.security.protocol.map", "INNER:TLS")],
-            &["PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"],
+            &["PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"],
         );
         refused(
             &[two, ("listener.security.protocol.map", "A:SSL,a:PLAINTEXT")],

@@ -270,11 +270,11 @@ mod tests {
         bad("1@a:1,1@b:1", "1@a:1 and 1@b:1 have the same id");
         bad("1@a:1,2@A:1", "1@a:1 and 2@a:1 have the same address");
         bad("1@a:1,b:1", "\"b:1\" is not ID@HOST:PORT: the id is missing");
-        bad("2@a:1,3@b:1", "node.id = 1 is not among peers = 2@a:1,3@b:1");
+        bad("2@a:1,3@b:1", "node.id = 1 is not in peers = 2@a:1,3@b:1");
         refused(
             Mode::RaftCluster,
             &[("node-id", "1"), ("listen", "127.0.0.1:0"), ("peers", THREE)],
-            "any free port",
+            "a random port",
         );
         refused(Mode::RaftCluster, &[("peers", THREE)], "node.id is not set");
         refused(Mode::RaftCluster, &[("node-id", "4")], "needs peers or join");
@@ -291,10 +291,10 @@ mod tests {
         let settings = load(Mode::Standalone, &[set]).unwrap();
         assert_eq!(NodeConfig::from_settings(&settings).replication_followers[1].to_string(), "c:9092");
         refused(Mode::RaftCluster, &[("node-id", "4"), ("join", "a:1"), set], "is for `chronik standalone`");
-        refused(Mode::Standalone, &[("join", "a:1"), set], "a follower has no followers");
-        refused(Mode::Standalone, &[("replication-followers", "b:1,B:1")], "b:1 is named twice");
-        refused(Mode::Standalone, &[("replication-followers", "localhost:9092")], "this node itself");
-        refused(Mode::Standalone, &[("listen", "[::]:7"), ("join", "[::1]:7")], "this node itself");
+        refused(Mode::Standalone, &[("join", "a:1"), set], "a follower cannot have followers");
+        refused(Mode::Standalone, &[("replication-followers", "b:1,B:1")], "b:1 is listed twice");
+        refused(Mode::Standalone, &[("replication-followers", "localhost:9092")], "which is this node");
+        refused(Mode::Standalone, &[("listen", "[::]:7"), ("join", "[::1]:7")], "which is this node");
         assert!(load(Mode::Standalone, &[("listen", "127.0.0.1:9093"), ("join", "localhost:9092")]).is_ok());
     }
 
@@ -308,9 +308,9 @@ mod tests {
         assert_eq!(warnings("1@a:1,2@a:2"), Vec::<String>::new());
         assert_eq!(
             warnings("1@a:1,2@a:2,3@a:3,4@a:4"),
-            ["4 peers survive the loss of 1 of them, as 3 would: an odd number is better"]
+            ["4 peers tolerate the loss of 1, the same as 3 would: prefer an odd number of voters"]
         );
-        assert!(warnings("1@a:2,2@a:3")[0].contains("listens on port 1, and peers says that it is at 1@a:2"));
+        assert!(warnings("1@a:2,2@a:3")[0].contains("listens on port 1, but peers lists it at 1@a:2"));
     }
 
     #[test]

@@ -130,8 +130,8 @@ mod tests {
         let text = "# the node\nbroker.id=3\nnum.io.threads=8\nlog.dirs=/tmp/kafka-logs\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
         let found = lines("chronik.toml", text);
         assert_eq!(found.len(), 3, "{found:#?}");
-        assert!(found[0].starts_with("chronik.toml:2: ") && found[0].ends_with("write node.id = 3"));
-        assert!(found[1].contains("write data.dir = \"/tmp/kafka-logs\". One directory, and an empty one"));
+        assert!(found[0].starts_with("chronik.toml:2: ") && found[0].ends_with("use node.id = 3"));
+        assert!(found[1].contains("use data.dir = \"/tmp/kafka-logs\". A single, empty directory"));
         assert!(!found[2].contains("9093"), "nothing listens on a controller's port: {}", found[2]);
     }
 
@@ -139,13 +139,13 @@ mod tests {
     fn unquoted_strings_get_a_hint() {
         assert_eq!(
             lines("chronik.toml", "num.partitions = 3\nlisten = 0.0.0.0:9092\n"),
-            ["chronik.toml:2: text stands in quotes: write listen = \"0.0.0.0:9092\""]
+            ["chronik.toml:2: strings must be quoted: use listen = \"0.0.0.0:9092\""]
         );
         assert_eq!(
             lines("f", "ssl.key.password = hidden\nlistener.name.a.ssl.key.password = hidden\n"),
             [
-                "f:1: text stands in quotes: write ssl.key.password = \"…\"",
-                "f:2: text stands in quotes: write listener.name.a.ssl.key.password = \"…\""
+                "f:1: strings must be quoted: use ssl.key.password = \"…\"",
+                "f:2: strings must be quoted: use listener.name.a.ssl.key.password = \"…\""
             ]
         );
         // These have another problem.

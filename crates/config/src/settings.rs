@@ -568,9 +568,9 @@ mod tests {
     fn unknown_names_suggest_the_nearest() {
         assert_eq!(
             errors(&[], &[], "\nmessage.max.byte = 5\n"),
-            "chronik.toml:2: there is no setting message.max.byte (did you mean message.max.bytes?)"
+            "chronik.toml:2: unknown setting message.max.byte (did you mean message.max.bytes?)"
         );
-        assert_eq!(errors(&[("lisen", "x")], &[], ""), "there is no flag --lisen (did you mean --listen?)");
+        assert_eq!(errors(&[("lisen", "x")], &[], ""), "unknown flag --lisen (did you mean --listen?)");
         assert!(errors(&[], &[("CHRONIK_DATADIR", "x")], "").contains("did you mean CHRONIK_DATA_DIR?"));
         let loaded = Settings::load(&sources(&[], &[("CHRONIK_LOG_DIRS", "x")], "")).unwrap();
         assert_eq!(loaded.ignored_variables()[0].near.as_deref(), Some("CHRONIK_DATA_DIR"));
@@ -585,12 +585,10 @@ mod tests {
         assert_eq!(
             loaded.warnings(),
             [
-                "environment variables that are not settings, and ignored: CHRONIK_PARTITIONS (the nearest setting is CHRONIK_NUM_PARTITIONS)"
+                "ignoring environment variables that are not settings: CHRONIK_PARTITIONS (the closest setting is CHRONIK_NUM_PARTITIONS)"
             ]
         );
-        assert!(
-            errors(&[], &[], "retention.ms = 5").contains("the node's default of it is log.retention.ms")
-        );
+        assert!(errors(&[], &[], "retention.ms = 5").contains("its node-level default is log.retention.ms"));
     }
 
     #[test]
@@ -605,20 +603,20 @@ mod tests {
         );
         assert_eq!(
             errors(&[], &[], "[node]\nid = [1]"),
-            "node.id (chronik.toml:2): a list cannot be the value of this setting of type INT"
+            "node.id (chronik.toml:2): a list is not valid for this setting of type INT"
         );
-        assert!(errors(&[], &[], "a = = 1").starts_with("chronik.toml:1: not valid TOML"));
+        assert!(errors(&[], &[], "a = = 1").starts_with("chronik.toml:1: invalid TOML"));
         assert_eq!(
             errors(&[], &[], "num.partitions = 1\n[num]\npartitions = 2"),
-            "num.partitions (f:3): it is set in line 1 already".replace("f:", "chronik.toml:")
+            "num.partitions (f:3): already set on line 1".replace("f:", "chronik.toml:")
         );
         assert_eq!(
             errors(&[("broker-heartbeat-interval-ms", "501ms")], &[], ""),
-            "broker.heartbeat.interval.ms = 501 is more than a third of broker.session.timeout.ms = 1500: lower the first or raise the second"
+            "broker.heartbeat.interval.ms = 501 exceeds a third of broker.session.timeout.ms = 1500: lower the first or raise the second"
         );
         assert_eq!(
             errors(&[], &[("CHRONIK_REPLICATION_FOLLOWERS", "a:9092,b")], ""),
-            "replication.followers = \"a:9092,b\" (environment): \"b\" is not HOST:PORT: the port is missing: write b:9092"
+            "replication.followers = \"a:9092,b\" (environment): \"b\" is not HOST:PORT: the port is missing: use b:9092"
         );
         assert!(errors(&[("group-min-session-timeout-ms", "2h")], &[], "").contains("lower the first"));
     }

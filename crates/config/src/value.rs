@@ -480,7 +480,7 @@ mod tests {
         }
         assert_eq!(
             size("1 lot").unwrap_err(),
-            "Not a number of type LONG; write a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB"
+            "Not a number of type LONG; use a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB"
         );
         let hours = |text| parse(Kind::int_from(-1), Unit::Hours, text, Style::Human);
         let rate = |text| parse(Kind::Double { min: 0.0, max: f64::MAX }, Unit::Bytes, text, Style::Human);

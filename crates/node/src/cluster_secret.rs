@@ -300,7 +300,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         let file = ("cluster.secret.file", path.to_str().unwrap());
-        assert!(secret(&[file]).err().unwrap().contains("can't be read"));
+        assert!(secret(&[file]).err().unwrap().contains("failed to read the file"));
         fs::write(&path, "one \r\n\n").unwrap();
         assert!(secret(&[file]).unwrap().is_made_of(&["one".into()]));
         fs::write(&path, "one\ntwo\n").unwrap();
@@ -308,6 +308,6 @@ mod tests {
         let encrypted = ("cluster.encryption", "required");
         assert!(secret(&[file, encrypted]).is_ok());
         let refused = secret(&[file, encrypted, ("cluster.secret.required", "false")]).err().unwrap();
-        assert!(refused.contains("leave out one of the two"), "{refused}");
+        assert!(refused.contains("remove one of the two"), "{refused}");
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn join(
                 .call_address(address, kind::JOIN, payload.clone(), RESPONSE_TIMEOUT)
                 .await
             {
-                Ok((answer, _)) => match Joined::decode(answer) {
+                Ok((response, _)) => match Joined::decode(response) {
                     Ok(joined) => {
                         tracing::info!(node = joined.node_id, cluster = %joined.cluster_id, %address, "joined the cluster");
                         return Ok(joined);
@@ -157,11 +157,11 @@ async fn invite(
         node_id: joined.node_id,
     };
     let payload: Bytes = invitation.encode();
-    let (answer, _) = peers
+    let (response, _) = peers
         .call_address(address, kind::INVITE, payload, RESPONSE_TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
-    InviteAnswer::decode(answer).map_err(|error| error.to_string())
+    InviteAnswer::decode(response).map_err(|error| error.to_string())
 }
 
 /// Formats a host for use before a port, with brackets for IPv6.

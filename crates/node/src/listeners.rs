@@ -167,6 +167,6 @@ mod tests {
         let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = format!("INNER://127.0.0.1:0,OUTER://{}", other.local_addr().unwrap());
         let error = open_all(&Settings::from_pairs(&[("listeners", &taken)]).unwrap()).unwrap_err();
-        assert!(error.to_string().ends_with("choose another with OUTER:// in listeners"), "{error}");
+        assert!(error.to_string().ends_with("choose another address with OUTER:// in listeners"), "{error}");
     }
 }

@@ -18,7 +18,7 @@ pub struct LogLimit {
 #[derive(Debug)]
 struct Reason {
     logged_at_ms: u64,
-    left_out: u64,
+    suppressed: u64,
 }
 
 impl LogLimit {
@@ -29,15 +29,15 @@ impl LogLimit {
         let key = if reasons.len() < REASONS_MAX || reasons.contains_key(reason) { reason } else { "other" };
         match reasons.get_mut(key) {
             Some(entry) if now_ms.saturating_sub(entry.logged_at_ms) < INTERVAL_MS => {
-                entry.left_out += 1;
+                entry.suppressed += 1;
                 None
             }
             Some(entry) => {
                 entry.logged_at_ms = now_ms;
-                Some(std::mem::take(&mut entry.left_out))
+                Some(std::mem::take(&mut entry.suppressed))
             }
             None => {
-                reasons.insert(key, Reason { logged_at_ms: now_ms, left_out: 0 });
+                reasons.insert(key, Reason { logged_at_ms: now_ms, suppressed: 0 });
                 Some(0)
             }
         }
@@ -47,8 +47,8 @@ impl LogLimit {
     pub fn warn(&self, reason: &'static str, now_ms: u64, text: impl FnOnce() -> String) {
         match self.admit(reason, now_ms) {
             Some(0) => tracing::warn!("{}", text()),
-            Some(left_out) => {
-                tracing::warn!(suppressed = left_out, "{}", text())
+            Some(suppressed) => {
+                tracing::warn!(suppressed, "{}", text())
             }
             None => {}
         }

@@ -395,7 +395,7 @@ mod tests {
         assert!(node_membership(dir.path(), &[("node.id", "1")]).unwrap().keeps_id);
         fs::create_dir_all(dir.path().join("partitions/some-0")).unwrap();
         let error = node_membership(dir.path(), &[]).unwrap_err();
-        assert!(matches!(&error, StartError::Unusable(text) if text.contains("no metadata")), "{error}");
+        assert!(matches!(&error, StartError::Unusable(text) if text.contains("not the metadata")), "{error}");
     }
 
     #[test]

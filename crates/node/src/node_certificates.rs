@@ -60,12 +60,12 @@ mod tests {
             (vec![nodes, certificate, key], "set ssl.truststore.location"),
             (
                 vec![nodes, certificate, key, trust, ("cluster.encryption", "off")],
-                "leave out cluster.encryption",
+                "remove cluster.encryption",
             ),
         ];
         for (values, remedy) in refused {
-            let said = known(&values).err().unwrap();
-            assert!(said.contains(remedy), "{said}");
+            let message = known(&values).err().unwrap();
+            assert!(message.contains(remedy), "{message}");
         }
     }
 }

@@ -50,6 +50,8 @@ mod tests {
         assert_eq!(first_lines("s", path).unwrap().1.unwrap().expose(), "more");
         fs::write(path, "\n").unwrap();
         assert!(first_lines("s", path).unwrap_err().to_string().contains("first line is empty"));
-        assert!(first_lines("s", "/no/such/file").unwrap_err().to_string().contains("can't be read"));
+        assert!(
+            first_lines("s", "/no/such/file").unwrap_err().to_string().contains("failed to read the file")
+        );
     }
 }

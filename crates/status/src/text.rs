@@ -94,20 +94,20 @@ mod tests {
     fn advice_is_split_from_the_problem() {
         assert_eq!(
             advice(
-                "nobody listens at a:1 (connection refused): start the node there, or correct the address"
+                "no process is listening at a:1 (connection refused): start the node there, or correct the address"
             ),
             (
-                "nobody listens at a:1 (connection refused)",
+                "no process is listening at a:1 (connection refused)",
                 Some("start the node there, or correct the address")
             )
         );
         assert_eq!(
-            advice("what listens at [::1]:1 is not a Chronik node: it answers HTTP; correct the address"),
-            ("what listens at [::1]:1 is not a Chronik node: it answers HTTP", Some("correct the address"))
+            advice("the service at [::1]:1 is not a Chronik node: it speaks HTTP; correct the address"),
+            ("the service at [::1]:1 is not a Chronik node: it speaks HTTP", Some("correct the address"))
         );
         assert_eq!(
-            advice("the node at a:1 declined: it is full"),
-            ("the node at a:1 declined: it is full", None)
+            advice("the node at a:1 rejected the connection: it is full"),
+            ("the node at a:1 rejected the connection: it is full", None)
         );
     }
 

@@ -61,7 +61,9 @@ fn partition(index: i32, leader: Option<i32>, isr: &[i32], elr: &[i32], min_isr:
 
 /// As the connections between nodes say it.
 fn nobody_listens(address: &str) -> String {
-    format!("nobody listens at {address} (connection refused): start the node there, or correct the address")
+    format!(
+        "no process is listening at {address} (connection refused): start the node there, or correct the address"
+    )
 }
 
 fn problems(status: &ClusterStatus) -> Vec<(Severity, ProblemKind, String, String)> {
@@ -92,8 +94,8 @@ fn one_node_down_is_reported_once() {
         [(
             Severity::AtRisk,
             ProblemKind::FencedBroker,
-            "node 3 is down: nobody listens at 127.0.0.1:9094 (connection refused); it was last heard of 12 s ago; 3 replicas are there".to_owned(),
-            "start it; if it is gone for good, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)".to_owned()
+            "node 3 is down: no process is listening at 127.0.0.1:9094 (connection refused); last heartbeat 12 s ago; it hosts 3 replicas".to_owned(),
+            "start it; if it is permanently lost, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)".to_owned()
         )]
     );
 }
@@ -114,17 +116,17 @@ fn two_of_three_nodes_down() {
     assert_eq!(problems[0].1, ProblemKind::NoQuorum);
     assert_eq!(
         problems[0].2,
-        "the metadata has no leader (1 of 3 voters is reached): 2 of 3 voters are needed. Topics, settings and leaders can't change; \
-         partitions whose replicas are up go on"
+        "the metadata quorum has no leader (1 of 3 voters is reached): 2 of 3 voters are needed. Topics, settings and leaders cannot change; \
+         partitions whose replicas are up stay available"
     );
     assert!(
         problems[0].3.starts_with("start node 2 at 127.0.0.1:9093, node 3 at 127.0.0.1:9094; if a majority")
     );
     assert_eq!(problems[1].1, ProblemKind::UnderMinIsr);
-    assert!(problems[1].2.ends_with("so acks=all is refused: orders-0"), "{}", problems[1].2);
+    assert!(problems[1].2.ends_with("so acks=all writes are rejected: orders-0"), "{}", problems[1].2);
     assert_eq!(
         problems[2].2,
-        "node 1 can't reach node 2: nobody listens at 127.0.0.1:9093 (connection refused)"
+        "node 1 cannot reach node 2: no process is listening at 127.0.0.1:9093 (connection refused)"
     );
 }
 
@@ -143,9 +145,13 @@ fn offline_partitions_name_the_nodes_with_acknowledged_records() {
     assert_eq!(problems[0].1, ProblemKind::OfflinePartitions);
     assert_eq!(
         problems[0].2,
-        "20 partitions have no leader, so nobody can read or write: orders-0, orders-1, orders-2, orders-3 and 16 more"
+        "20 partitions have no leader (offline), so reads and writes fail: orders-0, orders-1, orders-2, orders-3 and 16 more"
     );
-    assert!(problems[0].3.starts_with("start node 2: what was acknowledged is there."), "{}", problems[0].3);
+    assert!(
+        problems[0].3.starts_with("start node 2: the acknowledged records are there."),
+        "{}",
+        problems[0].3
+    );
     assert_eq!(problems.iter().filter(|problem| problem.1 == ProblemKind::UnderMinIsr).count(), 0);
 }
 
@@ -165,7 +171,7 @@ fn a_follower_configured_at_a_closed_port() {
     assert_eq!(problems.len(), 1);
     assert_eq!(
         problems[0].2,
-        "node 1 can't reach a node: nobody listens at localhost:9193 (connection refused)"
+        "node 1 cannot reach a node: no process is listening at localhost:9193 (connection refused)"
     );
     assert!(problems[0].3.contains("replication.followers"));
 }
@@ -196,7 +202,7 @@ fn a_follower_behind_and_one_out_of_sync() {
     status.partitions = (0..2).map(|index| partition(index, Some(1), &[1, 2], &[], 1)).collect();
     status.totals.under_replicated = 2;
     let problems = problems(&status);
-    assert_eq!(problems[0].2, "node 3 isn't in sync on 2 partitions (disk full)");
+    assert_eq!(problems[0].2, "node 3 is out of the ISR of 2 partitions (disk full)");
     assert_eq!(problems[1].2, "node 2 is 7 s behind node 1 (3,400 records, 5.0 MiB)");
 }
 
@@ -205,7 +211,7 @@ fn a_full_disk_is_a_failure_with_a_remedy() {
     let mut status = healthy();
     status.not_ready = Some("the disk is full".to_owned());
     status.storage.remedy = Some("delete topics".to_owned());
-    let what = "node 1 doesn't serve everything: the disk is full".to_owned();
+    let what = "node 1 is not ready: the disk is full".to_owned();
     assert_eq!(
         problems(&status),
         [(Severity::Failing, ProblemKind::NotReady, what, "delete topics".to_owned())]
@@ -225,7 +231,7 @@ fn damage_names_its_offsets_and_what_repairs_it() {
     };
     status.storage.damaged = vec![log(1, false), log(2, false), log(3, true)];
     let problems = problems(&status);
-    assert_eq!(problems[0].2, "offsets 40 to 49 of orders-0 are damaged on node 1");
+    assert_eq!(problems[0].2, "offsets 40 to 49 of orders-0 are corrupt on node 1");
     let expected = [
         (Severity::Failing, "to offset 50"),
         (Severity::Failing, "Start replicas that are down"),
@@ -255,7 +261,7 @@ fn notices_come_last() {
         ]
     );
     assert_eq!(problems[0].2, "voter 3 at 127.0.0.1:9094 is 5,000 entries behind");
-    assert_eq!(problems[3].2, "14 partitions are led by another replica than the first");
+    assert_eq!(problems[3].2, "14 partitions are not on the preferred leader");
 }
 
 #[test]
@@ -267,13 +273,13 @@ fn nodes_that_disagree_on_a_link_are_both_reported() {
             id: Some(3),
             address: "127.0.0.1:9094".to_owned(),
             state: PeerState::Failed,
-            problem: Some("answers as node 4".to_owned()),
+            problem: Some("responded as node 4".to_owned()),
             ..Default::default()
         });
     }
     assert_eq!(
         problems(&status)[0].2,
-        "nodes 1 and 2 can't reach node 3 at 127.0.0.1:9094: answers as node 4"
+        "nodes 1 and 2 cannot reach node 3 at 127.0.0.1:9094: responded as node 4"
     );
 }
 

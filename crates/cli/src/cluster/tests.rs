@@ -20,7 +20,7 @@ fn check(name: &str, text: &str) {
         std::fs::write(&path, text).unwrap();
     }
     let golden = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(golden == text, "{name} is not what it was; UPDATE_GOLDENS=1 accepts it:\n{text}");
+    assert!(golden == text, "{name} differs from its golden file; UPDATE_GOLDENS=1 accepts it:\n{text}");
 }
 
 fn address(id: NodeId) -> String {
@@ -91,7 +91,9 @@ fn status_of(id: NodeId) -> ClusterStatus {
 
 /// As the connections between nodes say it.
 fn nobody_listens(address: &str) -> String {
-    format!("nobody listens at {address} (connection refused): start the node there, or correct the address")
+    format!(
+        "no process is listening at {address} (connection refused): start the node there, or correct the address"
+    )
 }
 
 fn refused() -> NodeResult<ClusterStatus> {
@@ -294,14 +296,14 @@ fn the_current_leaders_status_wins() {
     assert!(
         view.status.problems[0]
             .what
-            .starts_with("node 2 at 10.0.0.2:9092 takes part and can't be asked from here")
+            .starts_with("node 2 at 10.0.0.2:9092 is active in the cluster but unreachable from here")
     );
 }
 
 #[test]
 fn a_response_with_another_node_id_is_ignored() {
     let view = merged(vec![(1, Ok(status_of(1))), (2, Ok(status_of(3)))]);
-    assert_eq!(view.nodes[1].silent.as_deref(), Some("answers as node 3"));
+    assert_eq!(view.nodes[1].silent.as_deref(), Some("responded as node 3"));
 }
 
 #[test]

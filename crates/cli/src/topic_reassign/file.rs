@@ -118,10 +118,10 @@ mod tests {
         let one = |rest: &str| format!(r#"{{"partitions":[{{"topic":"a","partition":0,{rest}}}]}}"#);
         for (text, says) in [
             ("topic,partition".to_owned(), "expected {\"partitions\""),
-            (one(r#""replicas":[1,1]"#), "a-0 are [1, 1]"),
-            (one(r#""replicas":[]"#), "a-0 are []"),
+            (one(r#""replicas":[1,1]"#), "replicas [1, 1] for a-0"),
+            (one(r#""replicas":[]"#), "replicas [] for a-0"),
             (one(r#""replicas":[1],"log_dirs":["/data"]"#), "\"/data\""),
-            (r#"{"version":2,"partitions":[]}"#.to_owned(), "version is 2"),
+            (r#"{"version":2,"partitions":[]}"#.to_owned(), "unsupported version 2"),
             (
                 format!("Proposed partition reassignment configuration\n{}", one(r#""replicas":[1]"#)),
                 "keep only",

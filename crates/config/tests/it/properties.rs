@@ -89,7 +89,7 @@ proptest! {
         let dynamic = BTreeMap::from([(node.to_owned(), value)]);
         if validate_dynamic(&dynamic).is_ok() {
             let altered = settings.with_dynamic(&dynamic, &BTreeMap::new());
-            prop_assert_eq!(altered.layers(node).first().map(|layer| layer.source.to_string()), Some("altered for the cluster".to_owned()));
+            prop_assert_eq!(altered.layers(node).first().map(|layer| layer.source.to_string()), Some("dynamic, for the cluster".to_owned()));
         }
     }
 }

@@ -66,7 +66,7 @@ impl Service for Echo {
                 }))
             }
             Some(b'n') => Outcome::NoAnswer,
-            Some(b'c') => Outcome::Close(CloseReason { kind: "asked for", detail: String::new() }),
+            Some(b'c') => Outcome::Close(CloseReason { kind: "requested", detail: String::new() }),
             Some(b'l') => Outcome::Ready(Response { close: true, ..response(&request) }),
             Some(b'h') => Outcome::Ready(Response { hold_back_ms: 200, ..response(&request) }),
             Some(b'b') => {
@@ -281,7 +281,7 @@ async fn a_bad_length_closes_the_connection_after_earlier_responses() {
         fixture.release(b'1');
         assert_eq!(fixture.receive().await, b"p1");
         let ConnectionEnd::Refused(reason) = fixture.end().await else { panic!("not refused") };
-        assert_eq!(reason.kind, "bad request length");
+        assert_eq!(reason.kind, "invalid request length");
         assert!(reason.detail.contains(&bad.to_string()), "{reason}");
     }
 }

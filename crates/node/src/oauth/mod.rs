@@ -225,8 +225,8 @@ mod tests {
         assert_eq!(of("http://id.example:8080/keys?a=b"), "id.example:8080 /keys?a=b");
         assert_eq!(of("file:/etc/keys.json"), "/etc/keys.json");
         assert_eq!(of("http://id.example"), "id.example:80 /");
-        assert!(of("/etc/keys.json").contains("write https://"));
-        assert!(of("ftp://id.example").contains("write https://"));
+        assert!(of("/etc/keys.json").contains("expected https://"));
+        assert!(of("ftp://id.example").contains("expected https://"));
     }
 
     fn store(path: &std::path::Path) -> Option<TrustStore> {
@@ -310,7 +310,7 @@ mod tests {
             problem.ends_with("password (sasl.oauthbearer.jwks.endpoint.truststore.password)"),
             "{problem}"
         );
-        assert!(from(&url, &own.path().join("none.pem")).err().unwrap().contains("none.pem: can't be read"));
+        assert!(from(&url, &own.path().join("none.pem")).err().unwrap().contains("none.pem: cannot be read"));
         assert!(
             from(&url.replace("https", "http"), &trusted).err().unwrap().contains("applies only to https")
         );

@@ -1,6 +1,6 @@
 //! Tests of whole nodes, started in this process.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by them")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests fail by panicking")]
 
 mod group_lag;
 mod metrics;

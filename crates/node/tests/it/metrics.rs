@@ -45,7 +45,7 @@ fn metrics_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/reference/metrics.md is not what the tables say: run `UPDATE_DOCS=1 cargo test -p chronik-node --test it metrics`"
+        "docs/reference/metrics.md is out of date: run `UPDATE_DOCS=1 cargo test -p chronik-node --test it metrics`"
     );
 }
 
@@ -53,7 +53,7 @@ fn metrics_page_is_current() {
 fn families_follow_prometheus_naming() {
     let mut seen = BTreeSet::new();
     for family in families() {
-        assert!(seen.insert(family.name), "{} is there twice", family.name);
+        assert!(seen.insert(family.name), "{} is declared twice", family.name);
         assert!(
             family.name.starts_with("chronik_") || family.name.starts_with("process_"),
             "{}",
@@ -79,7 +79,7 @@ fn rules_and_dashboard_query_existing_metrics() {
             words.filter(|word| word.starts_with("chronik_") || word.starts_with("process_")).collect();
         assert!(referenced.len() > 5, "{file}");
         for name in referenced {
-            assert!(names.contains(name), "{file} asks for {name}, which no node shows");
+            assert!(names.contains(name), "{file} queries {name}, which no node exports");
         }
     }
 }
@@ -93,7 +93,7 @@ fn the_docs_name_existing_metrics() {
         // With one underscore it may be a crate, such as chronik_broker.
         let named = words.filter(|word| word.starts_with("chronik_") && word.matches('_').count() > 1);
         for name in named {
-            assert!(names.contains(name), "{page} names {name}, which no node shows");
+            assert!(names.contains(name), "{page} names {name}, which no node exports");
         }
     }
 }
