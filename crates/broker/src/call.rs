@@ -78,10 +78,10 @@ impl Call<'_> {
     /// Responds after all earlier requests on the connection. The response is built only then.
     pub(crate) fn in_turn<B: Encode>(
         &self,
-        answer: impl FnOnce() -> MaybeLastResponse<B> + Send + 'static,
+        build_response: impl FnOnce() -> MaybeLastResponse<B> + Send + 'static,
     ) -> Outcome {
         let responder = self.responder;
-        Outcome::Pending(Box::pin(async move { responder.frame_of(&answer()) }))
+        Outcome::Pending(Box::pin(async move { responder.frame_of(&build_response()) }))
     }
 
     /// Runs `work` in its own task and responds with its result.

@@ -94,7 +94,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
                 if waits_by_design(responder.key) {
                     requests.answered_waiter(responder, began);
                 } else {
-                    requests.answered(responder, began, &connection);
+                    requests.record_response(responder, began, &connection);
                 }
                 response
             }))
@@ -103,12 +103,12 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
             let (requests, connection) = (parts.requests.clone(), call.asker.connection().clone());
             Outcome::Later(Box::pin(async move {
                 let outcome = work.await;
-                requests.answered(responder, began, &connection);
+                requests.record_response(responder, began, &connection);
                 outcome
             }))
         }
         Outcome::Ready(_) | Outcome::NoAnswer => {
-            parts.requests.answered(responder, began, call.asker.connection());
+            parts.requests.record_response(responder, began, call.asker.connection());
             outcome
         }
         // Waiting produce requests record their own latency. A request that closes its connection has no response.

@@ -69,7 +69,7 @@ impl KafkaApi for OnBehalf {
     fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
         let node = node.filter(|node| *node != self.parts.node.id);
         let Some(node) = node else {
-            let answer = answer(self.parts.clone(), self.connection.clone(), request);
+            let answer = execute(self.parts.clone(), self.connection.clone(), request);
             return Box::pin(async move {
                 let late = |_| format!("no response within {} ms", limit.as_millis());
                 tokio::time::timeout(limit, answer).await.map_err(late)?
@@ -85,7 +85,7 @@ impl KafkaApi for OnBehalf {
 /// Handles another node's [`ASK_ON_BEHALF`] call.
 pub(crate) fn answer_node(parts: &Arc<Parts>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
     match decode(payload) {
-        Some((connection, request)) => Box::pin(answer(parts.clone(), Arc::new(connection), request)),
+        Some((connection, request)) => Box::pin(execute(parts.clone(), Arc::new(connection), request)),
         None => Box::pin(std::future::ready(Err("malformed call payload".to_owned()))),
     }
 }
@@ -125,7 +125,7 @@ fn decode(mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
 }
 
 /// Executes a request on this node. The request continues even if the caller stops waiting.
-async fn answer(
+async fn execute(
     parts: Arc<Parts>,
     connection: Arc<ConnectionContext>,
     request: Bytes,

@@ -106,7 +106,12 @@ impl Requests {
     }
 
     /// Records a response, and logs the request if it was slow.
-    pub(crate) fn answered(&self, responder: Responder, began: Instant, connection: &ConnectionContext) {
+    pub(crate) fn record_response(
+        &self,
+        responder: Responder,
+        began: Instant,
+        connection: &ConnectionContext,
+    ) {
         let took_us = self.count(responder.key, began);
         if self.is_slow(took_us) {
             self.log_slow(responder, took_us, connection, None);

@@ -284,7 +284,7 @@ impl Authenticator {
                 let session_ms = done.lifetime_ms(now_ms);
                 tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
                 let bytes = done.answer.clone();
-                connection.sign_in(mechanism, done);
+                connection.set_authenticated(mechanism, done);
                 Ok(SaslChallenge { bytes, session_ms })
             }
             Err(error) => {

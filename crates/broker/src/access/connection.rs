@@ -177,7 +177,7 @@ impl ConnectionContext {
 
     /// Records a successful authentication. A connection's principal never changes: re-authentication (KIP-368) only
     /// updates the session expiry and whether a token was used.
-    pub(crate) fn sign_in(&self, mechanism: Mechanism, done: Done) {
+    pub(crate) fn set_authenticated(&self, mechanism: Mechanism, done: Done) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
         let signed_in = self.signed_in.get_or_init(|| SaslSession {
             principal: Arc::new(done.principal),

@@ -57,7 +57,7 @@ pub(super) fn alter<B: Encode + Send + 'static>(
     administration: &Arc<Administration>,
     wanted: Vec<impl ConfigAlteration>,
     validate_only: bool,
-    answer: impl FnOnce(Vec<Altered>) -> B + Send + 'static,
+    build_response: impl FnOnce(Vec<Altered>) -> B + Send + 'static,
 ) -> Outcome {
     let (administration, asker) = (administration.clone(), call.asker.later());
     call.spawn(async move {
@@ -67,7 +67,7 @@ pub(super) fn alter<B: Encode + Send + 'static>(
             administration.catch_up().await;
             let mut planned = plan_all(asker.now(), &administration, &wanted);
             if validate_only {
-                return answer(altered(&wanted, planned.into_iter().map(|plan| plan.map(|_| ()))));
+                return build_response(altered(&wanted, planned.into_iter().map(|plan| plan.map(|_| ()))));
             }
             for (plan, outcome) in planned.iter_mut().zip(&outcomes) {
                 if !is_overtaken(outcome) {
@@ -84,7 +84,7 @@ pub(super) fn alter<B: Encode + Send + 'static>(
                 break;
             }
         }
-        answer(altered(&wanted, outcomes.into_iter()))
+        build_response(altered(&wanted, outcomes.into_iter()))
     })
 }
 

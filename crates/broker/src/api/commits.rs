@@ -79,7 +79,7 @@ pub(super) fn sort(
 
 /// Merges the coordinator's results, which are in submission order, into request order. Partitions without a result get
 /// `missing`.
-pub(super) fn answer(
+pub(super) fn merge_results(
     answered: Vec<PendingTopicResult>,
     coordinators: Vec<TopicErrors>,
     missing: ErrorCode,
@@ -106,7 +106,7 @@ mod tests {
             partitions,
         };
         let unknown = Some(ErrorCode::UnknownTopicOrPartition);
-        let answers = answer(
+        let answers = merge_results(
             vec![
                 answered("no", vec![(0, unknown)]),
                 answered("a", vec![(0, None), (9, unknown), (1, None)]),

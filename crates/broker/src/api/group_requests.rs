@@ -14,17 +14,17 @@ use crate::outcome::{self, Outcome};
 use crate::util::text::arc;
 
 /// Sends requests to the group coordinators. `into` builds the response from their replies, which are in request order.
-pub(super) fn ask<B: Encode + Send + 'static>(
+pub(super) fn forward<B: Encode + Send + 'static>(
     call: &Call<'_>,
     groups: &Arc<Groups>,
     requests: Vec<(Arc<str>, Request)>,
     into: impl FnOnce(Vec<Response>) -> B + Send + 'static,
 ) -> Outcome {
-    answer(call, groups.ask(requests), into)
+    respond(call, groups.submit(requests), into)
 }
 
 /// Responds with the coordinators' replies.
-pub(super) fn answer<K: CoordinatorKind, B: Encode + Send + 'static>(
+pub(super) fn respond<K: CoordinatorKind, B: Encode + Send + 'static>(
     call: &Call<'_>,
     answers: CoordinatorResponses<K>,
     into: impl FnOnce(Vec<K::Response>) -> B + Send + 'static,

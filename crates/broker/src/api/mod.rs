@@ -107,15 +107,15 @@ pub(crate) struct SupportedApi {
 /// - `cluster`: requires the given operation on the cluster. Otherwise the file's `refused` builds the response.
 /// - `each`: the handler authorizes each resource.
 macro_rules! check_access {
-    (anyone, $file:ident, $call:ident, $request:ident, $answer:expr) => {
-        $answer
+    (anyone, $file:ident, $call:ident, $request:ident, $outcome:expr) => {
+        $outcome
     };
-    (each, $file:ident, $call:ident, $request:ident, $answer:expr) => {
-        $answer
+    (each, $file:ident, $call:ident, $request:ident, $outcome:expr) => {
+        $outcome
     };
-    (cluster $operation:ident, $file:ident, $call:ident, $request:ident, $answer:expr) => {
+    (cluster $operation:ident, $file:ident, $call:ident, $request:ident, $outcome:expr) => {
         if $call.asker.may_with_cluster(Operation::$operation) {
-            $answer
+            $outcome
         } else {
             $call.ready(&$file::refused(&$request, ErrorCode::ClusterAuthorizationFailed))
         }
@@ -127,16 +127,16 @@ macro_rules! check_access {
 /// - `recorded`: an administrative change, described by the file's `changes`.
 /// - `unrecorded`: a read, or a routine client write such as records or group membership.
 macro_rules! record_changes {
-    (unrecorded, $file:ident, $parts:ident, $call:ident, $request:ident, $answer:expr) => {
-        $answer
+    (unrecorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {
+        $outcome
     };
-    (recorded, $file:ident, $parts:ident, $call:ident, $request:ident, $answer:expr) => {{
+    (recorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {{
         let changes = $file::changes(&$request);
         if changes.is_some() {
             $call.asker = $call.asker.recorded_by_answer();
         }
-        let answer = $answer;
-        recorded::record(&$parts.audit, $call, changes, answer)
+        let outcome = $outcome;
+        recorded::record(&$parts.audit, $call, changes, outcome)
     }};
 }
 

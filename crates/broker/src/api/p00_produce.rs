@@ -233,11 +233,11 @@ impl ProduceContext<'_> {
         }
         wait.stages().inspect(|stages| stages.queued());
         let opened = transaction.map(|transaction| transaction.opened).unwrap_or_default();
-        if acks == Acks::None { unanswered(&response) } else { self.answer(response, wait, acks, opened) }
+        if acks == Acks::None { unanswered(&response) } else { self.respond(response, wait, acks, opened) }
     }
 
     /// Responds once all batches are acknowledged.
-    fn answer(
+    fn respond(
         &self,
         mut response: ProduceResponse,
         wait: Arc<ProduceWait>,
@@ -431,10 +431,13 @@ fn append(
     if appended.is_ok() {
         replicas.on_appended(partition, acks, size, count);
     }
-    answer(index, appended)
+    partition_response(index, appended)
 }
 
-fn answer(index: i32, appended: Result<Appended, PartitionAppendError>) -> PartitionProduceResponse {
+fn partition_response(
+    index: i32,
+    appended: Result<Appended, PartitionAppendError>,
+) -> PartitionProduceResponse {
     match appended {
         Ok(appended) => PartitionProduceResponse {
             index,
@@ -459,7 +462,7 @@ fn tell_opened(response: &mut ProduceResponse, opened: Vec<(usize, AppendResultS
         let Some(partition) = partitions.nth(slot - next) else { return };
         next = slot + 1;
         if let Some(appended) = opened.hold().take() {
-            *partition = answer(partition.index, appended);
+            *partition = partition_response(partition.index, appended);
         }
     }
 }

@@ -74,11 +74,11 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
         request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp));
     let unflushed = unflushed(&replicas, &request);
     if !by_time && unflushed.is_empty() {
-        return call.ready(&answer(&replicas, &request, version, &hidden));
+        return call.ready(&build_response(&replicas, &request, version, &hidden));
     }
     call.spawn(async move {
         replicas.wait_until_flushed(&unflushed, FLUSH_WAIT).await;
-        let work = tokio::task::spawn_blocking(move || answer(&replicas, &request, version, &hidden));
+        let work = tokio::task::spawn_blocking(move || build_response(&replicas, &request, version, &hidden));
         work.await.unwrap_or_default()
     })
 }
@@ -110,7 +110,7 @@ pub(crate) fn answer_node(replicas: &Replicas, payload: Bytes) -> Result<Bytes, 
     if request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp)) {
         return Err("offset lookup by timestamp is not supported between nodes".to_owned());
     }
-    Ok(encode_payload(&answer(replicas, &request, version, &BTreeSet::new()), version))
+    Ok(encode_payload(&build_response(replicas, &request, version, &BTreeSet::new()), version))
 }
 
 /// Returns the topics that the client is not authorized to describe.
@@ -119,7 +119,7 @@ fn hidden(asker: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<S
     names.filter(|name| !asker.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
 }
 
-fn answer(
+fn build_response(
     replicas: &Replicas,
     request: &ListOffsetsRequest,
     version: i16,

@@ -94,7 +94,7 @@ pub(crate) fn handle(
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
             if cluster.image().cluster_id().is_zero() {
-                let mut body = answer(&cluster, &request, &asked).body;
+                let mut body = build_response(&cluster, &request, &asked).body;
                 let unknown = ErrorCode::UnknownTopicOrPartition.code();
                 for topic in body.topics.iter_mut().filter(|topic| topic.error_code == unknown) {
                     topic.error_code = ErrorCode::LeaderNotAvailable.code();
@@ -103,7 +103,7 @@ pub(crate) fn handle(
             }
             let missing = asked.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
             asked.asker.now().record(administration.create_missing_topics(missing).await);
-            responder.frame_of(&answer(&cluster, &request, &asked))
+            responder.frame_of(&build_response(&cluster, &request, &asked))
         });
     }
     let (internal, missing): (Vec<Str>, Vec<Str>) =
@@ -111,7 +111,7 @@ pub(crate) fn handle(
     if internal.is_empty() && missing.is_empty() {
         // Build the response when it is sent. It may queue behind produces that wait for a failed replica, and would be
         // stale by then.
-        return call.in_turn(move || answer(&cluster, &request, &asked));
+        return call.in_turn(move || build_response(&cluster, &request, &asked));
     }
     call.spawn_response(async move {
         for name in internal {
@@ -125,7 +125,7 @@ pub(crate) fn handle(
         if !missing.is_empty() {
             asked.asker.now().record(administration.create_missing_topics(missing).await);
         }
-        let mut response = answer(&cluster, &request, &asked);
+        let mut response = build_response(&cluster, &request, &asked);
         for topic in &mut response.body.topics {
             if topic.error_code == 0 && topic.name.as_ref().is_some_and(|name| deleted.contains(name)) {
                 topic.error_code = ErrorCode::LeaderNotAvailable.code();
@@ -204,7 +204,7 @@ struct TopicDescriber<'a> {
     asked: Option<&'a MetadataQuery>,
 }
 
-fn answer(
+fn build_response(
     cluster: &Cluster,
     request: &MetadataRequest,
     asked: &MetadataQuery,

@@ -20,7 +20,7 @@ use chronik_protocol::messages::offset_commit::{
 };
 
 use super::commits::{self, PendingTopicResult, RequestedTopic};
-use super::group_requests::ask;
+use super::group_requests::forward;
 use super::recorded::{AuditExtractor, by_error};
 use crate::audit::AuditEntry;
 use crate::call::Call;
@@ -65,12 +65,13 @@ pub(crate) fn handle(
     let mut answered = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let by_id = call.version >= BY_ID_FROM;
-        let (for_coordinator, for_client) = commits::sort(call.asker, replicas, asked(topic), by_id, refused);
+        let (for_coordinator, for_client) =
+            commits::sort(call.asker, replicas, requested_topic(topic), by_id, refused);
         topics.extend(for_coordinator);
         answered.push(for_client);
     }
     if topics.is_empty() {
-        return call.ready(&answer(answered, Vec::new()));
+        return call.ready(&build_response(answered, Vec::new()));
     }
     let group: Arc<str> = arc(&request.group_id);
     let request = coordinator::OffsetCommitRequest {
@@ -83,13 +84,13 @@ pub(crate) fn handle(
         topics,
     };
     let requests = vec![(group, coordinator::Request::OffsetCommit(request))];
-    ask(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::OffsetCommit(response)) => answer(answered, response.topics),
-        _ => answer(answered, Vec::new()),
+    forward(call, groups, requests, |responses| match responses.into_iter().next() {
+        Some(coordinator::Response::OffsetCommit(response)) => build_response(answered, response.topics),
+        _ => build_response(answered, Vec::new()),
     })
 }
 
-fn asked(topic: OffsetCommitRequestTopic) -> RequestedTopic {
+fn requested_topic(topic: OffsetCommitRequestTopic) -> RequestedTopic {
     let partitions = topic.partitions.into_iter().map(|partition| coordinator::OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
@@ -99,11 +100,11 @@ fn asked(topic: OffsetCommitRequestTopic) -> RequestedTopic {
     RequestedTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
 }
 
-fn answer(
+fn build_response(
     answered: Vec<PendingTopicResult>,
     coordinators: Vec<coordinator::TopicErrors>,
 ) -> OffsetCommitResponse {
-    let topics = commits::answer(answered, coordinators, ErrorCode::UnknownServerError).map(|topic| {
+    let topics = commits::merge_results(answered, coordinators, ErrorCode::UnknownServerError).map(|topic| {
         let partitions = topic.partitions.into_iter().map(|(partition_index, error)| {
             OffsetCommitResponsePartition { partition_index, error_code: error.code() }
         });

@@ -28,7 +28,7 @@ use chronik_protocol::messages::offset_fetch::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 
-use super::group_requests::ask;
+use super::group_requests::forward;
 use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;
@@ -79,14 +79,14 @@ pub(crate) fn handle(
     let (replicas, asker) = (replicas.clone(), call.asker.later());
     let refused_groups = if own.is_empty() { Vec::new() } else { wanted_groups.clone() };
     let refused_by = (refused.clone(), replicas.clone(), call.asker.later());
-    let outcome = ask(call, groups, requests, move |responses| {
+    let outcome = forward(call, groups, requests, move |responses| {
         let mut responses = responses.into_iter();
         let answers = wanted_groups.into_iter().map(|group| {
             let response = match refused.get(&group.group_id) {
                 Some(error) => refuse(*error),
                 None => responses.next().unwrap_or_else(|| refuse(ErrorCode::CoordinatorNotAvailable)),
             };
-            answer(asker.now(), &replicas, group, response, version)
+            build_response(asker.now(), &replicas, group, response, version)
         });
         whole(answers.collect(), version)
     });
@@ -101,7 +101,7 @@ pub(crate) fn handle(
         let (refused, replicas, asker) = refused_by;
         let answers = refused_groups.into_iter().map(|group| {
             let error = refused.get(&group.group_id).copied().unwrap_or(ErrorCode::NotCoordinator);
-            answer(asker.now(), &replicas, group, refuse(error), version)
+            build_response(asker.now(), &replicas, group, refuse(error), version)
         });
         Some(responder.frame(&whole(answers.collect(), version)))
     })
@@ -180,7 +180,7 @@ fn wanted(
     coordinator::TopicPartitions { topic: name, topic_id, partitions: topic.partition_indexes.clone() }
 }
 
-fn answer(
+fn build_response(
     asker: RequestContext<'_>,
     replicas: &Replicas,
     group: OffsetFetchRequestGroup,

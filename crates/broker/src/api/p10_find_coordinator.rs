@@ -59,7 +59,7 @@ pub(crate) fn handle(
         _ => true,
     };
     if is_there {
-        let answer = answer(&places, call.asker, request, version, Ok(()));
+        let answer = build_response(&places, call.asker, request, version, Ok(()));
         return Outcome::Ready(call.responder.frame_of(&answer));
     }
     let (asker, responder) = (call.asker.later(), call.responder);
@@ -68,7 +68,7 @@ pub(crate) fn handle(
             GROUP => places.groups.create_topic().await,
             _ => places.transactions.create_topic().await,
         };
-        responder.frame_of(&answer(&places, asker.now(), request, version, created))
+        responder.frame_of(&build_response(&places, asker.now(), request, version, created))
     })
 }
 
@@ -79,7 +79,7 @@ struct CoordinatorLookup {
     transactions: Arc<Transactions>,
 }
 
-fn answer(
+fn build_response(
     places: &CoordinatorLookup,
     asker: RequestContext<'_>,
     request: FindCoordinatorRequest,

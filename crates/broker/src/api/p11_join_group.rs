@@ -15,7 +15,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
-use super::group_requests::{ask, client_host};
+use super::group_requests::{client_host, forward};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -43,8 +43,8 @@ pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Gr
         random: random::uuid().0,
     };
     let requests = vec![(group_id, coordinator::Request::JoinGroup(request))];
-    ask(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::JoinGroup(response)) => answer(response),
+    forward(call, groups, requests, |responses| match responses.into_iter().next() {
+        Some(coordinator::Response::JoinGroup(response)) => build_response(response),
         _ => JoinGroupResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..JoinGroupResponse::default()
@@ -52,7 +52,7 @@ pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Gr
     })
 }
 
-fn answer(response: coordinator::JoinGroupResponse) -> JoinGroupResponse {
+fn build_response(response: coordinator::JoinGroupResponse) -> JoinGroupResponse {
     let members = response.members.into_iter().map(|member| JoinGroupResponseMember {
         member_id: text(&member.member_id),
         group_instance_id: member.group_instance_id.as_deref().map(text),

@@ -8,7 +8,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
-use super::group_requests::ask;
+use super::group_requests::forward;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -27,7 +27,7 @@ pub(crate) fn handle(call: &Call<'_>, request: HeartbeatRequest, groups: &Arc<Gr
         group_instance_id: request.group_instance_id.as_deref().map(arc),
     };
     let requests = vec![(group_id, coordinator::Request::Heartbeat(request))];
-    ask(call, groups, requests, |responses| {
+    forward(call, groups, requests, |responses| {
         let error = match responses.into_iter().next() {
             Some(coordinator::Response::Heartbeat(response)) => response.error,
             _ => ErrorCode::UnknownServerError,

@@ -12,7 +12,7 @@ use chronik_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
 
-use super::group_requests::{ask, shortened};
+use super::group_requests::{forward, shortened};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -39,8 +39,8 @@ pub(crate) fn handle(call: &Call<'_>, request: LeaveGroupRequest, groups: &Arc<G
     });
     let request = coordinator::LeaveGroupRequest { group_id: group_id.clone(), members: members.collect() };
     let requests = vec![(group_id, coordinator::Request::LeaveGroup(request))];
-    ask(call, groups, requests, move |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::LeaveGroup(response)) => answer(response, several),
+    forward(call, groups, requests, move |responses| match responses.into_iter().next() {
+        Some(coordinator::Response::LeaveGroup(response)) => build_response(response, several),
         _ => LeaveGroupResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..LeaveGroupResponse::default()
@@ -48,7 +48,7 @@ pub(crate) fn handle(call: &Call<'_>, request: LeaveGroupRequest, groups: &Arc<G
     })
 }
 
-fn answer(response: coordinator::LeaveGroupResponse, several: bool) -> LeaveGroupResponse {
+fn build_response(response: coordinator::LeaveGroupResponse, several: bool) -> LeaveGroupResponse {
     let only = response.members.first().map_or(ErrorCode::None, |member| member.error);
     let error = if several || !response.error.is_ok() { response.error } else { only };
     let members = response.members.into_iter().map(|member| MemberResponse {

@@ -10,7 +10,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::group_requests::ask;
+use super::group_requests::forward;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -34,7 +34,7 @@ pub(crate) fn handle(call: &Call<'_>, request: SyncGroupRequest, groups: &Arc<Gr
         assignments: assignments.map(|member| (arc(&member.member_id), member.assignment)).collect(),
     };
     let requests = vec![(group_id, coordinator::Request::SyncGroup(request))];
-    ask(call, groups, requests, |responses| match responses.into_iter().next() {
+    forward(call, groups, requests, |responses| match responses.into_iter().next() {
         Some(coordinator::Response::SyncGroup(response)) => SyncGroupResponse {
             error_code: response.error.code(),
             protocol_type: response.protocol_type.as_deref().map(text),

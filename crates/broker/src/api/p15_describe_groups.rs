@@ -14,7 +14,7 @@ use chronik_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 
-use super::group_requests::{ask, group_error_message};
+use super::group_requests::{forward, group_error_message};
 use super::repeats::Repeats;
 use crate::call::Call;
 use crate::groups::Groups;
@@ -35,14 +35,14 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &A
             coordinator::DescribeGroupsRequest { api_version: call.version, groups: vec![group.clone()] };
         (group, coordinator::Request::DescribeGroups(request))
     });
-    ask(call, groups, requests.collect(), move |responses| {
+    forward(call, groups, requests.collect(), move |responses| {
         let groups = responses.into_iter().flat_map(|response| match response {
             coordinator::Response::DescribeGroups(response) => response.groups,
             _ => Vec::new(),
         });
         let groups = groups.map(|group| {
             let operations = asker.now().operations(ResourceKind::Group, &group.group_id, asked);
-            answer(group, operations)
+            build_response(group, operations)
         });
         DescribeGroupsResponse {
             groups: denied.into_iter().map(denial).chain(groups).collect(),
@@ -57,7 +57,7 @@ fn denial(group: Str) -> DescribedGroup {
     DescribedGroup { group_id: group, error_code, ..DescribedGroup::default() }
 }
 
-fn answer(group: coordinator::GroupDescription, operations: i32) -> DescribedGroup {
+fn build_response(group: coordinator::GroupDescription, operations: i32) -> DescribedGroup {
     let members = group.members.into_iter().map(|member| DescribedGroupMember {
         member_id: text(&member.member_id),
         group_instance_id: member.group_instance_id.as_deref().map(text),

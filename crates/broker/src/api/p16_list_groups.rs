@@ -42,8 +42,8 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
         ),
         types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
     });
-    group_requests::answer(call, groups.ask_all(&request), move |responses| {
-        let mut answer = answer(responses);
+    group_requests::respond(call, groups.ask_all(&request), move |responses| {
+        let mut answer = build_response(responses);
         let asker = asker.now();
         if !asker.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
             answer
@@ -54,7 +54,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
     })
 }
 
-fn answer(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
+fn build_response(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
     let mut answer = ListGroupsResponse::default();
     for response in responses {
         let coordinator::Response::ListGroups(response) = response else { continue };

@@ -95,7 +95,7 @@ pub(crate) fn handle(
                 image.check(&plan.command(&name, id, administration.wall_ms()))?;
                 Ok(plan)
             });
-            answer(call.asker, &administration, name, checked, id)
+            build_response(call.asker, &administration, name, checked, id)
         });
         let topics = topics.collect();
         return call.ready(&CreateTopicsResponse { topics, ..CreateTopicsResponse::default() });
@@ -282,16 +282,18 @@ async fn create(
     }
     let mut done = ids.into_iter().zip(administration.commit_within(commands, timeout_ms).await);
     let outcomes = planned.into_iter().map(|(name, plan)| match plan {
-        Err(refusal) => answer(asker.now(), administration, name, Err(refusal), Uuid::ZERO),
+        Err(refusal) => build_response(asker.now(), administration, name, Err(refusal), Uuid::ZERO),
         Ok(plan) => match done.next() {
             Some((id, Ok(_))) if replicas.topics.by_id(id).is_some() => {
-                answer(asker.now(), administration, name, Ok(plan), id)
+                build_response(asker.now(), administration, name, Ok(plan), id)
             }
-            Some((_, Err(error))) => answer(asker.now(), administration, name, Err(error.into()), Uuid::ZERO),
+            Some((_, Err(error))) => {
+                build_response(asker.now(), administration, name, Err(error.into()), Uuid::ZERO)
+            }
             _ => {
                 let message =
                     "the topic exists, but this node cannot open its partitions: see the node's log";
-                answer(
+                build_response(
                     asker.now(),
                     administration,
                     name,
@@ -304,7 +306,7 @@ async fn create(
     outcomes.collect()
 }
 
-fn answer(
+fn build_response(
     asker: RequestContext<'_>,
     administration: &Administration,
     name: Str,

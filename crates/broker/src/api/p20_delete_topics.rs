@@ -67,7 +67,7 @@ pub(crate) fn handle(
         .map(|id| Command::DeleteTopic { id: *id })
         .collect();
     if commands.is_empty() {
-        return call.ready(&answer(found, call.version));
+        return call.ready(&build_response(found, call.version));
     }
     let version = call.version;
     call.spawn(async move {
@@ -80,7 +80,7 @@ pub(crate) fn handle(
             }
             found
         });
-        answer(settled.collect(), version)
+        build_response(settled.collect(), version)
     })
 }
 
@@ -188,7 +188,7 @@ fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, Ap
     found.map(|topic| &**topic)
 }
 
-fn answer(found: Vec<TopicDeletion>, version: i16) -> DeleteTopicsResponse {
+fn build_response(found: Vec<TopicDeletion>, version: i16) -> DeleteTopicsResponse {
     let responses = found.into_iter().map(|found| {
         let (error_code, error_message) = outcome_of(&found.outcome);
         let error_code = code_in(ApiKey::DeleteTopics, version, error_code);

@@ -71,7 +71,7 @@ pub(crate) fn handle(
     let denied: BTreeSet<Str> = denied.cloned().collect();
     let waiting = unflushed(replicas, &request);
     if waiting.is_empty() {
-        let (response, deleted) = answer(replicas, &request, &denied);
+        let (response, deleted) = build_response(replicas, &request, &denied);
         if deleted.is_empty() {
             return call.ready(&response);
         }
@@ -81,7 +81,7 @@ pub(crate) fn handle(
     let replicas = replicas.clone();
     call.spawn(async move {
         replicas.wait_until_flushed(&waiting, timeout).await;
-        let (response, deleted) = answer(&replicas, &request, &denied);
+        let (response, deleted) = build_response(&replicas, &request, &denied);
         once_durable(response, deleted).await
     })
 }
@@ -140,7 +140,7 @@ fn unflushed(replicas: &Replicas, request: &DeleteRecordsRequest) -> Vec<(Arc<Pa
 }
 
 /// Moves the log start offsets. Also returns the partitions for which that succeeded.
-fn answer(
+fn build_response(
     replicas: &Replicas,
     request: &DeleteRecordsRequest,
     denied: &BTreeSet<Str>,

@@ -17,7 +17,7 @@ use chronik_coordinator::transactions::{InitRequest, TransactionRequest, Transac
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
-use super::transaction_requests::{ask, may_write, producer};
+use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
@@ -44,14 +44,20 @@ pub(crate) fn handle(
             (request.producer_id >= 0).then(|| producer(request.producer_id, request.producer_epoch));
         let init =
             InitRequest { transactional_id: arc(id), timeout_ms: request.transaction_timeout_ms, current };
-        return ask(call, transactions, id, TransactionRequest::Init(init), move |response| match response {
-            TransactionResponse::Init(Ok(producer)) => InitProducerIdResponse {
-                producer_id: producer.id,
-                producer_epoch: producer.epoch,
-                ..InitProducerIdResponse::default()
+        return forward(
+            call,
+            transactions,
+            id,
+            TransactionRequest::Init(init),
+            move |response| match response {
+                TransactionResponse::Init(Ok(producer)) => InitProducerIdResponse {
+                    producer_id: producer.id,
+                    producer_epoch: producer.epoch,
+                    ..InitProducerIdResponse::default()
+                },
+                response => refused(response.error().unwrap_or(ErrorCode::UnknownServerError), version),
             },
-            response => refused(response.error().unwrap_or(ErrorCode::UnknownServerError), version),
-        });
+        );
     }
     // The order matters: only the second check audits a denial.
     if !call.asker.may_with_any(Operation::Write, ResourceKind::Topic)

@@ -33,14 +33,14 @@ pub(crate) fn handle(
 ) -> Outcome {
     let not_reached = not_reached(&request, replicas);
     if not_reached.is_empty() {
-        return call.ready(&answer(call.asker, request, replicas, &BTreeSet::new()));
+        return call.ready(&build_response(call.asker, request, replicas, &BTreeSet::new()));
     }
     let (asker, replicas, cluster) = (call.asker.later(), replicas.clone(), cluster.clone());
     call.spawn(async move {
         let led = cluster.still_led(&not_reached).await;
         let replaced = not_reached.iter().filter(|about| !led.contains(about)).map(|(key, _)| *key);
         let replaced: BTreeSet<PartitionKey> = replaced.collect();
-        answer(asker.now(), request, &replicas, &replaced)
+        build_response(asker.now(), request, &replicas, &replaced)
     })
 }
 
@@ -57,7 +57,7 @@ fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Ve
     found
 }
 
-fn answer(
+fn build_response(
     asker: RequestContext<'_>,
     request: OffsetForLeaderEpochRequest,
     replicas: &Replicas,

@@ -19,8 +19,8 @@ use chronik_protocol::messages::add_partitions_to_txn::{
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
 
-use super::group_requests::answer;
-use super::transaction_requests::{ask, may_write, producer};
+use super::group_requests::respond;
+use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
 use crate::coordinators::CoordinatorResponses;
 use crate::old_errors::code_in;
@@ -49,8 +49,8 @@ pub(crate) fn handle(
         if let Some(refused) = refuse_unknown(transactions, &asked) {
             return call.ready(&refused);
         }
-        let answers = transactions.ask(asked.iter().map(to_coordinator).collect());
-        return answer(call, answers, move |responses| results(&asked, responses));
+        let answers = transactions.submit(asked.iter().map(to_coordinator).collect());
+        return respond(call, answers, move |responses| results(&asked, responses));
     }
     let (id, version) = (request.v3_and_below_transactional_id, call.version);
     let topics = request.v3_and_below_topics;
@@ -85,7 +85,7 @@ pub(crate) fn handle(
         producer: producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
         partitions: partitions(&topics),
     });
-    ask(call, transactions, &id, request, move |response| {
+    forward(call, transactions, &id, request, move |response| {
         let error = response.error().unwrap_or(ErrorCode::None);
         all(&topics, &|_, _| error)
     })
@@ -103,7 +103,7 @@ pub(crate) fn answer_node(
     if let Some(refused) = refuse_unknown(transactions, &request.transactions) {
         return Box::pin(std::future::ready(Ok(encode_payload(&refused, version))));
     }
-    let answers = transactions.ask(request.transactions.iter().map(to_coordinator).collect());
+    let answers = transactions.submit(request.transactions.iter().map(to_coordinator).collect());
     Box::pin(async move {
         let responses = match answers {
             CoordinatorResponses::Ready(responses) => responses,

@@ -25,15 +25,15 @@ pub(crate) fn handle(
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let version = call.version;
-    let answer = move |error: ErrorCode| AddOffsetsToTxnResponse {
+    let build_response = move |error: ErrorCode| AddOffsetsToTxnResponse {
         error_code: code_in(ApiKey::AddOffsetsToTxn, version, error.code()),
         ..AddOffsetsToTxnResponse::default()
     };
     if let Err(error) = may_write(call.asker, &request.transactional_id) {
-        return call.ready(&answer(error));
+        return call.ready(&build_response(error));
     }
     if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
-        return call.ready(&answer(ErrorCode::GroupAuthorizationFailed));
+        return call.ready(&build_response(ErrorCode::GroupAuthorizationFailed));
     }
     let join = AddPartitionsRequest {
         transactional_id: arc(&request.transactional_id),
@@ -41,7 +41,9 @@ pub(crate) fn handle(
         partitions: Vec::new(),
     };
     let (groups, transactions) = (groups.clone(), transactions.clone());
-    call.spawn(async move { answer(join_offsets(&groups, &transactions, &request.group_id, join).await) })
+    call.spawn(
+        async move { build_response(join_offsets(&groups, &transactions, &request.group_id, join).await) },
+    )
 }
 
 /// Adds the offsets partition. The topic may not exist yet, because not every client looks up the group coordinator

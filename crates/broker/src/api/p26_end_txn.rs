@@ -11,7 +11,7 @@ use chronik_coordinator::transactions::{EndRequest, TransactionRequest, Transact
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
-use super::transaction_requests::{ask, may_write, producer};
+use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
@@ -36,7 +36,7 @@ pub(crate) fn handle(call: &Call<'_>, request: EndTxnRequest, transactions: &Arc
         commit: request.committed,
         bumps_epoch: version >= BUMPS_FROM,
     });
-    ask(call, transactions, &request.transactional_id, end, move |response| match response {
+    forward(call, transactions, &request.transactional_id, end, move |response| match response {
         TransactionResponse::End(Ok(producer)) => EndTxnResponse {
             producer_id: producer.id,
             producer_epoch: producer.epoch,

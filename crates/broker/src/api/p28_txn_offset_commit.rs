@@ -53,12 +53,13 @@ pub(crate) fn handle(
     let mut answered = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let by_id = version >= BY_ID_FROM;
-        let (for_coordinator, for_client) = commits::sort(call.asker, replicas, asked(topic), by_id, refused);
+        let (for_coordinator, for_client) =
+            commits::sort(call.asker, replicas, requested_topic(topic), by_id, refused);
         topics.extend(for_coordinator);
         answered.push(for_client);
     }
     if topics.is_empty() {
-        return call.ready(&answer(answered, Ok(Vec::new()), version));
+        return call.ready(&build_response(answered, Ok(Vec::new()), version));
     }
     let commit = coordinator::OffsetCommitRequest {
         api_version: 0,
@@ -77,7 +78,7 @@ pub(crate) fn handle(
     let (groups, transactions) = (groups.clone(), transactions.clone());
     call.spawn(async move {
         let committed = commit_offsets(&groups, &transactions, commit, join, version >= JOINS_FROM).await;
-        answer(answered, committed, version)
+        build_response(answered, committed, version)
     })
 }
 
@@ -121,7 +122,7 @@ async fn commit_offsets(
     }
 }
 
-fn asked(topic: TxnOffsetCommitRequestTopic) -> RequestedTopic {
+fn requested_topic(topic: TxnOffsetCommitRequestTopic) -> RequestedTopic {
     let partitions = topic.partitions.into_iter().map(|partition| coordinator::OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
@@ -131,7 +132,7 @@ fn asked(topic: TxnOffsetCommitRequestTopic) -> RequestedTopic {
     RequestedTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
 }
 
-fn answer(
+fn build_response(
     answered: Vec<PendingTopicResult>,
     committed: Result<Vec<coordinator::TopicErrors>, ErrorCode>,
     version: i16,
@@ -140,7 +141,7 @@ fn answer(
         Ok(coordinators) => (coordinators, ErrorCode::UnknownServerError),
         Err(error) => (Vec::new(), error),
     };
-    let topics = commits::answer(answered, coordinators, failed).map(|topic| {
+    let topics = commits::merge_results(answered, coordinators, failed).map(|topic| {
         let partitions = topic.partitions.into_iter().map(|(partition_index, error)| {
             let error_code = code_in(ApiKey::TxnOffsetCommit, version, error.code());
             TxnOffsetCommitResponsePartition { partition_index, error_code }

@@ -23,7 +23,7 @@ use crate::refusal::{ApiError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &CreateAclsRequest, error: ErrorCode) -> CreateAclsResponse {
-    answer(vec![Err(ApiError::new(error, error.name())); request.creations.len()])
+    build_response(vec![Err(ApiError::new(error, error.name())); request.creations.len()])
 }
 
 /// Returns the audit entries.
@@ -63,13 +63,13 @@ pub(crate) fn handle(
     });
     let planned: Vec<_> = planned.collect();
     if planned.iter().all(Result::is_err) {
-        return call.ready(&answer(planned.into_iter().map(|plan| plan.map(|_| ())).collect()));
+        return call.ready(&build_response(planned.into_iter().map(|plan| plan.map(|_| ())).collect()));
     }
     let administration = administration.clone();
-    call.spawn(async move { answer(administration.commit_security_changes(planned).await) })
+    call.spawn(async move { build_response(administration.commit_security_changes(planned).await) })
 }
 
-fn answer(outcomes: Vec<Result<(), ApiError>>) -> CreateAclsResponse {
+fn build_response(outcomes: Vec<Result<(), ApiError>>) -> CreateAclsResponse {
     let results = outcomes.iter().map(|outcome| {
         let (error_code, error_message) = outcome_of(outcome);
         AclCreationResult { error_code, error_message }

@@ -32,7 +32,7 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &DeleteAclsRequest, error: ErrorCode) -> DeleteAclsResponse {
-    answer(vec![Err(ApiError::new(error, error.name())); request.filters.len()])
+    build_response(vec![Err(ApiError::new(error, error.name())); request.filters.len()])
 }
 
 /// Returns the audit entries: one per deleted ACL, and one per rejected filter.
@@ -84,7 +84,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     if !call.asker.has_acls() {
         let refusal = ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER);
-        return call.ready(&answer(vec![Err(refusal); request.filters.len()]));
+        return call.ready(&build_response(vec![Err(refusal); request.filters.len()]));
     }
     let administration = administration.clone();
     call.spawn(async move {
@@ -93,16 +93,16 @@ pub(crate) fn handle(
         let image = administration.image();
         let found = match find_all(image.security().acls().iter().collect(), &request.filters) {
             Ok(found) => found,
-            Err(refusal) => return answer(vec![Err(refusal); request.filters.len()]),
+            Err(refusal) => return build_response(vec![Err(refusal); request.filters.len()]),
         };
         if found.iter().flatten().all(Vec::is_empty) {
-            return answer(found);
+            return build_response(found);
         }
         let plan =
             |found: &Result<Vec<Acl>, ApiError>| found.clone().map(|acls| Command::DeleteAcls { acls });
         let outcomes = administration.commit_planned(found.iter().map(plan).collect(), NO_TIMEOUT).await;
         let settled = found.into_iter().zip(outcomes);
-        answer(settled.map(|(found, outcome)| outcome.and(found)).collect())
+        build_response(settled.map(|(found, outcome)| outcome.and(found)).collect())
     })
 }
 
@@ -161,7 +161,7 @@ fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, ApiError> {
     filter.read()
 }
 
-fn answer(found: Vec<Result<Vec<Acl>, ApiError>>) -> DeleteAclsResponse {
+fn build_response(found: Vec<Result<Vec<Acl>, ApiError>>) -> DeleteAclsResponse {
     let filter_results = found.into_iter().map(|found| match found {
         Ok(acls) => DeleteAclsFilterResult {
             matching_acls: acls.iter().map(matching).collect(),

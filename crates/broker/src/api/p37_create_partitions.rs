@@ -58,11 +58,11 @@ pub(crate) fn handle(
     let timeout_ms = request.timeout_ms;
     if request.validate_only || plans.iter().all(Result::is_err) {
         let checked = plans.into_iter().map(|plan| plan.and_then(|command| Ok(image.check(&command)?)));
-        return call.ready(&answer(names, checked.collect()));
+        return call.ready(&build_response(names, checked.collect()));
     }
     call.spawn(async move {
         let outcomes = administration.commit_planned(plans, timeout_ms).await;
-        answer(names, outcomes)
+        build_response(names, outcomes)
     })
 }
 
@@ -155,7 +155,7 @@ fn plan(
     Ok((Command::CreatePartitions { topic: topic.id, first, assignments }, additional))
 }
 
-fn answer(names: Vec<Str>, outcomes: Vec<Result<(), ApiError>>) -> CreatePartitionsResponse {
+fn build_response(names: Vec<Str>, outcomes: Vec<Result<(), ApiError>>) -> CreatePartitionsResponse {
     let results = names.into_iter().zip(outcomes).map(|(name, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         CreatePartitionsTopicResult { name, error_code, error_message }

@@ -46,7 +46,7 @@ pub(crate) fn handle(
     let renewers =
         request.renewers.iter().map(|one| user(&one.principal_type, &one.principal_name)).collect();
     let shown = owner.clone().unwrap_or_else(|_| requester.clone());
-    let refused = |error: ErrorCode| call.ready(&answer(&shown, &requester, error));
+    let refused = |error: ErrorCode| call.ready(&build_response(&shown, &requester, error));
     if !call.asker.may_use_tokens() {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
@@ -76,9 +76,9 @@ pub(crate) fn handle(
                 max_timestamp_ms: token.max_ms,
                 token_id: Str::from(token.id.to_string().as_str()),
                 hmac: hmac.into(),
-                ..answer(&owner, &requester, ErrorCode::None)
+                ..build_response(&owner, &requester, ErrorCode::None)
             },
-            Err(error) => answer(&owner, &requester, error),
+            Err(error) => build_response(&owner, &requester, error),
         }
     })
 }
@@ -92,7 +92,11 @@ fn principal(kind: &str, name: &str) -> Result<Principal, ErrorCode> {
     format!("{kind}:{name}").parse().map_err(|_| ErrorCode::InvalidPrincipalType)
 }
 
-fn answer(owner: &Principal, requester: &Principal, error: ErrorCode) -> CreateDelegationTokenResponse {
+fn build_response(
+    owner: &Principal,
+    requester: &Principal,
+    error: ErrorCode,
+) -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse {
         error_code: error.code(),
         principal_type: Str::from(owner.kind()),

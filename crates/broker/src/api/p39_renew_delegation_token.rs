@@ -27,13 +27,15 @@ pub(crate) fn changes(
 
 pub(crate) fn handle(call: &Call<'_>, request: RenewDelegationTokenRequest, tokens: &Arc<Tokens>) -> Outcome {
     if !call.asker.may_use_tokens() {
-        return call.ready(&answer(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
+        return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
     let (tokens, who) = (tokens.clone(), call.asker.connection().principal());
-    call.spawn(async move { answer(tokens.renew(&who, &request.hmac, request.renew_period_ms).await) })
+    call.spawn(
+        async move { build_response(tokens.renew(&who, &request.hmac, request.renew_period_ms).await) },
+    )
 }
 
-fn answer(renewed: Result<Timestamp, ErrorCode>) -> RenewDelegationTokenResponse {
+fn build_response(renewed: Result<Timestamp, ErrorCode>) -> RenewDelegationTokenResponse {
     RenewDelegationTokenResponse {
         error_code: renewed.err().unwrap_or(ErrorCode::None).code(),
         expiry_timestamp_ms: renewed.unwrap_or(-1),

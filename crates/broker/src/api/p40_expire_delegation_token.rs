@@ -31,13 +31,15 @@ pub(crate) fn handle(
     tokens: &Arc<Tokens>,
 ) -> Outcome {
     if !call.asker.may_use_tokens() {
-        return call.ready(&answer(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
+        return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
     let (tokens, who) = (tokens.clone(), call.asker.connection().principal());
-    call.spawn(async move { answer(tokens.expire(&who, &request.hmac, request.expiry_time_period_ms).await) })
+    call.spawn(async move {
+        build_response(tokens.expire(&who, &request.hmac, request.expiry_time_period_ms).await)
+    })
 }
 
-fn answer(ended: Result<Timestamp, ErrorCode>) -> ExpireDelegationTokenResponse {
+fn build_response(ended: Result<Timestamp, ErrorCode>) -> ExpireDelegationTokenResponse {
     ExpireDelegationTokenResponse {
         error_code: ended.err().unwrap_or(ErrorCode::None).code(),
         expiry_timestamp_ms: ended.unwrap_or(-1),

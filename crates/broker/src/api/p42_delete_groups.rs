@@ -14,7 +14,7 @@ use chronik_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
 
-use super::group_requests::{ask, group_error_message};
+use super::group_requests::{forward, group_error_message};
 use super::recorded::AuditExtractor;
 use crate::audit::AuditEntry;
 use crate::call::Call;
@@ -44,7 +44,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DeleteGroupsRequest, groups: &Arc
         let request = coordinator::DeleteGroupsRequest { groups: vec![group.clone()] };
         (group, coordinator::Request::DeleteGroups(request))
     });
-    ask(call, groups, requests.collect(), move |responses| {
+    forward(call, groups, requests.collect(), move |responses| {
         let groups = responses.into_iter().flat_map(|response| match response {
             coordinator::Response::DeleteGroups(response) => response.groups,
             _ => Vec::new(),

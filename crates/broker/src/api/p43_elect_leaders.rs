@@ -95,12 +95,12 @@ pub(crate) fn handle(
     };
     let (places, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
     if plans.iter().all(Result::is_err) {
-        return call.ready(&answer(places, plans.into_iter().map(|plan| plan.map(|_| ())).collect()));
+        return call.ready(&build_response(places, plans.into_iter().map(|plan| plan.map(|_| ())).collect()));
     }
     let administration = administration.clone();
     call.spawn(async move {
         let outcomes = administration.commit_planned(plans, request.timeout_ms).await;
-        answer(places, outcomes)
+        build_response(places, outcomes)
     })
 }
 
@@ -147,7 +147,7 @@ fn all(image: &Image, unclean: bool) -> PlannedElections {
     planned
 }
 
-fn answer(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), ApiError>>) -> ElectLeadersResponse {
+fn build_response(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), ApiError>>) -> ElectLeadersResponse {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for ((topic, partition_id), outcome) in places.into_iter().zip(outcomes) {
         let (error_code, error_message) = outcome_of(&outcome);

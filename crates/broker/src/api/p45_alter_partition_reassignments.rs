@@ -93,12 +93,12 @@ pub(crate) fn handle(
     let plans: Vec<Result<Command, ApiError>> = partitions.collect();
     if plans.iter().all(Result::is_err) {
         let outcomes = plans.into_iter().map(|plan| plan.map(|_| ()));
-        return call.ready(&answer(&request, outcomes));
+        return call.ready(&build_response(&request, outcomes));
     }
     let administration = administration.clone();
     call.spawn(async move {
         let outcomes = administration.commit_planned(plans, request.timeout_ms).await;
-        answer(&request, outcomes.into_iter())
+        build_response(&request, outcomes.into_iter())
     })
 }
 
@@ -129,7 +129,7 @@ fn size(partition: &Partition) -> usize {
     partition.target().count()
 }
 
-fn answer(
+fn build_response(
     request: &AlterPartitionReassignmentsRequest,
     mut outcomes: impl Iterator<Item = Result<(), ApiError>>,
 ) -> AlterPartitionReassignmentsResponse {

@@ -15,7 +15,7 @@ use chronik_protocol::messages::offset_delete::{
     OffsetDeleteResponseTopic,
 };
 
-use super::group_requests::ask;
+use super::group_requests::forward;
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::groups::Groups;
@@ -68,8 +68,10 @@ pub(crate) fn handle(
     });
     let delete = coordinator::OffsetDeleteRequest { group_id: group_id.clone(), topics: topics.collect() };
     let requests = vec![(group_id, coordinator::Request::OffsetDelete(delete))];
-    ask(call, groups, requests, move |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::OffsetDelete(response)) => answer(request.topics, response, &denied),
+    forward(call, groups, requests, move |responses| match responses.into_iter().next() {
+        Some(coordinator::Response::OffsetDelete(response)) => {
+            build_response(request.topics, response, &denied)
+        }
         _ => OffsetDeleteResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..OffsetDeleteResponse::default()
@@ -81,7 +83,7 @@ fn exists(replicas: &Replicas, topic: &OffsetDeleteRequestTopic, index: i32) -> 
     replicas.topics.by_name(&topic.name).is_some_and(|found| found.has_partition(index))
 }
 
-fn answer(
+fn build_response(
     wanted: Vec<OffsetDeleteRequestTopic>,
     response: coordinator::OffsetDeleteResponse,
     denied: &BTreeSet<Str>,

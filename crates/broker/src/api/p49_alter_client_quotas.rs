@@ -35,7 +35,7 @@ type EntityComponents = BTreeMap<Str, Option<Str>>;
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterClientQuotasRequest, error: ErrorCode) -> AlterClientQuotasResponse {
     let refusal = || Err(ApiError::new(error, error.name()));
-    answer(request.entries.iter().map(|entry| (named(&entry.entity), refusal())))
+    build_response(request.entries.iter().map(|entry| (named(&entry.entity), refusal())))
 }
 
 /// Returns the audit entries.
@@ -79,13 +79,14 @@ pub(crate) fn handle(
         planned.insert(named, plan);
     }
     if request.validate_only {
-        return call.ready(&answer(planned.into_iter().map(|(named, plan)| (named, plan.map(|_| ())))));
+        return call
+            .ready(&build_response(planned.into_iter().map(|(named, plan)| (named, plan.map(|_| ())))));
     }
     let administration = administration.clone();
     call.spawn(async move {
         let (entities, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let outcomes = administration.commit_security_changes(plans).await;
-        answer(entities.into_iter().zip(outcomes))
+        build_response(entities.into_iter().zip(outcomes))
     })
 }
 
@@ -165,7 +166,7 @@ fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Optio
     Ok((key, Some(Limit::from(*value))))
 }
 
-fn answer(
+fn build_response(
     outcomes: impl Iterator<Item = (EntityComponents, Result<(), ApiError>)>,
 ) -> AlterClientQuotasResponse {
     let entries = outcomes.map(|(named, outcome)| {

@@ -34,7 +34,7 @@ pub(crate) fn refused(
     let users = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
     let refusal = || Err(ApiError::new(error, error.name()));
     let outcomes: BTreeMap<Str, _> = users.map(|user| (user.clone(), refusal())).collect();
-    answer(outcomes.into_iter())
+    build_response(outcomes.into_iter())
 }
 
 /// Returns the audit entries. They name the user, and contain no part of the credential.
@@ -81,7 +81,7 @@ pub(crate) fn handle(
     call.spawn(async move {
         let (users, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let outcomes = administration.commit_security_changes(plans).await;
-        answer(users.into_iter().zip(outcomes))
+        build_response(users.into_iter().zip(outcomes))
     })
 }
 
@@ -126,7 +126,9 @@ fn checked(user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
     ScramMechanism::from_code(mechanism).ok_or_else(unknown)
 }
 
-fn answer(outcomes: impl Iterator<Item = (Str, Result<(), ApiError>)>) -> AlterUserScramCredentialsResponse {
+fn build_response(
+    outcomes: impl Iterator<Item = (Str, Result<(), ApiError>)>,
+) -> AlterUserScramCredentialsResponse {
     let results = outcomes.map(|(user, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         ScramAlteration { user, error_code, error_message }

@@ -60,7 +60,7 @@ pub(crate) fn handle(
     }
     let leader = metadata.quorum().leader().filter(|leader| *leader != node.id);
     let Some(leader) = leader else {
-        return call.ready(&without_former(answer(node, metadata, &request), peers));
+        return call.ready(&without_former(build_response(node, metadata, &request), peers));
     };
     let (node, metadata, peers, version) = (node.clone(), metadata.clone(), peers.clone(), call.version);
     call.spawn(async move {
@@ -70,11 +70,11 @@ pub(crate) fn handle(
             Ok(Ok((_, response))) => response,
             Ok(Err(error)) => {
                 tracing::warn!(leader, %error, "failed to decode the metadata leader's DescribeQuorum response");
-                answer(&node, &metadata, &request)
+                build_response(&node, &metadata, &request)
             }
             Err(error) => {
                 tracing::debug!(leader, %error, "failed to forward DescribeQuorum to the metadata leader");
-                answer(&node, &metadata, &request)
+                build_response(&node, &metadata, &request)
             }
         };
         without_former(response, &peers)
@@ -102,10 +102,14 @@ fn without_former(mut response: DescribeQuorumResponse, peers: &Peers) -> Descri
 pub(crate) fn answer_node(node: &Node, metadata: &Metadata, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<DescribeQuorumRequest>(payload).map_err(|error| error.to_string())?;
-    Ok(encode_payload(&answer(node, metadata, &request), version))
+    Ok(encode_payload(&build_response(node, metadata, &request), version))
 }
 
-fn answer(node: &Node, metadata: &Metadata, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+fn build_response(
+    node: &Node,
+    metadata: &Metadata,
+    request: &DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     let image = metadata.image();
     let status = metadata.quorum().status();
     let topics = request.topics.iter().map(|topic| {

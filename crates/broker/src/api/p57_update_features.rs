@@ -41,21 +41,21 @@ pub(crate) fn handle(
 ) -> Outcome {
     let version = call.version;
     let wishes: Vec<FeatureLevelUpdate> =
-        request.feature_updates.iter().map(|update| wish(update, version)).collect();
+        request.feature_updates.iter().map(|update| level_update(update, version)).collect();
     let planned = plan_features(&wishes, &administration.image());
     let command = match planned {
         Ok(Some(command)) if !request.validate_only => command,
-        Ok(_) => return call.ready(&answer(&request, &Ok(()))),
-        Err(refusal) => return call.ready(&answer(&request, &Err(refusal))),
+        Ok(_) => return call.ready(&build_response(&request, &Ok(()))),
+        Err(refusal) => return call.ready(&build_response(&request, &Err(refusal))),
     };
     let administration = administration.clone();
     call.spawn(async move {
         let done = administration.commit_planned(vec![Ok(command)], request.timeout_ms).await.pop();
-        answer(&request, &done.unwrap_or(Ok(())))
+        build_response(&request, &done.unwrap_or(Ok(())))
     })
 }
 
-fn wish(update: &FeatureUpdate, version: i16) -> FeatureLevelUpdate {
+fn level_update(update: &FeatureUpdate, version: i16) -> FeatureLevelUpdate {
     let direction = match (version, update.upgrade_type) {
         (0, _) if update.allow_downgrade => Some(Direction::SafelyDown),
         (0, _) | (_, 1) => Some(Direction::Up),
@@ -66,7 +66,7 @@ fn wish(update: &FeatureUpdate, version: i16) -> FeatureLevelUpdate {
     FeatureLevelUpdate { feature: update.feature.to_string(), level: update.max_version_level, direction }
 }
 
-fn answer(request: &UpdateFeaturesRequest, outcome: &Result<(), ApiError>) -> UpdateFeaturesResponse {
+fn build_response(request: &UpdateFeaturesRequest, outcome: &Result<(), ApiError>) -> UpdateFeaturesResponse {
     let (error_code, error_message) = outcome_of(outcome);
     let all = "The update failed for all features since the following feature had an error: ";
     let error_message = error_message.map(|message| Str::from(format!("{all}{message}").as_str()));

@@ -16,7 +16,7 @@ use chronik_protocol::messages::describe_transactions::{
     DescribedTransactionTopic,
 };
 
-use super::group_requests::answer;
+use super::group_requests::respond;
 use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;
@@ -37,7 +37,7 @@ pub(crate) fn handle(
     let asked = ids.iter().zip(&seen).filter(|(_, seen)| **seen);
     let requests = asked.map(|(id, _)| (arc(id), TransactionRequest::Describe(arc(id)))).collect();
     let asker = call.asker.later();
-    answer(call, transactions.ask(requests), move |responses| {
+    respond(call, transactions.submit(requests), move |responses| {
         let mut responses = responses.into_iter();
         let states = ids.iter().zip(&seen).map(|(id, seen)| match seen {
             true => describe(asker.now(), id, responses.next()),

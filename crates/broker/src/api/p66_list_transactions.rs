@@ -17,7 +17,7 @@ use chronik_protocol::messages::list_transactions::{
 };
 use regex::Regex;
 
-use super::group_requests::answer;
+use super::group_requests::respond;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
@@ -76,7 +76,7 @@ pub(crate) fn handle(
         });
     }
     let asker = call.asker.later();
-    answer(call, transactions.ask_all(&TransactionRequest::List(filter)), move |responses| {
+    respond(call, transactions.ask_all(&TransactionRequest::List(filter)), move |responses| {
         let mut answer = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
         for response in responses {
             let listed = match response {

@@ -46,10 +46,10 @@ pub(crate) fn handle(
         let topics = vec![topic];
         return call.ready(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
-    call.ready(&answer(&cluster.image(), &request, Some(call.asker)))
+    call.ready(&build_response(&cluster.image(), &request, Some(call.asker)))
 }
 
-fn answer(
+fn build_response(
     image: &Image,
     request: &DescribeTopicPartitionsRequest,
     asker: Option<RequestContext<'_>>,
@@ -205,7 +205,7 @@ mod tests {
         };
         let mut pieces = Vec::new();
         loop {
-            let answer = answer(&image(), &request, None);
+            let answer = build_response(&image(), &request, None);
             let topics = answer.topics.iter();
             pieces.push(
                 topics
@@ -245,7 +245,7 @@ mod tests {
             image.apply(&Command::FenceBroker { id: broker, epoch });
         }
         let request = DescribeTopicPartitionsRequest::default();
-        let entry = answer(&image, &request, None).topics.remove(0).partitions.remove(0);
+        let entry = build_response(&image, &request, None).topics.remove(0).partitions.remove(0);
         assert_eq!((entry.error_code, entry.leader_id, entry.isr_nodes), (0, 1, vec![1]));
         assert_eq!((entry.eligible_leader_replicas, entry.offline_replicas), (Some(vec![3]), vec![2, 3]));
     }

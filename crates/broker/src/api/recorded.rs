@@ -50,7 +50,7 @@ fn read<A: Decode>(
     version: i16,
     changes: AuditExtractor<A>,
 ) -> Vec<AuditEntry> {
-    match answer(response, key, version) {
+    match decode_response(response, key, version) {
         Some(answer) => changes(&answer),
         None => {
             let (error, what) = (ErrorCode::UnknownServerError, "outcome unknown: see the log");
@@ -60,7 +60,7 @@ fn read<A: Decode>(
 }
 
 /// Decodes a response.
-fn answer<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A> {
+fn decode_response<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A> {
     let mut bytes = BytesMut::with_capacity(response.len());
     for chunk in &response.chunks {
         let Chunk::Bytes(piece) = chunk else { return None };

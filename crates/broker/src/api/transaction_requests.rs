@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::{ProducerIdAndEpoch, TransactionRequest, TransactionResponse};
 use chronik_protocol::Encode;
 
-use super::group_requests::answer;
+use super::group_requests::respond;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -15,7 +15,7 @@ use crate::transactions::Transactions;
 use crate::util::text::arc;
 
 /// Sends a request to the coordinator of a transactional id, which must be on this node.
-pub(super) fn ask<B: Encode + Send + 'static>(
+pub(super) fn forward<B: Encode + Send + 'static>(
     call: &Call<'_>,
     transactions: &Arc<Transactions>,
     transactional_id: &str,
@@ -23,7 +23,7 @@ pub(super) fn ask<B: Encode + Send + 'static>(
     into: impl FnOnce(TransactionResponse) -> B + Send + 'static,
 ) -> Outcome {
     let failed = TransactionResponse::refusal(&request, ErrorCode::UnknownServerError);
-    answer(call, transactions.ask(vec![(arc(transactional_id), request)]), |responses| {
+    respond(call, transactions.submit(vec![(arc(transactional_id), request)]), |responses| {
         into(responses.into_iter().next().unwrap_or(failed))
     })
 }

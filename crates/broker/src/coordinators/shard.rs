@@ -146,14 +146,14 @@ impl<K: CoordinatorKind> Shard<K> {
     }
 
     /// Delivers an event. Must not be called from [`CoordinatorKind::carry_out`].
-    pub(crate) fn tell(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, event: K::Event) {
+    pub(crate) fn handle_event(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, event: K::Event) {
         self.event(coordinators, &mut self.state.hold(), event);
     }
 
     /// Runs the timers that are due at `now_ms`.
     pub(super) fn tick(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, now_ms: u64) {
         if self.deadline() <= now_ms {
-            self.tell(coordinators, K::tick());
+            self.handle_event(coordinators, K::tick());
         }
     }
 
@@ -167,7 +167,7 @@ impl<K: CoordinatorKind> Shard<K> {
         let mut state = self.state.hold();
         state.closing = true;
         for (id, request) in std::mem::take(&mut state.early) {
-            answer(&mut state, id, K::refusal(ErrorCode::NotCoordinator, &request));
+            send_response(&mut state, id, K::refusal(ErrorCode::NotCoordinator, &request));
         }
         self.resign_if_idle(&mut state);
     }
@@ -238,7 +238,7 @@ impl<K: CoordinatorKind> Shard<K> {
         let (mut wrote, mut awaited) = (false, false);
         while let Some(action) = todo.pop_front() {
             match K::todo(action) {
-                ShardAction::Reply(request, response) => answer(state, request, response),
+                ShardAction::Reply(request, response) => send_response(state, request, response),
                 ShardAction::Other(other) => K::carry_out(coordinators, self, other),
                 ShardAction::Persist { token, records, .. }
                     if K::is_proof_of_office(&records) && coordinators.is_only_node() =>
@@ -323,7 +323,7 @@ impl<K: CoordinatorKind> Shard<K> {
             ProduceCompletion(wait.clone()).await;
             let result = outcome(&wait, count);
             if let Some(coordinators) = weak.upgrade() {
-                shard.tell(&coordinators, K::persisted(token, result));
+                shard.handle_event(&coordinators, K::persisted(token, result));
             }
         });
         WriteStart::UnderWay
@@ -340,7 +340,7 @@ fn now<K: CoordinatorKind>(coordinators: &Coordinators<K>) -> Now {
     Now { monotonic_ms: coordinators.node.now_ms(), wall_ms: coordinators.node.wall_ms() }
 }
 
-fn answer<K: CoordinatorKind>(state: &mut ShardState<K>, request: RequestId, response: K::Response) {
+fn send_response<K: CoordinatorKind>(state: &mut ShardState<K>, request: RequestId, response: K::Response) {
     if let Some(waiting) = state.waiting.remove(&request) {
         // The requester may have disconnected.
         let _ = waiting.send(response);
@@ -351,7 +351,7 @@ fn answer<K: CoordinatorKind>(state: &mut ShardState<K>, request: RequestId, res
 fn deliver<K: CoordinatorKind>(state: &mut ShardState<K>, actions: Vec<K::Action>) {
     for action in actions {
         if let ShardAction::Reply(request, response) = K::todo(action) {
-            answer(state, request, response);
+            send_response(state, request, response);
         }
     }
 }

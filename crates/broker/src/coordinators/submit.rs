@@ -34,7 +34,7 @@ impl<R> PendingResponse<R> {
 impl<K: CoordinatorKind> Coordinators<K> {
     /// Submits requests to the coordinators of these keys. If all are on this node, they process requests in call
     /// order, which preserves the request order of a connection.
-    pub(crate) fn ask(self: &Arc<Self>, requests: Vec<(Arc<str>, K::Request)>) -> CoordinatorResponses<K> {
+    pub(crate) fn submit(self: &Arc<Self>, requests: Vec<(Arc<str>, K::Request)>) -> CoordinatorResponses<K> {
         self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
@@ -47,7 +47,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
                 }
                 PendingResponse::new(shard.submit_in_turn(self, request))
             });
-            return answers(asked.collect());
+            return collect_responses(asked.collect());
         }
         let coordinators = self.clone();
         let task = self.runtime.spawn(async move {
@@ -69,7 +69,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
         name: Arc<str>,
         request: K::Request,
     ) -> Option<K::Response> {
-        let answers = match self.ask(vec![(name, request)]) {
+        let answers = match self.submit(vec![(name, request)]) {
             CoordinatorResponses::Ready(answers) => Some(answers),
             CoordinatorResponses::Later(answers) => answers.await,
         };
@@ -80,13 +80,15 @@ impl<K: CoordinatorKind> Coordinators<K> {
     /// exist.
     pub(crate) fn ask_all(self: &Arc<Self>, request: &K::Request) -> CoordinatorResponses<K> {
         let shards = self.shards();
-        answers(
+        collect_responses(
             shards.iter().map(|shard| PendingResponse::new(shard.submit(self, request.clone()))).collect(),
         )
     }
 }
 
-fn answers<K: CoordinatorKind>(asked: Vec<PendingResponse<K::Response>>) -> CoordinatorResponses<K> {
+fn collect_responses<K: CoordinatorKind>(
+    asked: Vec<PendingResponse<K::Response>>,
+) -> CoordinatorResponses<K> {
     if !asked.iter().all(|asked| matches!(asked, PendingResponse::Answered(_))) {
         return CoordinatorResponses::Later(Box::pin(wait(asked)));
     }

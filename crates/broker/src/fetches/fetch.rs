@@ -168,7 +168,7 @@ impl Fetch {
             is_open |= found.is_open;
             let elsewhere = data.preferred_read_replica >= 0;
             failed |= data.error_code != 0 || data.diverging_epoch.epoch >= 0 || elsewhere;
-            let now = told(&data);
+            let now = sent_state(&data);
             let unchanged = self.incremental
                 && size == 0
                 && data.error_code == 0
@@ -192,7 +192,9 @@ impl Fetch {
         if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_cut_off() {
             self.disclaim_leadership(&mut parts);
         }
-        session.answered(parts.iter().map(|part| (part.reference.clone(), told(&part.data), part.bytes > 0)));
+        session.record_sent(
+            parts.iter().map(|part| (part.reference.clone(), sent_state(&part.data), part.bytes > 0)),
+        );
         drop(session);
         if bytes == 0 && !failed {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
@@ -481,7 +483,7 @@ fn diverging(partition: &Partition, wanted: &FetchParams) -> Option<EpochEndOffs
     (epoch < last_epoch || end_offset < wanted.fetch_offset).then_some(EpochEndOffset { epoch, end_offset })
 }
 
-fn told(data: &PartitionData) -> SentPartitionState {
+fn sent_state(data: &PartitionData) -> SentPartitionState {
     SentPartitionState { high_watermark: data.high_watermark, log_start_offset: data.log_start_offset }
 }
 

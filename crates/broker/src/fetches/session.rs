@@ -128,7 +128,7 @@ impl FetchSession {
 
     /// Records the state sent to the client. Partitions that returned data move to the end, so that a busy partition
     /// does not starve the others.
-    pub(crate) fn answered(
+    pub(crate) fn record_sent(
         &mut self,
         told: impl IntoIterator<Item = (PartitionRef, SentPartitionState, bool)>,
     ) {
@@ -312,7 +312,7 @@ mod tests {
         let mut session = FetchSession::default();
         session.update((0..4).map(|p| (reference("t", p), WANTED)));
         let told = SentPartitionState { high_watermark: 1, log_start_offset: 0 };
-        session.answered([(reference("t", 0), told, true), (reference("t", 2), told, false)]);
+        session.record_sent([(reference("t", 0), told, true), (reference("t", 2), told, false)]);
         assert_eq!(order(&session), [1, 2, 3, 0]);
         session.forget([reference("t", 2)]);
         assert_eq!(order(&session), [1, 3, 0]);

@@ -25,7 +25,7 @@ impl Default for Departures {
 
 impl Departures {
     /// Logs and counts one departure.
-    pub(super) fn tell(&self, groups: &Groups, gone: &Departure) {
+    pub(super) fn record(&self, groups: &Groups, gone: &Departure) {
         if let Some(count) = self.counts.get(gone.why.kind()) {
             count.inc();
         }

@@ -85,7 +85,7 @@ impl Groups {
         for (leader, places) in elsewhere {
             let (peers, answers) = (self.kind.peers.clone(), answers.clone());
             self.runtime.spawn(async move {
-                match peers.call(leader, ASK_ENDS, question(&places), LEADER_WAIT).await {
+                match peers.call(leader, ASK_ENDS, list_offsets_request(&places), LEADER_WAIT).await {
                     // The caller may have timed out.
                     Ok(payload) => drop(answers.send((leader, payload))),
                     Err(error) => {
@@ -107,7 +107,7 @@ impl Groups {
     }
 }
 
-fn question(places: &ByPartition<()>) -> Bytes {
+fn list_offsets_request(places: &ByPartition<()>) -> Bytes {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
     for (topic, partition) in places.keys() {
         let wanted = ListOffsetsPartition {

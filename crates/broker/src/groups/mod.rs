@@ -166,7 +166,7 @@ impl CoordinatorKind for ConsumerGroups {
 
     fn carry_out(groups: &Arc<Groups>, _shard: &Arc<Shard<Self>>, other: Action) {
         match other {
-            Action::MemberLeft(gone) => groups.kind.departures.tell(groups, &gone),
+            Action::MemberLeft(gone) => groups.kind.departures.record(groups, &gone),
             Action::LimitExceeded(exceeded) => groups.kind.limits.report(&exceeded, groups.node.now_ms()),
             // The shard executes these: see `todo`.
             Action::Reply { .. } | Action::Persist { .. } | Action::PersistInTransaction { .. } => {}
@@ -181,14 +181,14 @@ impl CoordinatorKind for ConsumerGroups {
                 Some(current) => Event::TopicIdentified { topic, topic_id: current.id },
                 None => Event::TopicDeleted { topic },
             };
-            shard.tell(groups, event);
+            shard.handle_event(groups, event);
         }
     }
 
     /// Removes the offsets of a deleted topic.
     fn on_topic_deleted(groups: &Arc<Groups>, topic: &str) {
         for shard in groups.shards() {
-            shard.tell(groups, Event::TopicDeleted { topic: topic.into() });
+            shard.handle_event(groups, Event::TopicDeleted { topic: topic.into() });
         }
     }
 }
@@ -200,7 +200,7 @@ impl Groups {
         if *partition.topic == *OFFSETS_TOPIC
             && let Some(shard) = self.shard_at(partition.partition)
         {
-            shard.tell(self, ended);
+            shard.handle_event(self, ended);
         }
     }
 }

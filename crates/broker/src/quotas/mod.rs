@@ -217,11 +217,11 @@ impl RequestUsage {
     fn hold_back(self, outcome: Outcome) -> Outcome {
         match outcome {
             // A client that gets no response (`acks=0`) is still throttled.
-            Outcome::NoAnswer => match self.answered(Response::default()) {
+            Outcome::NoAnswer => match self.charge_response(Response::default()) {
                 response if response.hold_back_ms == 0 => Outcome::NoAnswer,
                 response => Outcome::Ready(response),
             },
-            Outcome::Ready(response) => Outcome::Ready(self.answered(response)),
+            Outcome::Ready(response) => Outcome::Ready(self.charge_response(response)),
             Outcome::Pending(mut work) => {
                 let owes = self.owes;
                 let answer = async move {
@@ -233,7 +233,7 @@ impl RequestUsage {
                         polled
                     });
                     let response = response.await;
-                    served.answered(response)
+                    served.charge_response(response)
                 };
                 match owes {
                     true => Outcome::Later(Box::pin(async { Outcome::Ready(answer.await) })),
@@ -245,7 +245,7 @@ impl RequestUsage {
         }
     }
 
-    fn answered(self, mut response: Response) -> Response {
+    fn charge_response(self, mut response: Response) -> Response {
         let (now_ms, client, key) = (self.quotas.node.now_ms(), self.who.client(), self.responder.key);
         let mut limiter = self.quotas.limiter.hold();
         let percent = self.spent.as_secs_f64() * 100.0;

@@ -249,7 +249,7 @@ impl Feed {
     pub(super) fn end_stream(&self, key: PartitionKey) {
         let followed = self.state.hold().followed.remove(&key);
         if let Some(one) = followed {
-            self.tell(wire::ENDED, wire::encode_place(key, one.stream));
+            self.send_control(wire::ENDED, wire::encode_place(key, one.stream));
         }
     }
 
@@ -267,7 +267,7 @@ impl Feed {
 
     /// Sends a control message ahead of the batches. The follower relies on it, and it is never resent. If the
     /// connection cannot accept it, the connection is closed and the follower resubscribes on the next one.
-    pub(super) fn tell(&self, kind: u8, payload: Bytes) {
+    pub(super) fn send_control(&self, kind: u8, payload: Bytes) {
         if let Err(error) = self.link.send(kind, vec![Chunk::Bytes(payload)]) {
             tracing::debug!(follower = self.follower, %error, "failed to send control message to follower");
             self.link.close(NO_ROOM);

@@ -141,7 +141,7 @@ fn cut_log(
                 replicas.end_cut(&partition);
             }
             Err(error) => {
-                replicas.following.tell(
+                replicas.following.log_failure(
                     &replicas,
                     &partition,
                     leader,
@@ -181,7 +181,13 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
         | Err(FollowError::Follower(FollowerError::StaleStream { .. } | FollowerError::Fenced { .. })) => {}
         Err(error) => {
             let following = &replicas.following;
-            following.tell(replicas, &partition, from, "failed to append the leader's records", &error);
+            following.log_failure(
+                replicas,
+                &partition,
+                from,
+                "failed to append the leader's records",
+                &error,
+            );
             if matches!(error, FollowError::Log(_)) {
                 following.unable(replicas, from, &[(head.key, head.stream)]);
             }

@@ -177,7 +177,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn tell(
+    pub(super) fn log_failure(
         &self,
         replicas: &Replicas,
         partition: &Partition,

@@ -244,7 +244,7 @@ impl Replicas {
                 return replicas.end_cut(&partition);
             };
             let what = "failed to truncate the log before becoming leader; retrying";
-            replicas.following.tell(&replicas, &partition, replicas.node.id, what, &error);
+            replicas.following.log_failure(&replicas, &partition, replicas.node.id, what, &error);
             let weak = Arc::downgrade(&replicas);
             replicas.later(CUT_AGAIN, move || {
                 // This may block on the metadata.

@@ -52,12 +52,13 @@ pub(super) fn on_subscribe(
                     is_eligible: replicas.is_eligible(partition, feed.follower),
                 };
                 let start = partition.log.log_start_offset();
-                let answer = partition.answer(follower, start, &subscription, now_ms, &mut wakers);
+                let answer =
+                    partition.handle_subscription(follower, start, &subscription, now_ms, &mut wakers);
                 match answer {
                     // Deferred until here because it may read from disk.
                     Answer::Reset { .. } | Answer::Diverged { .. } if start > 0 => {
                         let first = partition.log.first_offset().unwrap_or(start);
-                        partition.answer(follower, first, &subscription, now_ms, &mut wakers)
+                        partition.handle_subscription(follower, first, &subscription, now_ms, &mut wakers)
                     }
                     answer => answer,
                 }
@@ -70,7 +71,7 @@ pub(super) fn on_subscribe(
         }
     }
     // Responses go ahead of batches.
-    feed.tell(wire::SUBSCRIBED, wire::encode_subscribed(&answers));
+    feed.send_control(wire::SUBSCRIBED, wire::encode_subscribed(&answers));
     for (partition, subscription) in streaming {
         feed.follow(&partition, subscription.epoch, subscription.stream, subscription.log_end);
         partition.start_feed(&feed, subscription.stream);
@@ -134,7 +135,7 @@ pub(super) fn on_unable(
         replicas.waits.add(&partition);
     }
     if !progress.is_empty() {
-        replicas.feed_of(link).tell(wire::PROGRESS, progress.into());
+        replicas.feed_of(link).send_control(wire::PROGRESS, progress.into());
     }
     Ok(())
 }
@@ -199,7 +200,7 @@ impl Partition {
     }
 
     /// Responds to a subscription. `first_offset` is where a copy of the log must start.
-    pub(super) fn answer(
+    pub(super) fn handle_subscription(
         &self,
         follower: Subscriber,
         first_offset: i64,

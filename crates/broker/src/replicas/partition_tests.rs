@@ -206,7 +206,7 @@ impl World {
                     last_epoch: partition.log.end_offset_for_epoch(i32::MAX).map_or(-1, |(epoch, _)| epoch),
                 };
                 let asking = Subscriber { node: 2, is_eligible: true };
-                partition.answer(asking, 0, &subscription, now_ms, &mut wakers);
+                partition.handle_subscription(asking, 0, &subscription, now_ms, &mut wakers);
             }
             Event::Acknowledged { everything } => {
                 let end = partition.log.log_end_offset();

@@ -61,7 +61,7 @@ impl Waits {
             partition.unmark_waiting();
             let ticked = partition.tick(now_ms, is_cut_off, &mut wakers, |offset, waited_ms, on| {
                 replicas.counters.ack_timeout(on.map(|on| on.cause));
-                self.tell(replicas, &partition, offset, waited_ms, on);
+                self.log_timeout(replicas, &partition, offset, waited_ms, on);
             });
             if ticked.is_replicated {
                 replicas.isr.consider(&partition);
@@ -73,7 +73,7 @@ impl Waits {
         wakers.wake_all();
     }
 
-    fn tell(
+    fn log_timeout(
         &self,
         replicas: &Replicas,
         partition: &Partition,

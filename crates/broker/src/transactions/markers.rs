@@ -99,7 +99,7 @@ impl TransactionCompletion {
             }
             if !marked.is_empty() {
                 let event = TransactionEvent::Marked { ending: self.id, partitions: marked };
-                self.shard.tell(&transactions, event);
+                self.shard.handle_event(&transactions, event);
             }
             if !had_failed && !failed.is_empty() {
                 pause_over.as_mut().reset(Instant::now() + pause);
@@ -136,7 +136,7 @@ impl TransactionCompletion {
                 } else if leader < 0 {
                     vec![ErrorCode::LeaderNotAvailable; partitions.len()]
                 } else {
-                    ask(&transactions, leader, &marker, &partitions).await
+                    call_leader(&transactions, leader, &marker, &partitions).await
                 };
                 partitions.into_iter().zip(codes).collect()
             });
@@ -149,7 +149,7 @@ fn is_gone(transactions: &Transactions, partition: &TopicPartition) -> bool {
     transactions.metadata.image().partition(&partition.topic, partition.partition).is_none()
 }
 
-async fn ask(
+async fn call_leader(
     transactions: &Transactions,
     leader: NodeId,
     marker: &TransactionMarker,

@@ -228,7 +228,7 @@ impl CoordinatorKind for TransactionalIds {
                 let (transactions, shard) = (transactions.clone(), shard.clone());
                 transactions.runtime.clone().spawn(async move {
                     let id = transactions.kind.producers.next_id().await;
-                    shard.tell(&transactions, TransactionEvent::ProducerId(id.map_err(for_clients)));
+                    shard.handle_event(&transactions, TransactionEvent::ProducerId(id.map_err(for_clients)));
                 });
             }
             TransactionAction::TimedOut { transactional_id, started_ms, timeout_ms } => {

@@ -65,7 +65,7 @@ impl TransactionalAppend {
     fn append(self, transactions: &Transactions, guard: Option<VerificationGuard>) {
         let size = self.batch.len();
         let (partition, acks) = (&self.partition, self.acks);
-        let is_appended = tell(&self.opened, || {
+        let is_appended = append_and_store(&self.opened, || {
             partition.append_transactional(self.batch, guard, acks, None, self.share, self.time)
         });
         if is_appended {
@@ -93,7 +93,10 @@ impl TransactionalAppend {
 
 /// Appends and stores the result. Returns whether the batch was appended. It may be acknowledged before `append`
 /// returns, so the lock makes the response wait for the result instead of finding none.
-fn tell(opened: &AppendResultSlot, append: impl FnOnce() -> Result<Appended, PartitionAppendError>) -> bool {
+fn append_and_store(
+    opened: &AppendResultSlot,
+    append: impl FnOnce() -> Result<Appended, PartitionAppendError>,
+) -> bool {
     let mut opened = opened.hold();
     opened.insert(append()).is_ok()
 }
@@ -213,7 +216,7 @@ impl Transactions {
             None => Err(ErrorCode::CoordinatorNotAvailable),
             Some(node) if node == self.node.id => self.join_here(request.clone(), joins).await,
             Some(node) => {
-                let payload = encode_payload(&question(request, joins), VERSION);
+                let payload = encode_payload(&verification_request(request, joins), VERSION);
                 match self.kind.peers.call(node, JOIN_TRANSACTION, payload, CALL_TIMEOUT).await {
                     Ok(answer) => error_of(answer),
                     Err(error) => {
@@ -246,7 +249,7 @@ impl Transactions {
     }
 }
 
-fn question(request: &AddPartitionsRequest, joins: bool) -> AddPartitionsToTxnRequest {
+fn verification_request(request: &AddPartitionsRequest, joins: bool) -> AddPartitionsToTxnRequest {
     let topics = request.partitions.iter().map(|partition| AddPartitionsToTxnTopic {
         name: text(&partition.topic),
         partitions: vec![partition.partition],
@@ -285,7 +288,7 @@ mod tests {
             let opened = opened.clone();
             move || acknowledged.recv().ok().and_then(|()| opened.hold().take())
         });
-        let is_appended = tell(&opened, || {
+        let is_appended = append_and_store(&opened, || {
             acknowledge.send(()).unwrap();
             // Time for an answer that does not wait.
             std::thread::sleep(Duration::from_millis(50));
