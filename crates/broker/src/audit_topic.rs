@@ -32,7 +32,7 @@ const WRITE_TIMEOUT_MS: i32 = 10_000;
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Failures are logged once the backoff exceeds this. A leader election takes less.
-const TOLD_FROM: Duration = Duration::from_secs(1);
+const LOG_AFTER: Duration = Duration::from_secs(1);
 /// How long to wait for the nodes of a forming cluster, so that the topic gets its full replication factor.
 const NODES_WAIT_MS: u64 = 30_000;
 /// How long shutdown waits for the last records.
@@ -88,7 +88,7 @@ impl AuditTopic {
                 Err(problem) => {
                     // The batch may exceed the topic's max.message.bytes.
                     most = (records.len() / 2).max(1);
-                    if wait > TOLD_FROM && line.allow(self.node.now_ms()).is_some() {
+                    if wait > LOG_AFTER && line.allow(self.node.now_ms()).is_some() {
                         tracing::warn!(topic = name, error = %problem, "failed to write to audit.topic; retrying");
                     }
                     tokio::time::sleep(wait).await;
@@ -125,8 +125,8 @@ impl AuditTopic {
         };
         let payload = encode_payload(&request, PRODUCE_VERSION);
         let timeout = Duration::from_millis(u64::from(WRITE_TIMEOUT_MS.unsigned_abs()));
-        let answer = self.peers.call(leader, APPEND_AUDIT, payload, timeout).await;
-        answer.map(|_| ()).map_err(|error: CallError| error.to_string())
+        let response = self.peers.call(leader, APPEND_AUDIT, payload, timeout).await;
+        response.map(|_| ()).map_err(|error: CallError| error.to_string())
     }
 
     /// Returns this node's partition and its leader, or `None` if the topic does not exist. A node always uses the same

@@ -230,8 +230,12 @@ impl Broker {
     ///
     /// # Errors
     /// The reason for rejecting it.
-    pub async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<AdmittedClient, Unwelcome> {
-        self.parts.access.admit_http(asker, wanted).await
+    pub async fn admit_http(
+        &self,
+        requester: HttpAsker,
+        wanted: Wanted,
+    ) -> Result<AdmittedClient, Unwelcome> {
+        self.parts.access.admit_http(requester, wanted).await
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`, which also apply to HTTP.

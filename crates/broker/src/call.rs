@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, Response};
 /// A request whose header has been decoded.
 pub(crate) struct Call<'a> {
     /// The principal and its connection.
-    pub(crate) asker: RequestContext<'a>,
+    pub(crate) requester: RequestContext<'a>,
     pub(crate) version: i16,
     pub(crate) client_id: Option<Str>,
     pub(crate) responder: Responder,

@@ -59,12 +59,12 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
         reader.allow_long_texts();
     }
     parts.requests.received(key);
-    let asker = match parts.access.admit(connection, key) {
-        Ok(asker) => asker,
+    let requester = match parts.access.admit(connection, key) {
+        Ok(requester) => requester,
         Err(reason) => return Outcome::Close(reason),
     };
     let mut call = Call {
-        asker,
+        requester,
         version: header.api_version,
         client_id: header.client_id,
         responder,
@@ -75,7 +75,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
     match (served.handler)(parts, &mut call, &mut reader) {
         Ok(outcome) => {
             let outcome = timed(parts, &call, outcome);
-            if call.is_limited { parts.quotas.hold_back(&call, request_bytes, outcome) } else { outcome }
+            if call.is_limited { parts.quotas.throttle(&call, request_bytes, outcome) } else { outcome }
         }
         Err(error) => {
             close("malformed request", format!("{} version {}: {error}", key.name(), header.api_version))
@@ -88,11 +88,11 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
     let (responder, began) = (call.responder, call.began);
     match outcome {
         Outcome::Pending(work) if responder.key != ApiKey::Produce => {
-            let (requests, connection) = (parts.requests.clone(), call.asker.connection().clone());
+            let (requests, connection) = (parts.requests.clone(), call.requester.connection().clone());
             Outcome::Pending(Box::pin(async move {
                 let response = work.await;
                 if waits_by_design(responder.key) {
-                    requests.answered_waiter(responder, began);
+                    requests.record_long_poll(responder, began);
                 } else {
                     requests.record_response(responder, began, &connection);
                 }
@@ -100,7 +100,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
             }))
         }
         Outcome::Later(work) if responder.key != ApiKey::Produce => {
-            let (requests, connection) = (parts.requests.clone(), call.asker.connection().clone());
+            let (requests, connection) = (parts.requests.clone(), call.requester.connection().clone());
             Outcome::Later(Box::pin(async move {
                 let outcome = work.await;
                 requests.record_response(responder, began, &connection);
@@ -108,7 +108,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
             }))
         }
         Outcome::Ready(_) | Outcome::NoAnswer => {
-            parts.requests.record_response(responder, began, call.asker.connection());
+            parts.requests.record_response(responder, began, call.requester.connection());
             outcome
         }
         // Waiting produce requests record their own latency. A request that closes its connection has no response.

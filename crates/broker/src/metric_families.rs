@@ -31,11 +31,11 @@ families! {
     APPENDED_BATCHES = counter "chronik_appended_batches" [], "Record batches appended";
     APPENDED_RECORDS = counter "chronik_appended_records" [], "Records appended";
     APPENDED_BYTES = counter "chronik_appended_bytes" [], "Bytes of record batches appended";
-    REFUSED_BATCHES = counter "chronik_refused_batches" [], "Record batches rejected before being appended";
+    REJECTED_BATCHES = counter "chronik_refused_batches" [], "Record batches rejected before being appended";
     FETCHED_BYTES = counter "chronik_fetched_bytes" [], "Bytes of record batches fetched by consumers";
-    HELD_BACK = counter "chronik_quota_waits" [], "Responses after which a client was throttled by a quota";
-    HELD_BACK_TIME = counter "chronik_quota_wait_seconds" [], "Total time for which clients were throttled by quotas";
-    SIGN_INS = counter "chronik_sign_ins" ["outcome"], "Client authentications, successful (accepted) and failed (refused)";
+    THROTTLED = counter "chronik_quota_waits" [], "Responses after which a client was throttled by a quota";
+    THROTTLE_TIME = counter "chronik_quota_wait_seconds" [], "Total time for which clients were throttled by quotas";
+    AUTHENTICATIONS = counter "chronik_sign_ins" ["outcome"], "Client authentications, successful (accepted) and failed (refused)";
     AUDIT_RECORDS = counter "chronik_audit_records" ["outcome"], "Audit records that reached audit.topic (written) or did not (dropped)";
     FETCH_SESSIONS = gauge "chronik_fetch_sessions" [], "Fetch sessions (KIP-227)";
 }
@@ -51,7 +51,7 @@ families! {
     LOG_JOURNAL = counter "chronik_log_journal_written_bytes" [], "Bytes written to the journal (the write-ahead log)";
     LOG_SEGMENTS = counter "chronik_log_segment_written_bytes" [], "Bytes written to segments and indexes";
     LOG_CHECKPOINT_BYTES = counter "chronik_log_checkpoint_written_bytes" [], "Bytes written to checkpoints";
-    LOG_GROUPS = counter "chronik_log_groups" [], "Group commits: batches of appends written to the journal together";
+    LOG_GROUP_COMMITS = counter "chronik_log_groups" [], "Group commits: batches of appends written to the journal together";
     LOG_FLUSHES = counter "chronik_log_flushes" [], "Number of fsyncs";
     LOG_FLUSH_TIME = counter "chronik_log_flush_seconds" [], "Total time spent in fsync";
     LOG_FLUSH_MAX = gauge "chronik_log_flush_max_seconds" [], "The longest fsync since startup";
@@ -99,7 +99,7 @@ families! {
     PARTITION_MARK = gauge "chronik_partition_high_watermark" ["topic", "partition"], "High watermark of a partition led by this node: the offset up to which consumers can read";
     PARTITION_SIZE = gauge "chronik_partition_size_bytes" ["topic", "partition"], "Size of a partition led by this node";
     PARTITION_ISR = gauge "chronik_partition_in_sync_replicas" ["topic", "partition"], "ISR size of a replicated partition led by this node";
-    PARTITION_LEFT_OUT = gauge "chronik_partition_left_out" [], "Partitions led by this node that were omitted because of metrics.partitions.max";
+    PARTITION_OMITTED = gauge "chronik_partition_left_out" [], "Partitions led by this node that were omitted because of metrics.partitions.max";
 }
 
 families! {
@@ -113,7 +113,7 @@ families! {
     LAG_RECORDS = gauge "chronik_follower_lag_records" ["topic", "partition", "follower"], "Follower lag in records";
     LAG_BYTES = gauge "chronik_follower_lag_bytes" ["topic", "partition", "follower"], "Follower lag in bytes, estimated from the average record size";
     LAG_SECONDS = gauge "chronik_follower_lag_seconds" ["topic", "partition", "follower"], "Time since a follower was last caught up with its leader";
-    LAG_LEFT_OUT = gauge "chronik_follower_lag_left_out" [], "Follower lag series that were omitted because of metrics.partitions.max";
+    LAG_OMITTED = gauge "chronik_follower_lag_left_out" [], "Follower lag series that were omitted because of metrics.partitions.max";
     PEER_CONNECTED = gauge "chronik_peer_connected" ["node"], "Whether this node's outbound connection to another node is up";
     REPLICATION_RECEIVED = counter "chronik_replication_received_bytes" ["node", "link"], "Bytes received from another node: replicated records, follower acknowledgements and metadata";
     REPLICATION_SENT = counter "chronik_replication_sent_bytes" ["node", "link"], "Bytes sent to another node: replicated records, follower acknowledgements and metadata";
@@ -129,7 +129,7 @@ families! {
          is logged";
     CONSUMER_LAG = gauge "chronik_consumer_lag" ["group", "topic", "partition"], "Consumer lag: records between a group's committed offset and the end of the partition, on any \
          leader; absent while the leader does not respond";
-    CONSUMER_LAG_LEFT_OUT = gauge "chronik_consumer_lag_left_out" [], "Consumer lag series that were omitted because of metrics.groups.max";
+    CONSUMER_LAG_OMITTED = gauge "chronik_consumer_lag_left_out" [], "Consumer lag series that were omitted because of metrics.groups.max";
 }
 
 families! {
@@ -160,7 +160,7 @@ families! {
     BROKERS = gauge "chronik_brokers" ["state"], "Registered brokers, by whether they are alive or fenced";
     METADATA_TERM = gauge "chronik_metadata_term" [], "The metadata leader's term";
     METADATA_LEADER = gauge "chronik_metadata_leader" [], "The node id of the metadata leader (the controller), or -1 if unknown";
-    METADATA_LEADS = gauge "chronik_metadata_leads" [], "1 if this node is the metadata leader (the active controller), else 0";
+    METADATA_IS_LEADER = gauge "chronik_metadata_leads" [], "1 if this node is the metadata leader (the active controller), else 0";
     METADATA_LAST = gauge "chronik_metadata_last_index" [], "Entries in this node's metadata log";
     METADATA_COMMIT = gauge "chronik_metadata_commit_index" [], "Metadata log entries that this node knows to be committed";
     METADATA_APPLIED = gauge "chronik_metadata_applied_index" [], "Metadata log entries that this node has applied";

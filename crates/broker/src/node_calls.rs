@@ -1,7 +1,7 @@
 //! The call kinds between nodes, other than those for metadata and replication.
 
 /// Describes the quorum on the metadata leader. Each payload is a version followed by a DescribeQuorum message.
-pub(crate) const ASK_QUORUM: u8 = 48;
+pub(crate) const DESCRIBE_QUORUM: u8 = 48;
 /// Requests end offsets from a leader. Each payload is a version followed by a ListOffsets message.
 pub(crate) const ASK_ENDS: u8 = 49;
 /// Sends audit records to the leader of `audit.topic`. The request is a version followed by a Produce request, and the
@@ -15,12 +15,12 @@ pub(crate) const WRITE_MARKERS: u8 = 52;
 /// Reads from a shared topic. `shared_topic/wire.rs` has the format.
 pub(crate) const READ_SHARED: u8 = 53;
 /// Executes a Kafka request on behalf of another node's client. See `on_behalf.rs`.
-pub(crate) const ASK_ON_BEHALF: u8 = 54;
+pub(crate) const FORWARD_REQUEST: u8 = 54;
 /// Appends to a shared topic if it ends at the offset that the sender expects.
 pub(crate) const APPEND_SHARED: u8 = 55;
 /// Requests a group's lag history of the last hour from its coordinator. The request is the group id, and
 /// `groups/lag_history.rs` has the response format.
-pub(crate) const ASK_LAGS: u8 = 57;
+pub(crate) const GET_LAG_HISTORY: u8 = 57;
 /// Reads batches of a replica, to repair the caller's; `replicas/wire.rs` has the request.
 pub(crate) const READ_FOR_REPAIR: u8 = 58;
 /// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.

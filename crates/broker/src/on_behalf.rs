@@ -16,7 +16,7 @@ use chronik_protocol::ApiKey;
 use crate::access::{AdmittedClient, ConnectionContext};
 use crate::audit::AuditOrigin;
 use crate::dispatch::dispatch;
-use crate::node_calls::ASK_ON_BEHALF;
+use crate::node_calls::FORWARD_REQUEST;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
 
@@ -40,8 +40,8 @@ impl OnBehalf {
     /// Authorizes `operation` on a resource that the client did not name, such as an entry of a listing.
     pub fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         // The key is only used for the audit log, which this check never writes to.
-        let asker = self.parts.access.admit(&self.connection, ApiKey::Metadata);
-        asker.is_ok_and(|asker| asker.sees(operation, kind, name))
+        let requester = self.parts.access.admit(&self.connection, ApiKey::Metadata);
+        requester.is_ok_and(|requester| requester.sees(operation, kind, name))
     }
 
     /// Authorizes `operation` on a resource that the client named. A denial is audited.
@@ -69,21 +69,21 @@ impl KafkaApi for OnBehalf {
     fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
         let node = node.filter(|node| *node != self.parts.node.id);
         let Some(node) = node else {
-            let answer = execute(self.parts.clone(), self.connection.clone(), request);
+            let response = execute(self.parts.clone(), self.connection.clone(), request);
             return Box::pin(async move {
                 let late = |_| format!("no response within {} ms", limit.as_millis());
-                tokio::time::timeout(limit, answer).await.map_err(late)?
+                tokio::time::timeout(limit, response).await.map_err(late)?
             });
         };
         let AdmittedClient { principal, peer, is_checked, .. } = &self.admitted;
         let payload = encode(principal, *peer, *is_checked, &request);
-        let call = self.parts.peers.call(node, ASK_ON_BEHALF, payload, limit);
+        let call = self.parts.peers.call(node, FORWARD_REQUEST, payload, limit);
         Box::pin(async move { call.await.map_err(|error| error.to_string()) })
     }
 }
 
-/// Handles another node's [`ASK_ON_BEHALF`] call.
-pub(crate) fn answer_node(parts: &Arc<Parts>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
+/// Handles another node's [`FORWARD_REQUEST`] call.
+pub(crate) fn handle_peer_call(parts: &Arc<Parts>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
     match decode(payload) {
         Some((connection, request)) => Box::pin(execute(parts.clone(), Arc::new(connection), request)),
         None => Box::pin(std::future::ready(Err("malformed call payload".to_owned()))),
@@ -96,7 +96,7 @@ fn connection(principal: &Arc<Principal>, peer: IpAddr, is_checked: bool) -> Arc
 
 fn context(principal: &Principal, peer: IpAddr, is_checked: bool) -> ConnectionContext {
     let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let context = ConnectionContext::new(SocketAddr::new(peer, 0), nowhere).let_in(is_checked);
+    let context = ConnectionContext::new(SocketAddr::new(peer, 0), nowhere).preauthorized(is_checked);
     if *principal == Principal::anonymous() { context } else { context.of(principal.clone()) }
 }
 
@@ -207,7 +207,7 @@ mod tests {
             let (context, request) = decode(payload).unwrap();
             assert_eq!(&request[..], b"request");
             assert_eq!((context.principal().as_ref(), context.peer.ip()), (&principal, peer));
-            assert_eq!((context.is_known(), context.was_let_in()), (is_known, Some(true)));
+            assert_eq!((context.is_known(), context.preauthorization()), (is_known, Some(true)));
         }
     }
 }

@@ -10,8 +10,8 @@ use chronik_peer::{Handler, InboundLink, PeerEvent, PeerInfo};
 use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
 use crate::audit_topic;
 use crate::node_calls::{
-    APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, ASK_LAGS, ASK_ON_BEHALF, ASK_QUORUM, BALANCE, BESIDE_BROKER,
-    JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, WRITE_MARKERS,
+    APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, BALANCE, BESIDE_BROKER, DESCRIBE_QUORUM, FORWARD_REQUEST,
+    GET_LAG_HISTORY, JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, WRITE_MARKERS,
 };
 use crate::on_behalf;
 use crate::parts::Parts;
@@ -35,8 +35,8 @@ impl PeerEar {
     }
 
     /// Sets the handler for [`BESIDE_BROKER`] calls.
-    pub fn set_beside(&self, answers: ExternalCallHandler) {
-        let _ = self.beside.set(answers);
+    pub fn set_beside(&self, responses: ExternalCallHandler) {
+        let _ = self.beside.set(responses);
     }
 
     fn parts(&self) -> Option<Arc<Parts>> {
@@ -49,19 +49,21 @@ impl Handler for PeerEar {
         let Some(parts) = self.parts() else { return at_once(Err("the node is starting".to_owned())) };
         match kind {
             ..replicas::FIRST_KIND => parts.metadata.handle(from.node(), kind, payload),
-            ASK_QUORUM => at_once(p55_describe_quorum::answer_node(&parts.node, &parts.metadata, payload)),
-            ASK_ENDS => at_once(p02_list_offsets::answer_node(&parts.replicas, payload)),
-            ASK_LAGS => at_once(Ok(parts.groups.tell_lags(&payload))),
+            DESCRIBE_QUORUM => {
+                at_once(p55_describe_quorum::handle_peer_call(&parts.node, &parts.metadata, payload))
+            }
+            ASK_ENDS => at_once(p02_list_offsets::handle_peer_call(&parts.replicas, payload)),
+            GET_LAG_HISTORY => at_once(Ok(parts.groups.encode_lag_history(&payload))),
             APPEND_AUDIT => Box::pin(audit_topic::append_of_node(parts.replicas.clone(), payload)),
-            JOIN_TRANSACTION => p24_add_partitions_to_txn::answer_node(&parts.transactions, payload),
-            WRITE_MARKERS => p27_write_txn_markers::answer_node(&parts.replicas, &parts.groups, payload),
-            ASK_ON_BEHALF => on_behalf::answer_node(&parts, payload),
+            JOIN_TRANSACTION => p24_add_partitions_to_txn::handle_peer_call(&parts.transactions, payload),
+            WRITE_MARKERS => p27_write_txn_markers::handle_peer_call(&parts.replicas, &parts.groups, payload),
+            FORWARD_REQUEST => on_behalf::handle_peer_call(&parts, payload),
             READ_SHARED => Box::pin(shared_topic::read_for_node(parts.replicas.clone(), payload)),
             APPEND_SHARED => Box::pin(shared_topic::append_for_node(parts.replicas.clone(), payload)),
             READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             BESIDE_BROKER => match self.beside.get() {
-                Some(answers) => answers(payload),
+                Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),
             },
             _ => at_once(Err(format!("calls of kind {kind} are not known here"))),
@@ -118,6 +120,6 @@ impl Handler for PeerEar {
     }
 }
 
-fn at_once(answer: Result<Bytes, String>) -> BoxFuture<Result<Bytes, String>> {
-    Box::pin(std::future::ready(answer))
+fn at_once(response: Result<Bytes, String>) -> BoxFuture<Result<Bytes, String>> {
+    Box::pin(std::future::ready(response))
 }

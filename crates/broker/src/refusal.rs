@@ -6,12 +6,12 @@ use chronik_protocol::Str;
 
 /// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ApiError {
+pub(crate) struct RequestError {
     pub(crate) code: ErrorCode,
     pub(crate) message: String,
 }
 
-impl ApiError {
+impl RequestError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
@@ -27,14 +27,14 @@ impl ApiError {
     }
 }
 
-impl From<MetaError> for ApiError {
+impl From<MetaError> for RequestError {
     fn from(error: MetaError) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }
 
 /// Returns an outcome's error code and message in wire form.
-pub(crate) fn outcome_of<T>(result: &Result<T, ApiError>) -> (i16, Option<Str>) {
+pub(crate) fn outcome_of<T>(result: &Result<T, RequestError>) -> (i16, Option<Str>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),
         Err(refusal) => (refusal.code.code(), refusal.text()),

@@ -119,7 +119,7 @@ impl Requests {
     }
 
     /// Records the response to a long-poll request, such as a fetch, which never counts as slow.
-    pub(crate) fn answered_waiter(&self, responder: Responder, began: Instant) {
+    pub(crate) fn record_long_poll(&self, responder: Responder, began: Instant) {
         self.count(responder.key, began);
     }
 

@@ -171,7 +171,7 @@ impl Tokens {
 
     /// Returns the credential for authenticating with a token id. The salt comes from the mock credentials, as if the
     /// token did not exist.
-    pub(crate) fn signing_in(
+    pub(crate) fn credential_for(
         &self,
         image: &Image,
         strangers: &Strangers,
@@ -218,8 +218,8 @@ impl Tokens {
 }
 
 /// Returns the requested duration capped at the limit, or the limit if none was requested.
-fn shorter(limit_ms: i64, asked_ms: i64) -> i64 {
-    if asked_ms > 0 { limit_ms.min(asked_ms) } else { limit_ms }
+fn shorter(limit_ms: i64, requested_ms: i64) -> i64 {
+    if requested_ms > 0 { limit_ms.min(requested_ms) } else { limit_ms }
 }
 
 /// Estimates the memory for the names of a token's owner and renewers.

@@ -155,7 +155,7 @@ impl Credentials for CredentialView {
         if self.reserved.as_ref() == Some(&token.owner) && token.requester != token.owner {
             return None;
         }
-        self.tokens.signing_in(&self.image, &self.strangers, id, mechanism)
+        self.tokens.credential_for(&self.image, &self.strangers, id, mechanism)
     }
 
     fn bearers(&self) -> Option<&Bearers> {
@@ -246,7 +246,7 @@ impl Authenticator {
         let mechanism = known.ok_or(ErrorCode::UnsupportedSaslMechanism)?;
         let session_max_ms = connection.listener().map_or(self.session_max_ms, |own| own.session_max_ms);
         let mut server = SaslServer::new(mechanism).session_max_ms(session_max_ms);
-        if let Some(before) = connection.signed_in() {
+        if let Some(before) = connection.sasl_session() {
             server = server.again(before.mechanism, before.principal.as_ref().clone());
         }
         connection.begin(Exchange { server, mechanism, is_bare });
@@ -476,7 +476,7 @@ impl Authenticator {
         work: impl FnOnce(&CredentialView) -> T + Send + 'static,
     ) -> Option<T> {
         let users = self.users();
-        in_place(&self.checks, move || work(&users)).await
+        run_with_permit(&self.checks, move || work(&users)).await
     }
 
     /// Returns the administrator's principal, if one is configured.
@@ -487,13 +487,13 @@ impl Authenticator {
     pub(super) fn write_metrics(&self, page: &mut Page) {
         let outcomes = [("accepted", &self.accepted), ("refused", &self.refused)];
         let lines = outcomes.map(|(outcome, counter)| ([outcome], counter.get() as f64));
-        page.lines(&families::SIGN_INS, lines);
+        page.lines(&families::AUTHENTICATIONS, lines);
     }
 }
 
 /// Runs work on a blocking thread once a permit is available. The work holds the permit until it finishes, so that a
 /// client cannot free it early by disconnecting.
-async fn in_place<T: Send + 'static>(
+async fn run_with_permit<T: Send + 'static>(
     places: &Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
@@ -513,7 +513,7 @@ mod tests {
     async fn a_check_keeps_its_place_when_its_client_leaves() {
         let places = Arc::new(Semaphore::new(1));
         let (end, ended) = std::sync::mpsc::channel::<()>();
-        let check = in_place(&places, move || ended.recv());
+        let check = run_with_permit(&places, move || ended.recv());
         assert!(tokio::time::timeout(Duration::from_millis(50), check).await.is_err());
         assert_eq!(places.available_permits(), 0);
         end.send(()).unwrap();

@@ -29,9 +29,9 @@ pub struct ConnectionContext {
     /// The principal of the client certificate.
     certified: Option<Arc<Principal>>,
     /// Set if another layer admitted the client. The value says whether ACLs apply.
-    let_in: Option<bool>,
+    preauthorized: Option<bool>,
     /// The SASL session, once the client has authenticated.
-    signed_in: OnceLock<SaslSession>,
+    sasl_session: OnceLock<SaslSession>,
     /// The SASL exchange in progress, between two client messages.
     exchange: Mutex<Option<Box<Exchange>>>,
     is_bare: AtomicBool,
@@ -85,8 +85,8 @@ impl ConnectionContext {
             listener: None,
             is_over_tls: false,
             certified: None,
-            let_in: None,
-            signed_in: OnceLock::new(),
+            preauthorized: None,
+            sasl_session: OnceLock::new(),
             exchange: Mutex::default(),
             is_bare: AtomicBool::new(false),
             was_without_user: AtomicBool::new(false),
@@ -128,21 +128,21 @@ impl ConnectionContext {
     /// Marks the context as admitted by another layer, for requests that arrive without a Kafka connection.
     /// `is_checked` says whether ACLs apply.
     #[must_use]
-    pub(crate) fn let_in(self, is_checked: bool) -> Self {
-        Self { let_in: Some(is_checked), ..self }
+    pub(crate) fn preauthorized(self, is_checked: bool) -> Self {
+        Self { preauthorized: Some(is_checked), ..self }
     }
 
-    /// Returns the value passed to [`ConnectionContext::let_in`].
-    pub(crate) fn was_let_in(&self) -> Option<bool> {
-        self.let_in
+    /// Returns the value passed to [`ConnectionContext::preauthorized`].
+    pub(crate) fn preauthorization(&self) -> Option<bool> {
+        self.preauthorized
     }
 
     /// Returns the SASL principal, else the certificate's principal, else the anonymous one.
     pub fn principal(&self) -> Arc<Principal> {
         static ANONYMOUS: OnceLock<Arc<Principal>> = OnceLock::new();
         let anonymous = || ANONYMOUS.get_or_init(|| Arc::new(Principal::anonymous()));
-        let signed_in = self.signed_in.get().map(|signed_in| &signed_in.principal);
-        signed_in.or(self.by_certificate()).unwrap_or_else(anonymous).clone()
+        let sasl_session = self.sasl_session.get().map(|sasl_session| &sasl_session.principal);
+        sasl_session.or(self.by_certificate()).unwrap_or_else(anonymous).clone()
     }
 
     /// Returns the certificate's principal, if a certificate suffices for authentication.
@@ -162,7 +162,7 @@ impl ConnectionContext {
 
     /// Returns whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
-        self.by_certificate().is_some() || self.signed_in.get().is_some()
+        self.by_certificate().is_some() || self.sasl_session.get().is_some()
     }
 
     /// Returns true on the first call for an unauthenticated client.
@@ -171,29 +171,29 @@ impl ConnectionContext {
     }
 
     /// Returns the SASL session, if any.
-    pub(crate) fn signed_in(&self) -> Option<&SaslSession> {
-        self.signed_in.get()
+    pub(crate) fn sasl_session(&self) -> Option<&SaslSession> {
+        self.sasl_session.get()
     }
 
     /// Records a successful authentication. A connection's principal never changes: re-authentication (KIP-368) only
     /// updates the session expiry and whether a token was used.
     pub(crate) fn set_authenticated(&self, mechanism: Mechanism, done: Done) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
-        let signed_in = self.signed_in.get_or_init(|| SaslSession {
+        let sasl_session = self.sasl_session.get_or_init(|| SaslSession {
             principal: Arc::new(done.principal),
             mechanism,
             expires_ms: AtomicI64::new(expires_ms),
             by_token: AtomicBool::new(done.by_token),
         });
-        signed_in.expires_ms.store(expires_ms, Ordering::Relaxed);
-        signed_in.by_token.store(done.by_token, Ordering::Relaxed);
+        sasl_session.expires_ms.store(expires_ms, Ordering::Relaxed);
+        sasl_session.by_token.store(done.by_token, Ordering::Relaxed);
         // Earlier entries were cached for the certificate's principal or the anonymous one.
         *self.allowed.hold() = AuthorizationCache::default();
     }
 
     /// Returns whether the client authenticated with a delegation token.
     pub(crate) fn is_by_token(&self) -> bool {
-        self.signed_in.get().is_some_and(|signed_in| signed_in.by_token.load(Ordering::Relaxed))
+        self.sasl_session.get().is_some_and(|sasl_session| sasl_session.by_token.load(Ordering::Relaxed))
     }
 
     /// Stores the SASL exchange for the client's next message.

@@ -73,27 +73,27 @@ impl Access {
     /// Authenticates and authorizes an HTTP request.
     pub(crate) async fn admit_http(
         &self,
-        asker: HttpAsker,
+        requester: HttpAsker,
         wanted: Wanted,
     ) -> Result<AdmittedClient, Unwelcome> {
         let anonymous = || Arc::new(Principal::anonymous());
-        let HttpAsker { path, peer, listener, certified, proof } = asker;
+        let HttpAsker { path, peer, listener, certified, proof } = requester;
         let listener = listener.as_deref();
-        let must_sign_in = self.must_sign_in(listener);
-        if self.security == Security::Open && !self.is_for_all && !must_sign_in {
+        let requires_authentication = self.requires_authentication(listener);
+        if self.security == Security::Open && !self.is_for_all && !requires_authentication {
             let principal = certified.unwrap_or_else(anonymous);
             return Ok(AdmittedClient { principal, peer, path, is_checked: false });
         }
-        let proven = match proof {
+        let authenticated = match proof {
             Some(HttpProof::Password(user, password)) => {
                 Some(self.sign_in.check_password(peer, listener, user, password).await)
             }
             Some(HttpProof::Token(token)) => Some(self.sign_in.check_token(peer, &token).await),
             None => None,
         };
-        let proven = proven.transpose().map_err(Unwelcome::Unknown)?;
-        let principal = proven.map(Arc::new).or(certified);
-        if principal.is_none() && must_sign_in {
+        let authenticated = authenticated.transpose().map_err(Unwelcome::Unknown)?;
+        let principal = authenticated.map(Arc::new).or(certified);
+        if principal.is_none() && requires_authentication {
             let reason = match listener.filter(|listener| listener.signs_in.is_some()) {
                 Some(listener) => format!("listener {} requires authentication", listener.name),
                 None => "this node requires authentication (security = required)".to_owned(),
@@ -101,7 +101,7 @@ impl Access {
             return Err(Unwelcome::Unknown(reason));
         }
         if !self.checks(listener, principal.is_some()) {
-            self.tell_of_unknown(peer, "HTTP");
+            self.log_unauthenticated(peer, "HTTP");
             return Ok(AdmittedClient { principal: anonymous(), peer, path, is_checked: false });
         }
         let principal = principal.unwrap_or_else(anonymous);

@@ -35,7 +35,7 @@ pub(crate) use listener::{endpoint_by, is_reached_by};
 /// Burst limit for log lines about unauthenticated clients.
 const UNKNOWN_LINES: u64 = 20;
 /// The authorized operations value for a client that did not request them (KIP-430).
-const NOT_ASKED: i32 = i32::MIN;
+const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Authorizes principals against the ACLs in the metadata.
 pub(crate) struct Access {
@@ -59,7 +59,7 @@ pub(crate) struct RequestContext<'a> {
     connection: &'a Arc<ConnectionContext>,
     key: ApiKey,
     /// Whether the audit records, including denials, are derived from the response.
-    is_recorded_by_answer: bool,
+    is_audited_from_response: bool,
 }
 
 /// A [`RequestContext`] that outlives the call.
@@ -67,7 +67,7 @@ pub(crate) struct OwnedRequestContext {
     access: Arc<Access>,
     connection: Arc<ConnectionContext>,
     key: ApiKey,
-    is_recorded_by_answer: bool,
+    is_audited_from_response: bool,
 }
 
 impl Access {
@@ -82,13 +82,13 @@ impl Access {
         let sign_in = Authenticator::new(node.clone(), metadata.clone(), settings, proofs);
         let signs_in =
             |listener: &chronik_config::Listener| listener.protocol.is_some_and(Protocol::signs_in);
-        let some_sign_in = settings.now().settings.listeners().iter().any(signs_in);
+        let any_requires_sasl = settings.now().settings.listeners().iter().any(signs_in);
         let super_users = config.super_users.0.iter().cloned().chain(sign_in.administrator());
         Arc::new(Self {
             node,
             metadata,
             security: config.security,
-            has_users: config.security != Security::Open || some_sign_in,
+            has_users: config.security != Security::Open || any_requires_sasl,
             is_for_all: config.authorizer_class_name.is_some() || config.security == Security::Required,
             rules: Rules {
                 super_users: super_users.collect(),
@@ -119,7 +119,7 @@ impl Access {
         let is_signing_in =
             || matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         if self.has_users && !is_signing_in() {
-            let session = connection.signed_in();
+            let session = connection.sasl_session();
             if session.is_some_and(|session| session.is_over(|| self.node.wall_ms())) {
                 let detail =
                     "the client did not re-authenticate in time (connections.max.reauth.ms)".to_owned();
@@ -127,45 +127,46 @@ impl Access {
             }
             if self.security == Security::Mixed && connection.is_first_without_user() {
                 let software = connection.software().map(|software| software.name.as_str());
-                self.tell_of_unknown(connection.peer.ip(), software.unwrap_or("Kafka protocol"));
+                self.log_unauthenticated(connection.peer.ip(), software.unwrap_or("Kafka protocol"));
             }
             if !self.serves(connection) {
-                let asks = match connection.listener().filter(|listener| listener.signs_in.is_some()) {
+                let requirement = match connection.listener().filter(|listener| listener.signs_in.is_some()) {
                     Some(listener) => format!("listener {} requires authentication", listener.name),
                     None => "the setting `security` is `required`".to_owned(),
                 };
                 let detail = format!(
-                    "the client sent {} before authenticating, and {asks}: configure it to authenticate \
+                    "the client sent {} before authenticating, and {requirement}: configure it to authenticate \
                      (security.protocol=SASL_SSL)",
                     key.name()
                 );
                 return Err(CloseReason { kind: "authentication required", detail });
             }
         }
-        Ok(RequestContext { access: self, connection, key, is_recorded_by_answer: false })
+        Ok(RequestContext { access: self, connection, key, is_audited_from_response: false })
     }
 
     /// Returns whether a client is served without authenticating first.
     pub(crate) fn serves(&self, connection: &ConnectionContext) -> bool {
-        connection.was_let_in().is_some()
-            || !self.must_sign_in(connection.listener())
+        connection.preauthorization().is_some()
+            || !self.requires_authentication(connection.listener())
             || connection.is_known()
     }
 
     /// Returns whether clients of `listener` must authenticate.
-    fn must_sign_in(&self, listener: Option<&Listener>) -> bool {
+    fn requires_authentication(&self, listener: Option<&Listener>) -> bool {
         let own = listener.and_then(|listener| listener.signs_in);
         own.unwrap_or(self.security == Security::Required)
     }
 
     /// Returns whether ACLs apply to a client of `listener`.
     fn checks(&self, listener: Option<&Listener>, is_known: bool) -> bool {
-        self.is_for_all || is_known && (self.security == Security::Mixed || self.must_sign_in(listener))
+        self.is_for_all
+            || is_known && (self.security == Security::Mixed || self.requires_authentication(listener))
     }
 
     /// Logs an unauthenticated client, so that operators can find those that remain during a migration to
     /// authentication.
-    fn tell_of_unknown(&self, peer: IpAddr, software: &str) {
+    fn log_unauthenticated(&self, peer: IpAddr, software: &str) {
         if let Some(suppressed) = self.unknown.allow(self.node.now_ms()) {
             // The client controls the name. Quote it to prevent log injection.
             tracing::info!(suppressed, ?software, %peer, "serving unauthenticated client (security = mixed)");
@@ -185,7 +186,7 @@ impl OwnedRequestContext {
             access: &self.access,
             connection: &self.connection,
             key: self.key,
-            is_recorded_by_answer: self.is_recorded_by_answer,
+            is_audited_from_response: self.is_audited_from_response,
         }
     }
 }
@@ -197,13 +198,13 @@ impl<'a> RequestContext<'a> {
             access: self.access.clone(),
             connection: self.connection.clone(),
             key: self.key,
-            is_recorded_by_answer: self.is_recorded_by_answer,
+            is_audited_from_response: self.is_audited_from_response,
         }
     }
 
     /// Marks the request as one whose audit records are derived from its response.
-    pub(crate) fn recorded_by_answer(self) -> Self {
-        Self { is_recorded_by_answer: true, ..self }
+    pub(crate) fn audited_from_response(self) -> Self {
+        Self { is_audited_from_response: true, ..self }
     }
 
     /// Returns the requester, for the audit log.
@@ -242,13 +243,13 @@ impl<'a> RequestContext<'a> {
     pub(crate) fn is_checked(self) -> bool {
         let connection = self.connection;
         let by_itself = || self.access.checks(connection.listener(), connection.is_known());
-        connection.was_let_in().unwrap_or_else(by_itself)
+        connection.preauthorization().unwrap_or_else(by_itself)
     }
 
     /// Authorizes `operation` on a resource that the client named. A denial is audited.
     pub(crate) fn may(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let is_allowed = self.sees(operation, kind, name);
-        if !is_allowed && !self.is_recorded_by_answer {
+        if !is_allowed && !self.is_audited_from_response {
             self.access.audit.deny(&self.by(), operation, kind, name);
         }
         is_allowed
@@ -290,19 +291,19 @@ impl<'a> RequestContext<'a> {
 
     /// Returns the authorized operations on a resource as a bit set of Kafka's codes (KIP-430), if the client requested
     /// them.
-    pub(crate) fn operations(self, kind: ResourceKind, name: &str, asked: bool) -> i32 {
-        if !asked {
-            return NOT_ASKED;
+    pub(crate) fn operations(self, kind: ResourceKind, name: &str, requested: bool) -> i32 {
+        if !requested {
+            return NOT_REQUESTED;
         }
         let allowed = kind.operations().iter().filter(|operation| self.sees(**operation, kind, name));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
     /// Returns the authorized operations on the cluster. The set is empty for a client that may not describe it.
-    pub(crate) fn cluster_operations(self, asked: bool) -> i32 {
-        match asked && !self.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
+    pub(crate) fn cluster_operations(self, requested: bool) -> i32 {
+        match requested && !self.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
             true => 0,
-            false => self.operations(ResourceKind::Cluster, CLUSTER_NAME, asked),
+            false => self.operations(ResourceKind::Cluster, CLUSTER_NAME, requested),
         }
     }
 

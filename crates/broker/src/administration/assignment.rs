@@ -4,7 +4,7 @@ use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
 use chronik_quorum::is_cordoned;
 
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 use crate::util::random;
 
 /// The maximum number of partitions that one request may create. The node's own limit is usually lower. This one
@@ -21,9 +21,9 @@ pub(crate) fn automatic(
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, ApiError> {
+) -> Result<Assignments, RequestError> {
     automatic_uncordoned(image, first, count, replicas)
-        .or_else(|_| place_without(image, &[], first, count, replicas))
+        .or_else(|_| assign_excluding(image, &[], first, count, replicas))
 }
 
 /// Assigns `count` partitions starting at index `first`, with `replicas` replicas each, to brokers that are not
@@ -33,10 +33,10 @@ pub(crate) fn automatic_uncordoned(
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, ApiError> {
+) -> Result<Assignments, RequestError> {
     let cordoned: Vec<NodeId> =
         image.brokers().map(|broker| broker.id).filter(|id| is_cordoned(image, *id)).collect();
-    place_without(image, &cordoned, first, count, replicas).map_err(|refusal| {
+    assign_excluding(image, &cordoned, first, count, replicas).map_err(|refusal| {
         if cordoned.is_empty() || refusal.code != ErrorCode::InvalidReplicationFactor {
             return refusal;
         }
@@ -44,23 +44,23 @@ pub(crate) fn automatic_uncordoned(
             "{} Brokers {cordoned:?} are cordoned and are not counted: see `chronik cluster uncordon`.",
             refusal.message
         );
-        ApiError::new(refusal.code, message)
+        RequestError::new(refusal.code, message)
     })
 }
 
-fn place_without(
+fn assign_excluding(
     image: &Image,
     excluded: &[NodeId],
     first: usize,
     count: usize,
     replicas: usize,
-) -> Result<Assignments, ApiError> {
+) -> Result<Assignments, RequestError> {
     if count > MAX_PARTITIONS {
         let message = format!("{count} partitions exceed the limit of {MAX_PARTITIONS} per request");
-        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
+        return Err(RequestError::new(ErrorCode::InvalidPartitions, message));
     }
     let refused =
-        |error: TooFewBrokers| ApiError::new(ErrorCode::InvalidReplicationFactor, error.to_string());
+        |error: TooFewBrokers| RequestError::new(ErrorCode::InvalidReplicationFactor, error.to_string());
     let mut there = image.candidates();
     there.retain(|candidate| !excluded.contains(&candidate.id));
     // If there are too few live brokers, offline ones get replicas too. They catch up when they return.
@@ -83,8 +83,8 @@ pub(crate) fn check_manual(
     image: &Image,
     assignments: &[Vec<NodeId>],
     replicas: Option<usize>,
-) -> Result<(), ApiError> {
-    let bad = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+) -> Result<(), RequestError> {
+    let bad = |message: String| Err(RequestError::new(ErrorCode::InvalidReplicaAssignment, message));
     let expected = replicas.or_else(|| assignments.first().map(Vec::len)).unwrap_or(0);
     for list in assignments {
         if list.is_empty() {
@@ -116,22 +116,27 @@ pub(crate) fn check_manual(
 pub(crate) fn check_cordons<'a>(
     image: &Image,
     mut new_replicas: impl Iterator<Item = &'a NodeId>,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let Some(id) = new_replicas.find(|id| is_cordoned(image, **id)) else { return Ok(()) };
     let message = format!(
         "The manual partition assignment includes broker {id}, but all its log directories are cordoned. \
          Choose another broker, or run `chronik cluster uncordon {id}`."
     );
-    Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
+    Err(RequestError::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Checks that `more` partitions fit within `max.partitions.per.node`.
-pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), ApiError> {
+pub(crate) fn check_room(
+    image: &Image,
+    promised: usize,
+    more: usize,
+    limit: usize,
+) -> Result<(), RequestError> {
     let total = image.partition_count().saturating_add(promised).saturating_add(more);
     if total <= limit {
         return Ok(());
     }
-    Err(ApiError::new(
+    Err(RequestError::new(
         ErrorCode::PolicyViolation,
         format!(
             "{total} partitions would exceed max.partitions.per.node ({limit}): raise the limit or \
@@ -142,7 +147,7 @@ pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usi
 
 /// Rejects a request that names far more partitions than exist. Each takes four bytes in the request, but hundreds
 /// during processing and in the response.
-pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), ApiError> {
+pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), RequestError> {
     let there = image.partition_count();
     if named <= there.saturating_add(NAMED_BESIDE) {
         return Ok(());
@@ -151,7 +156,7 @@ pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), ApiError> {
         "The request names {named} partitions, but the cluster has {there}: name each partition \
              only once."
     );
-    Err(ApiError::new(ErrorCode::InvalidRequest, message))
+    Err(RequestError::new(ErrorCode::InvalidRequest, message))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use chronik_meta::{Command, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -38,13 +38,13 @@ impl ConfigTarget {
         image: &Image,
         kind: i8,
         name: &str,
-    ) -> Result<Self, ApiError> {
-        let bad = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    ) -> Result<Self, RequestError> {
+        let bad = |message: String| Err(RequestError::new(ErrorCode::InvalidRequest, message));
         match kind {
             TOPIC => match (image.topic(name), topic_name_problem(name)) {
                 (Some(topic), _) => Ok(ConfigTarget::Topic(topic.id)),
-                (None, Some(problem)) => Err(ApiError::new(ErrorCode::InvalidTopicException, problem)),
-                (None, None) => Err(ApiError::unknown_topic()),
+                (None, Some(problem)) => Err(RequestError::new(ErrorCode::InvalidTopicException, problem)),
+                (None, None) => Err(RequestError::unknown_topic()),
             },
             BROKER if name.is_empty() => Ok(ConfigTarget::AllNodes),
             BROKER => match name.parse::<i32>() {
@@ -88,14 +88,14 @@ impl ConfigTarget {
     }
 
     /// Returns the error code and message that Kafka clients expect for this resource type.
-    fn refusal(self, error: &ConfigError) -> ApiError {
+    fn refusal(self, error: &ConfigError) -> RequestError {
         let code = match self {
             ConfigTarget::Topic(_) | ConfigTarget::Group => ErrorCode::InvalidConfig,
             ConfigTarget::Node(_) | ConfigTarget::AllNodes | ConfigTarget::ClientMetrics => {
                 ErrorCode::InvalidRequest
             }
         };
-        ApiError::new(code, error.to_string())
+        RequestError::new(code, error.to_string())
     }
 
     /// Validates changes of `cordoned.log.dirs` and `maintenance.mode`.
@@ -149,7 +149,7 @@ impl ConfigTarget {
         administration: &Administration,
         image: &Image,
         changes: Vec<ConfigChange>,
-    ) -> Result<Option<Command>, ApiError> {
+    ) -> Result<Option<Command>, RequestError> {
         let as_kept = |(name, value): ConfigChange| {
             let value = value.map(|value| kept(&name, &value));
             (name, value)
@@ -170,20 +170,20 @@ impl ConfigTarget {
                         "Unknown group config name: {name} (group configs, KIP-848, are not supported \
                          yet)"
                     );
-                    Err(ApiError::new(ErrorCode::InvalidConfig, message))
+                    Err(RequestError::new(ErrorCode::InvalidConfig, message))
                 }
                 Some(name) => {
                     let message = format!(
                         "Unknown client metrics configuration: {name} (client metrics are not supported \
                          yet)"
                     );
-                    Err(ApiError::new(ErrorCode::InvalidRequest, message))
+                    Err(RequestError::new(ErrorCode::InvalidRequest, message))
                 }
             },
             ConfigTarget::Node(_) | ConfigTarget::AllNodes => {
                 validate_dynamic(&next).map_err(refuse)?;
                 self.check_per_broker(administration, image, &changes)
-                    .map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
+                    .map_err(|message| RequestError::new(ErrorCode::InvalidRequest, message))?;
                 let (cluster, own, node) = match self {
                     ConfigTarget::Node(id) => {
                         (image.default_broker_configs().clone(), Arc::new(next), Some(id))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_base::ErrorCode;
 use chronik_meta::{Command, Feature, Image, Level, METADATA_LEVEL};
 
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// The permitted direction of a feature level update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,18 +28,18 @@ pub(crate) struct FeatureLevelUpdate {
 }
 
 /// Returns the command that applies all updates, or `None` if nothing changes.
-pub(crate) fn plan(wishes: &[FeatureLevelUpdate], image: &Image) -> Result<Option<Command>, ApiError> {
+pub(crate) fn plan(updates: &[FeatureLevelUpdate], image: &Image) -> Result<Option<Command>, RequestError> {
     let mut wanted = BTreeMap::new();
-    for wish in wishes {
-        let (feature, level) = checked(wish, image).map_err(|reason| invalid(wish, &reason))?;
+    for update in updates {
+        let (feature, level) = checked(update, image).map_err(|reason| invalid(update, &reason))?;
         wanted.insert(feature.name, level);
     }
     let level_of = |name: &str| wanted.get(name).copied().unwrap_or_else(|| image.feature(name));
-    for wish in wishes {
-        let Some(feature) = Feature::find(&wish.feature) else { continue };
+    for update in updates {
+        let Some(feature) = Feature::find(&update.feature) else { continue };
         if let Some((other, level)) = feature.lacks(level_of(feature.name), level_of) {
             let reason = format!("It depends on {other} level {level}");
-            return Err(invalid(wish, &reason));
+            return Err(invalid(update, &reason));
         }
     }
     let is_new = |(name, level): &(&str, Level)| *level != image.feature(name);
@@ -53,10 +53,10 @@ pub(crate) fn plan(wishes: &[FeatureLevelUpdate], image: &Image) -> Result<Optio
     Ok(Some(command))
 }
 
-fn checked(wish: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Feature, Level), String> {
-    let direction = wish.direction.ok_or("The controller does not support the given upgrade type.")?;
-    let level = Level::try_from(wish.level).map_err(|_| "A feature version cannot be less than 0.")?;
-    let feature = Feature::find(&wish.feature).ok_or("This cluster does not support this feature.")?;
+fn checked(update: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Feature, Level), String> {
+    let direction = update.direction.ok_or("The controller does not support the given upgrade type.")?;
+    let level = Level::try_from(update.level).map_err(|_| "A feature version cannot be less than 0.")?;
+    let feature = Feature::find(&update.feature).ok_or("This cluster does not support this feature.")?;
     if !feature.levels.contains(&level) {
         let (lowest, highest) = (feature.levels.start(), feature.levels.end());
         return Err(format!("This node only supports versions {lowest}-{highest}"));
@@ -91,9 +91,9 @@ fn check_metadata_level(level: Level, current: Level, direction: Direction) -> R
     if level < lowest { Err(format!("The lowest level that can be set is {lowest}.")) } else { Ok(()) }
 }
 
-fn invalid(wish: &FeatureLevelUpdate, reason: &str) -> ApiError {
-    let message = format!("Invalid update version {} for feature {}. {reason}", wish.level, wish.feature);
-    ApiError::new(ErrorCode::InvalidUpdateVersion, message)
+fn invalid(update: &FeatureLevelUpdate, reason: &str) -> RequestError {
+    let message = format!("Invalid update version {} for feature {}. {reason}", update.level, update.feature);
+    RequestError::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
 #[cfg(test)]
@@ -110,7 +110,7 @@ mod tests {
         image
     }
 
-    fn wish(feature: &str, level: i16, direction: Direction) -> FeatureLevelUpdate {
+    fn update(feature: &str, level: i16, direction: Direction) -> FeatureLevelUpdate {
         FeatureLevelUpdate { feature: feature.to_owned(), level, direction: Some(direction) }
     }
 
@@ -118,7 +118,7 @@ mod tests {
     fn the_level_of_the_metadata_only_rises() {
         let mut image = image();
         let newest = LEVEL as i16;
-        let to = |level, direction| wish(METADATA_LEVEL, level, direction);
+        let to = |level, direction| update(METADATA_LEVEL, level, direction);
         let raise = plan(&[to(newest, Direction::Up)], &image).unwrap().unwrap();
         assert_eq!(raise, Command::UpdateFeatures { levels: vec![(METADATA_LEVEL.to_owned(), LEVEL)] });
         assert!(
@@ -142,19 +142,19 @@ mod tests {
 
     #[test]
     fn what_can_not_be_is_refused_with_all_the_rest() {
-        let good = wish(METADATA_LEVEL, LEVEL as i16, Direction::Up);
+        let good = update(METADATA_LEVEL, LEVEL as i16, Direction::Up);
         let unknown = FeatureLevelUpdate { direction: None, ..good.clone() };
         for (bad, reason) in [
-            (wish("no.such", 1, Direction::Up), "does not know this feature"),
-            (wish("metadata.version", 34, Direction::Up), "versions 29-33"),
-            (wish("metadata.version", -1, Direction::Up), "less than 0"),
-            (wish(METADATA_LEVEL, LEVEL as i16, Direction::Down), "Can't downgrade to a newer version"),
+            (update("no.such", 1, Direction::Up), "does not know this feature"),
+            (update("metadata.version", 34, Direction::Up), "versions 29-33"),
+            (update("metadata.version", -1, Direction::Up), "less than 0"),
+            (update(METADATA_LEVEL, LEVEL as i16, Direction::Down), "Can't downgrade to a newer version"),
             (unknown, "upgrade type"),
         ] {
             let refusal = plan(&[good.clone(), bad], &image()).unwrap_err();
             assert!(refusal.message.contains(reason), "{}", refusal.message);
         }
         // What it is already can be asked for.
-        assert_eq!(plan(&[wish("metadata.version", 29, Direction::Up)], &image()), Ok(None));
+        assert_eq!(plan(&[update("metadata.version", 29, Direction::Up)], &image()), Ok(None));
     }
 }

@@ -19,7 +19,7 @@ use chronik_protocol::Str;
 use crate::audit::AuditEntry;
 use crate::metadata::Metadata;
 use crate::node::Node;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 use crate::settings::{Dynamic, NodeSettings};
 use crate::topic_names::is_reserved;
 use crate::util::random;
@@ -95,14 +95,14 @@ impl Administration {
     /// Commits the plans that were not rejected. Returns one outcome per plan, in order.
     pub(crate) async fn commit_planned(
         &self,
-        planned: Vec<Result<Command, ApiError>>,
+        planned: Vec<Result<Command, RequestError>>,
         timeout_ms: i32,
-    ) -> Vec<Result<(), ApiError>> {
+    ) -> Vec<Result<(), RequestError>> {
         let commands = planned.iter().filter_map(|plan| plan.as_ref().ok()).cloned().collect();
         let mut results = self.commit_within(commands, timeout_ms).await.into_iter();
         let settled = planned.into_iter().map(|plan| {
             plan.and_then(|_| match results.next() {
-                Some(result) => result.map(|_| ()).map_err(ApiError::from),
+                Some(result) => result.map(|_| ()).map_err(RequestError::from),
                 None => Err(MetaError::Closed.into()),
             })
         });
@@ -113,13 +113,13 @@ impl Administration {
     /// node, so one request changes at most 10,000, as in Kafka.
     pub(crate) async fn commit_security_changes(
         &self,
-        planned: Vec<Result<Command, ApiError>>,
-    ) -> Vec<Result<(), ApiError>> {
+        planned: Vec<Result<Command, RequestError>>,
+    ) -> Vec<Result<(), RequestError>> {
         const CHANGES_MAX: usize = 10_000;
         if planned.iter().flatten().count() > CHANGES_MAX {
             let message = format!("A request can make at most {CHANGES_MAX} changes: split it into several.");
             return vec![
-                Err(ApiError::new(chronik_base::ErrorCode::PolicyViolation, message));
+                Err(RequestError::new(chronik_base::ErrorCode::PolicyViolation, message));
                 planned.len()
             ];
         }

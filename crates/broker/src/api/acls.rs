@@ -8,7 +8,7 @@ use chronik_access::{
 use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// Kafka's message, which tools match on.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
@@ -38,13 +38,13 @@ pub(super) struct WireFilter<'a> {
     pub(super) permission: i8,
 }
 
-fn invalid(what: &str, code: i8) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, format!("Invalid {what} {code}"))
+fn invalid(what: &str, code: i8) -> RequestError {
+    RequestError::new(ErrorCode::InvalidRequest, format!("Invalid {what} {code}"))
 }
 
 impl WireAcl<'_> {
     /// Parses and validates the ACL.
-    pub(super) fn read(&self) -> Result<Acl, ApiError> {
+    pub(super) fn read(&self) -> Result<Acl, RequestError> {
         let name = self.name.to_owned();
         let acl = Acl {
             kind: ResourceKind::from_code(self.kind).ok_or_else(|| invalid("resourceType", self.kind))?,
@@ -54,21 +54,21 @@ impl WireAcl<'_> {
                 code => return Err(invalid("patternType", code)),
             },
             principal: Principal::from_str(self.principal)
-                .map_err(|problem| ApiError::new(ErrorCode::InvalidRequest, problem.to_string()))?,
+                .map_err(|problem| RequestError::new(ErrorCode::InvalidRequest, problem.to_string()))?,
             host: self.host.to_owned(),
             operation: Operation::from_code(self.operation)
                 .ok_or_else(|| invalid("operation", self.operation))?,
             permission: Permission::from_code(self.permission)
                 .ok_or_else(|| invalid("permissionType", self.permission))?,
         };
-        acl.check().map_err(|problem| ApiError::new(ErrorCode::InvalidRequest, problem.to_string()))?;
+        acl.check().map_err(|problem| RequestError::new(ErrorCode::InvalidRequest, problem.to_string()))?;
         Ok(acl)
     }
 }
 
 impl WireAcl<'_> {
     /// Describes the ACL for the audit log, even if it is invalid.
-    pub(super) fn in_words(&self) -> String {
+    pub(super) fn describe_for_audit(&self) -> String {
         fn name(known: Option<&'static str>) -> &'static str {
             known.unwrap_or("(any)")
         }
@@ -87,7 +87,7 @@ impl WireAcl<'_> {
 
 impl WireFilter<'_> {
     /// Parses the filter. As in Kafka, a malformed principal matches nothing.
-    pub(super) fn read(&self) -> Result<Option<AclFilter>, ApiError> {
+    pub(super) fn read(&self) -> Result<Option<AclFilter>, RequestError> {
         let principal = match self.principal.map(|text| Principal::from_str(text)) {
             None => None,
             Some(Ok(principal)) => Some(principal),
@@ -107,7 +107,7 @@ impl WireFilter<'_> {
 }
 
 /// Parses one field of a filter. `None` matches any value.
-fn part<T>(what: &str, code: i8, from_code: impl FnOnce(i8) -> Option<T>) -> Result<Option<T>, ApiError> {
+fn part<T>(what: &str, code: i8, from_code: impl FnOnce(i8) -> Option<T>) -> Result<Option<T>, RequestError> {
     match from_code(code) {
         None if code == ANY => Ok(None),
         None => Err(invalid(what, code)),

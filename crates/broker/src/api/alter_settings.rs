@@ -14,7 +14,7 @@ use crate::administration::{Administration, ConfigTarget, GROUP, NO_TIMEOUT, TOP
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// A resource in a request, with its config changes.
 pub(super) trait ConfigAlteration: Send + Sync + 'static {
@@ -25,7 +25,7 @@ pub(super) trait ConfigAlteration: Send + Sync + 'static {
     fn settings(&self) -> Vec<(&str, bool)>;
 
     /// Describes the changes for the audit log.
-    fn in_words(&self) -> String;
+    fn describe_for_audit(&self) -> String;
 
     /// Returns the command that applies the changes, or `None` if nothing changes.
     fn plan(
@@ -33,7 +33,7 @@ pub(super) trait ConfigAlteration: Send + Sync + 'static {
         administration: &Administration,
         image: &Image,
         resource: ConfigTarget,
-    ) -> Result<Option<Command>, ApiError>;
+    ) -> Result<Option<Command>, RequestError>;
 }
 
 /// The maximum number of attempts when concurrent changes conflict. It suffices for this many clients altering the same
@@ -59,13 +59,13 @@ pub(super) fn alter<B: Encode + Send + 'static>(
     validate_only: bool,
     build_response: impl FnOnce(Vec<Altered>) -> B + Send + 'static,
 ) -> Outcome {
-    let (administration, asker) = (administration.clone(), call.asker.later());
+    let (administration, requester) = (administration.clone(), call.requester.later());
     call.spawn(async move {
-        let to_compute: Result<(), ApiError> = Err(MetaError::SettingsChanged.into());
+        let to_compute: Result<(), RequestError> = Err(MetaError::SettingsChanged.into());
         let mut outcomes = vec![to_compute; wanted.len()];
         for _ in 0..ROUNDS {
             administration.catch_up().await;
-            let mut planned = plan_all(asker.now(), &administration, &wanted);
+            let mut planned = plan_all(requester.now(), &administration, &wanted);
             if validate_only {
                 return build_response(altered(&wanted, planned.into_iter().map(|plan| plan.map(|_| ()))));
             }
@@ -89,16 +89,16 @@ pub(super) fn alter<B: Encode + Send + 'static>(
 }
 
 /// Returns whether a change must be planned again because of a possible concurrent change to the same configs.
-fn is_overtaken(outcome: &Result<(), ApiError>) -> bool {
+fn is_overtaken(outcome: &Result<(), RequestError>) -> bool {
     matches!(outcome, Err(refusal) if refusal.code == ErrorCode::InvalidUpdateVersion)
 }
 
 /// Returns the command or the error for each resource.
 fn plan_all(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     administration: &Administration,
     wanted: &[impl ConfigAlteration],
-) -> Vec<Result<Option<Command>, ApiError>> {
+) -> Vec<Result<Option<Command>, RequestError>> {
     let image = administration.image();
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> =
@@ -107,13 +107,13 @@ fn plan_all(
         let (kind, name) = one.resource();
         if repeated.contains(&(kind, name)) {
             let message = "Each resource must appear at most once.";
-            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+            return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
         check_settings(&one.settings())?;
-        may_configure(asker, Operation::AlterConfigs, kind, name)?;
+        may_configure(requester, Operation::AlterConfigs, kind, name)?;
         if kind == TOPIC && name.is_empty() {
             let message = "Default topic resources are not allowed.";
-            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+            return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
         match ConfigTarget::find(administration, &image, kind, name) {
             // Other errors take precedence, as in Kafka.
@@ -127,7 +127,7 @@ fn plan_all(
 }
 
 /// Rejects duplicate configs and missing values.
-fn check_settings(settings: &[(&str, bool)]) -> Result<(), ApiError> {
+fn check_settings(settings: &[(&str, bool)]) -> Result<(), RequestError> {
     let mut met = BTreeSet::new();
     let message = match settings.iter().find(|(name, _)| !met.insert(*name)) {
         Some((name, _)) => format!("Error due to duplicate config keys: {name}"),
@@ -140,7 +140,7 @@ fn check_settings(settings: &[(&str, bool)]) -> Result<(), ApiError> {
             format!("Null value not supported for : {}", missing.join(", "))
         }
     };
-    Err(ApiError::new(ErrorCode::InvalidRequest, message))
+    Err(RequestError::new(ErrorCode::InvalidRequest, message))
 }
 
 /// Returns the audit entries for the resources, each with its error.
@@ -150,7 +150,7 @@ pub(super) fn changes(
 ) -> Vec<AuditEntry> {
     let change = |(one, error): (_, i16)| {
         let (kind, name) = ConfigAlteration::resource(one);
-        let what = ConfigAlteration::in_words(one);
+        let what = ConfigAlteration::describe_for_audit(one);
         match kind {
             TOPIC => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Topic, name, error, what),
             GROUP => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Group, name, error, what),
@@ -165,7 +165,7 @@ pub(super) fn changes(
 
 /// Formats a config for the audit log. The value is included only if it is known not to be secret. A missing value
 /// means a reset to the default.
-pub(super) fn setting_in_words(name: &str, sign: &str, value: Option<&str>) -> String {
+pub(super) fn format_setting(name: &str, sign: &str, value: Option<&str>) -> String {
     let is_public = topic_setting(name).is_some()
         || chronik_config::setting(name).is_some_and(|setting| setting.kind != Kind::Secret);
     match value {
@@ -177,24 +177,28 @@ pub(super) fn setting_in_words(name: &str, sign: &str, value: Option<&str>) -> S
 
 /// Authorizes describing or altering (`operation`) the configs of a resource.
 pub(super) fn may_configure(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     operation: Operation,
     kind: i8,
     name: &str,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let (resource, name, error) = match kind {
         TOPIC => (ResourceKind::Topic, name, ErrorCode::TopicAuthorizationFailed),
         GROUP => (ResourceKind::Group, name, ErrorCode::GroupAuthorizationFailed),
         _ => (ResourceKind::Cluster, CLUSTER_NAME, ErrorCode::ClusterAuthorizationFailed),
     };
-    if asker.may(operation, resource, name) { Ok(()) } else { Err(ApiError::new(error, error.name())) }
+    if requester.may(operation, resource, name) {
+        Ok(())
+    } else {
+        Err(RequestError::new(error, error.name()))
+    }
 }
 
 /// Commits the plans and returns one outcome per plan, in order. A plan without a command changes nothing.
 async fn commit(
     administration: &Administration,
-    planned: Vec<Result<Option<Command>, ApiError>>,
-) -> Vec<Result<(), ApiError>> {
+    planned: Vec<Result<Option<Command>, RequestError>>,
+) -> Vec<Result<(), RequestError>> {
     let is_settled: Vec<bool> = planned.iter().map(|plan| matches!(plan, Ok(None))).collect();
     let commands = planned.into_iter().filter_map(Result::transpose).collect();
     let mut settled = administration.commit_planned(commands, NO_TIMEOUT).await.into_iter();
@@ -206,7 +210,7 @@ async fn commit(
 
 fn altered(
     wanted: &[impl ConfigAlteration],
-    outcomes: impl Iterator<Item = Result<(), ApiError>>,
+    outcomes: impl Iterator<Item = Result<(), RequestError>>,
 ) -> Vec<Altered> {
     let all = wanted.iter().zip(outcomes).map(|(one, outcome)| {
         let (resource_type, resource_name) = one.resource();

@@ -35,7 +35,7 @@ pub(super) struct TopicCommitResult {
 /// Splits a topic into the commits for the coordinator and the results that are already known. `refused` is an error
 /// that rejects all commits.
 pub(super) fn sort(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     replicas: &Replicas,
     topic: RequestedTopic,
     by_id: bool,
@@ -49,11 +49,11 @@ pub(super) fn sort(
     let name = found.as_ref().map_or(&topic.name, |found| &found.name);
     let refused = match refused {
         None if found.is_none() && by_id => None,
-        None => (!asker.may(Operation::Read, ResourceKind::Topic, name))
+        None => (!requester.may(Operation::Read, ResourceKind::Topic, name))
             .then_some(ErrorCode::TopicAuthorizationFailed),
         refused => refused,
     };
-    let mut answered = Vec::with_capacity(topic.partitions.len());
+    let mut result = Vec::with_capacity(topic.partitions.len());
     let mut partitions = Vec::with_capacity(topic.partitions.len());
     for partition in topic.partitions {
         let error = match &found {
@@ -64,7 +64,7 @@ pub(super) fn sort(
             }
             Some(_) => None,
         };
-        answered.push((partition.partition, error));
+        result.push((partition.partition, error));
         if error.is_none() {
             partitions.push(partition);
         }
@@ -74,18 +74,18 @@ pub(super) fn sort(
         topic_id: topic.id,
         partitions,
     });
-    (for_coordinator, PendingTopicResult { name: topic.name, topic_id: topic.topic_id, partitions: answered })
+    (for_coordinator, PendingTopicResult { name: topic.name, topic_id: topic.topic_id, partitions: result })
 }
 
 /// Merges the coordinator's results, which are in submission order, into request order. Partitions without a result get
 /// `missing`.
 pub(super) fn merge_results(
-    answered: Vec<PendingTopicResult>,
+    result: Vec<PendingTopicResult>,
     coordinators: Vec<TopicErrors>,
     missing: ErrorCode,
 ) -> impl Iterator<Item = TopicCommitResult> {
     let mut coordinators = coordinators.into_iter().flat_map(|topic| topic.partitions);
-    answered.into_iter().map(move |topic| {
+    result.into_iter().map(move |topic| {
         let partitions = topic.partitions.into_iter().map(|(index, error)| {
             let error = error.or_else(|| coordinators.next().map(|(_, error)| error));
             (index, error.unwrap_or(missing))
@@ -100,17 +100,17 @@ mod tests {
 
     #[test]
     fn answers_find_their_partitions() {
-        let answered = |name, partitions| PendingTopicResult {
+        let result = |name, partitions| PendingTopicResult {
             name: Str::from(name),
             topic_id: TopicId::ZERO,
             partitions,
         };
         let unknown = Some(ErrorCode::UnknownTopicOrPartition);
-        let answers = merge_results(
+        let responses = merge_results(
             vec![
-                answered("no", vec![(0, unknown)]),
-                answered("a", vec![(0, None), (9, unknown), (1, None)]),
-                answered("b", vec![(0, None)]),
+                result("no", vec![(0, unknown)]),
+                result("a", vec![(0, None), (9, unknown), (1, None)]),
+                result("b", vec![(0, None)]),
             ],
             vec![
                 TopicErrors {
@@ -122,7 +122,7 @@ mod tests {
             ErrorCode::UnknownServerError,
         );
         let codes: Vec<Vec<i16>> =
-            answers.map(|topic| topic.partitions.iter().map(|(_, error)| error.code()).collect()).collect();
+            responses.map(|topic| topic.partitions.iter().map(|(_, error)| error.code()).collect()).collect();
         assert_eq!(codes, [vec![3], vec![0, 3, 12], vec![0]]);
     }
 }

@@ -114,7 +114,7 @@ macro_rules! check_access {
         $outcome
     };
     (cluster $operation:ident, $file:ident, $call:ident, $request:ident, $outcome:expr) => {
-        if $call.asker.may_with_cluster(Operation::$operation) {
+        if $call.requester.may_with_cluster(Operation::$operation) {
             $outcome
         } else {
             $call.ready(&$file::refused(&$request, ErrorCode::ClusterAuthorizationFailed))
@@ -133,7 +133,7 @@ macro_rules! record_changes {
     (recorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {{
         let changes = $file::changes(&$request);
         if changes.is_some() {
-            $call.asker = $call.asker.recorded_by_answer();
+            $call.requester = $call.requester.audited_from_response();
         }
         let outcome = $outcome;
         recorded::record(&$parts.audit, $call, changes, outcome)

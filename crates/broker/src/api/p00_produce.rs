@@ -72,19 +72,19 @@ pub(crate) fn handle(
         return call.ready(&refuse_all(request, ErrorCode::InvalidRequiredAcks));
     };
     if let Some(id) = &request.transactional_id
-        && let Err(error) = may_write(call.asker, id)
+        && let Err(error) = may_write(call.requester, id)
     {
         return call.ready(&refuse_all(request, error));
     }
     let topics: ResolvedTopics = request
         .topic_data
         .iter()
-        .map(|topic| find_topic(call.asker, replicas, topic, call.version))
+        .map(|topic| find_topic(call.requester, replicas, topic, call.version))
         .collect();
     let producing = ProduceContext {
         responder: call.responder,
         began: call.began,
-        connection: call.asker.connection(),
+        connection: call.requester.connection(),
         requests,
         replicas,
         cluster,
@@ -195,7 +195,7 @@ impl ProduceContext<'_> {
                     Err(error) => Err(*error),
                 };
                 let records = data.records.unwrap_or_default();
-                let mut answered = match partition {
+                let mut result = match partition {
                     Ok(partition) => append(
                         version,
                         replicas,
@@ -218,12 +218,12 @@ impl ProduceContext<'_> {
                         refused(data.index, error, None)
                     }
                 };
-                if !answered.record_errors.is_empty() {
-                    answered.record_errors.truncate(record_errors_left);
-                    answered.record_errors.shrink_to_fit();
-                    record_errors_left -= answered.record_errors.len();
+                if !result.record_errors.is_empty() {
+                    result.record_errors.truncate(record_errors_left);
+                    result.record_errors.shrink_to_fit();
+                    record_errors_left -= result.record_errors.len();
                 }
-                answer.partition_responses.push(answered);
+                answer.partition_responses.push(result);
                 slot += 1;
             }
             response.responses.push(answer);
@@ -233,7 +233,11 @@ impl ProduceContext<'_> {
         }
         wait.stages().inspect(|stages| stages.queued());
         let opened = transaction.map(|transaction| transaction.opened).unwrap_or_default();
-        if acks == Acks::None { unanswered(&response) } else { self.respond(response, wait, acks, opened) }
+        if acks == Acks::None {
+            without_response(&response)
+        } else {
+            self.respond(response, wait, acks, opened)
+        }
     }
 
     /// Responds once all batches are acknowledged.
@@ -246,7 +250,7 @@ impl ProduceContext<'_> {
     ) -> Outcome {
         let (responder, version, arrived) = (self.responder, self.responder.version, self.began);
         if wait.opened() {
-            tell_opened(&mut response, opened);
+            fill_verified_results(&mut response, opened);
             settle_errors(&mut response, &wait, version);
             redirect(self.cluster, self.replicas, self.connection, &mut response, version);
             return Outcome::Ready(responder.frame(&response));
@@ -261,7 +265,7 @@ impl ProduceContext<'_> {
         let began = (acks == Acks::All).then(Instant::now);
         Outcome::Pending(Box::pin(async move {
             ProduceCompletion(wait.clone()).await;
-            tell_opened(&mut response, opened);
+            fill_verified_results(&mut response, opened);
             settle_errors(&mut response, &wait, version);
             let Some(node) = connection.kept::<Handles>() else { return responder.frame(&response) };
             if let Some(began) = began {
@@ -278,7 +282,7 @@ impl ProduceContext<'_> {
 
 /// Returns the outcome of an `acks=0` request. There is no response, so closing the connection is the only way to
 /// signal an error.
-fn unanswered(response: &ProduceResponse) -> Outcome {
+fn without_response(response: &ProduceResponse) -> Outcome {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match partitions.find(|partition| partition.error_code != 0) {
         Some(failed) => Outcome::Close(CloseReason {
@@ -293,12 +297,12 @@ fn unanswered(response: &ProduceResponse) -> Outcome {
 }
 
 fn find_topic(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     replicas: &Replicas,
     topic: &TopicProduceData,
     version: i16,
 ) -> Result<Arc<Topic>, ErrorCode> {
-    let may_write = |name: &str| asker.may(Operation::Write, ResourceKind::Topic, name);
+    let may_write = |name: &str| requester.may(Operation::Write, ResourceKind::Topic, name);
     let found = if version >= BY_ID_FROM {
         let found = replicas.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         if !may_write(&found.name) {
@@ -384,7 +388,7 @@ fn append(
                 expansion.add_rejected(&records, settings.produce_rules(version).max_decompressed_bytes);
             }
             share.settle(error.code);
-            replicas.counters.refused_batches.inc();
+            replicas.counters.rejected_batches.inc();
             return PartitionProduceResponse {
                 record_errors: error
                     .records
@@ -407,7 +411,7 @@ fn append(
             // become part of it.
             let error = ErrorCode::TransactionalIdAuthorizationFailed;
             share.settle(error);
-            replicas.counters.refused_batches.inc();
+            replicas.counters.rejected_batches.inc();
             let message = "A transactional batch requires a transactional id in the request.";
             return refused(index, error, Some(message.to_owned()));
         };
@@ -452,7 +456,7 @@ fn partition_response(
 
 /// Fills in the results of batches that waited for transaction verification. Batches that were never appended are
 /// reported through their share of the wait.
-fn tell_opened(response: &mut ProduceResponse, opened: Vec<(usize, AppendResultSlot)>) {
+fn fill_verified_results(response: &mut ProduceResponse, opened: Vec<(usize, AppendResultSlot)>) {
     if opened.is_empty() {
         return;
     }

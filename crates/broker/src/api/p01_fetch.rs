@@ -46,8 +46,11 @@ pub(crate) fn handle(
         read_committed: request.isolation_level == 1,
     };
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let consumer =
-        FetchClient { version: call.version, rack: request.rack_id.clone(), asker: call.asker.later() };
+    let consumer = FetchClient {
+        version: call.version,
+        rack: request.rack_id.clone(),
+        requester: call.requester.later(),
+    };
     let fetch = match open(fetches, request, consumer, limits) {
         Ok(fetch) => fetch,
         Err(error) => {
@@ -72,10 +75,10 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
         if let Some(response) = fetch.attempt(false) {
             return responder.frame(&response);
         }
-        if fetch.make_sure().await {
+        if fetch.confirm_leadership().await {
             continue;
         }
-        fetch.ask_for_flush();
+        fetch.request_flush();
         tokio::select! {
             () = WatermarkAdvanced(wait.clone()) => {}
             () = &mut timeout => break,
@@ -86,7 +89,7 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
         if let Some(response) = fetch.attempt(true) {
             return responder.frame(&response);
         }
-        if !fetch.make_sure().await {
+        if !fetch.confirm_leadership().await {
             return responder.frame(&FetchResponse::default());
         }
     }
@@ -121,10 +124,10 @@ fn open(
         if request.session_id != 0 {
             sessions.close(request.session_id);
         }
-        let is_opening = version >= 7 && request.session_epoch == INITIAL_EPOCH;
-        let mut session = if is_opening { FetchSession::lasting() } else { FetchSession::default() };
+        let creates_session = version >= 7 && request.session_epoch == INITIAL_EPOCH;
+        let mut session = if creates_session { FetchSession::lasting() } else { FetchSession::default() };
         session.update(wanted);
-        let opened = if is_opening && !session.partitions().is_empty() {
+        let opened = if creates_session && !session.partitions().is_empty() {
             let fresh = std::mem::take(&mut session);
             match sessions.open(fresh, by_id, now) {
                 Ok((id, shared)) => Some((id, shared)),

@@ -68,7 +68,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(2);
 pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Arc<Replicas>) -> Outcome {
     let replicas = replicas.clone();
     let version = call.version;
-    let hidden = hidden(call.asker, &request);
+    let hidden = hidden(call.requester, &request);
     // Lookups by timestamp may read from disk, so they run off the connection's task.
     let by_time =
         request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp));
@@ -104,7 +104,7 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
 ///
 /// # Errors
 /// The payload is malformed.
-pub(crate) fn answer_node(replicas: &Replicas, payload: Bytes) -> Result<Bytes, String> {
+pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<ListOffsetsRequest>(payload).map_err(|error| error.to_string())?;
     if request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp)) {
@@ -114,9 +114,9 @@ pub(crate) fn answer_node(replicas: &Replicas, payload: Bytes) -> Result<Bytes, 
 }
 
 /// Returns the topics that the client is not authorized to describe.
-fn hidden(asker: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
+fn hidden(requester: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
     let names = request.topics.iter().map(|topic| &topic.name);
-    names.filter(|name| !asker.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
+    names.filter(|name| !requester.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
 }
 
 fn build_response(
@@ -146,8 +146,8 @@ fn build_response(
             };
             let partition = partition
                 .and_then(|found| found.led_for(wanted.partition_index, wanted.current_leader_epoch));
-            let answer = partition.and_then(|partition| look_up(partition, wanted, read_committed));
-            Some(match answer {
+            let response = partition.and_then(|partition| look_up(partition, wanted, read_committed));
+            Some(match response {
                 Ok(place) => ListOffsetsPartitionResponse {
                     partition_index: wanted.partition_index,
                     timestamp: place.timestamp,

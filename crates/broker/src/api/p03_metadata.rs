@@ -71,7 +71,7 @@ pub(crate) fn handle(
         keep_each_once(topics);
     }
     let (version, responder) = (call.version, call.responder);
-    let mut creation = Creation::new(call.asker, missing(administration, &request, version));
+    let mut creation = Creation::new(call.requester, missing(administration, &request, version));
     if call.is_limited {
         let count = usize::try_from(administration.settings().config.num_partitions).unwrap_or(0);
         let image = administration.image();
@@ -80,8 +80,8 @@ pub(crate) fn handle(
         let is_free = |name: &Str| is_internal(name) || !is_made(name);
         creation.allowed.retain(|name| is_free(name) || quotas.change_partitions(call, count).is_ok());
     }
-    let asked = MetadataQuery {
-        asker: call.asker.later(),
+    let query = MetadataQuery {
+        requester: call.requester.later(),
         version,
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
@@ -94,24 +94,24 @@ pub(crate) fn handle(
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
             if cluster.image().cluster_id().is_zero() {
-                let mut body = build_response(&cluster, &request, &asked).body;
+                let mut body = build_response(&cluster, &request, &query).body;
                 let unknown = ErrorCode::UnknownTopicOrPartition.code();
                 for topic in body.topics.iter_mut().filter(|topic| topic.error_code == unknown) {
                     topic.error_code = ErrorCode::LeaderNotAvailable.code();
                 }
                 return responder.last_frame(&body);
             }
-            let missing = asked.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
-            asked.asker.now().record(administration.create_missing_topics(missing).await);
-            responder.frame_of(&build_response(&cluster, &request, &asked))
+            let missing = query.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
+            query.requester.now().record(administration.create_missing_topics(missing).await);
+            responder.frame_of(&build_response(&cluster, &request, &query))
         });
     }
     let (internal, missing): (Vec<Str>, Vec<Str>) =
-        asked.creation.allowed.iter().cloned().partition(|name| is_internal(name));
+        query.creation.allowed.iter().cloned().partition(|name| is_internal(name));
     if internal.is_empty() && missing.is_empty() {
         // Build the response when it is sent. It may queue behind produces that wait for a failed replica, and would be
         // stale by then.
-        return call.in_turn(move || build_response(&cluster, &request, &asked));
+        return call.in_turn(move || build_response(&cluster, &request, &query));
     }
     call.spawn_response(async move {
         for name in internal {
@@ -123,9 +123,9 @@ pub(crate) fn handle(
         }
         let deleted = cluster.take_newly_deleted(&missing);
         if !missing.is_empty() {
-            asked.asker.now().record(administration.create_missing_topics(missing).await);
+            query.requester.now().record(administration.create_missing_topics(missing).await);
         }
-        let mut response = build_response(&cluster, &request, &asked);
+        let mut response = build_response(&cluster, &request, &query);
         for topic in &mut response.body.topics {
             if topic.error_code == 0 && topic.name.as_ref().is_some_and(|name| deleted.contains(name)) {
                 topic.error_code = ErrorCode::LeaderNotAvailable.code();
@@ -151,7 +151,7 @@ fn keep_each_once(topics: &mut Vec<MetadataRequestTopic>) {
 
 /// The requester and the context needed to build the response.
 struct MetadataQuery {
-    asker: OwnedRequestContext,
+    requester: OwnedRequestContext,
     version: i16,
     topic_operations: bool,
     cluster_operations: bool,
@@ -167,14 +167,14 @@ struct Creation {
 }
 
 impl Creation {
-    fn new(asker: RequestContext<'_>, missing: Vec<Str>) -> Self {
-        if missing.is_empty() || !asker.is_checked() {
+    fn new(requester: RequestContext<'_>, missing: Vec<Str>) -> Self {
+        if missing.is_empty() || !requester.is_checked() {
             return Self { allowed: missing, denied: BTreeSet::new() };
         }
-        let may_create_all = asker.sees(Operation::Create, ResourceKind::Cluster, CLUSTER_NAME);
-        let may_see = |name: &Str| asker.sees(Operation::Describe, ResourceKind::Topic, name);
+        let may_create_all = requester.sees(Operation::Create, ResourceKind::Cluster, CLUSTER_NAME);
+        let may_see = |name: &Str| requester.sees(Operation::Describe, ResourceKind::Topic, name);
         let may_create =
-            |name: &Str| may_create_all || asker.may(Operation::Create, ResourceKind::Topic, name);
+            |name: &Str| may_create_all || requester.may(Operation::Create, ResourceKind::Topic, name);
         let (allowed, denied): (Vec<Str>, Vec<Str>) =
             missing.into_iter().filter(may_see).partition(may_create);
         Self { allowed, denied: denied.into_iter().collect() }
@@ -201,34 +201,34 @@ struct TopicDescriber<'a> {
     /// The client's named listener, if any.
     listener: Option<&'a Listener>,
     /// `None` skips authorization.
-    asked: Option<&'a MetadataQuery>,
+    query: Option<&'a MetadataQuery>,
 }
 
 fn build_response(
     cluster: &Cluster,
     request: &MetadataRequest,
-    asked: &MetadataQuery,
+    query: &MetadataQuery,
 ) -> MaybeLastResponse<MetadataResponse> {
     let image = cluster.image();
     let mut gone = cluster.gone_nodes(&image);
-    let asker = asked.asker.now();
-    let last = cluster.sends_away(asker.connection());
+    let requester = query.requester.now();
+    let last = cluster.sends_away(requester.connection());
     if last {
         gone.push(cluster.own_id());
     }
-    let listener = asker.connection().listener();
+    let listener = requester.connection().listener();
     let view =
-        TopicDescriber { image: &image, gone: &gone, version: asked.version, listener, asked: Some(asked) };
+        TopicDescriber { image: &image, gone: &gone, version: query.version, listener, query: Some(query) };
     let topics = match &request.topics {
         None => {
             let seen =
-                |topic: &&Arc<Topic>| asker.sees(Operation::Describe, ResourceKind::Topic, &topic.name);
+                |topic: &&Arc<Topic>| requester.sees(Operation::Describe, ResourceKind::Topic, &topic.name);
             image.topics().filter(seen).map(|topic| view.found(topic)).collect()
         }
         Some(wanted) => wanted.iter().map(|topic| view.one(topic)).collect(),
     };
     let shown = cluster.shown_brokers(&image);
-    let addresses = shown.filter_map(|other| cluster.address_of(other, asker.connection()));
+    let addresses = shown.filter_map(|other| cluster.address_of(other, requester.connection()));
     let brokers = addresses.map(|Address { id, host, port, rack, .. }| MetadataResponseBroker {
         node_id: id,
         host: Str::from(host),
@@ -240,7 +240,7 @@ fn build_response(
         cluster_id: Some(Str::from(image.cluster_id().to_string())),
         controller_id: cluster.controller_id(&image, listener),
         topics,
-        cluster_authorized_operations: asker.cluster_operations(asked.cluster_operations),
+        cluster_authorized_operations: requester.cluster_operations(query.cluster_operations),
         ..MetadataResponse::default()
     };
     MaybeLastResponse { body, last }
@@ -264,14 +264,14 @@ impl TopicDescriber<'_> {
             }
             (None, _) => ErrorCode::UnknownTopicOrPartition,
         };
-        let is_told = !by_id && error != ErrorCode::TopicAuthorizationFailed;
+        let is_reported = !by_id && error != ErrorCode::TopicAuthorizationFailed;
         MetadataResponseTopic {
             error_code: error.code(),
             // The name stays null for a lookup by id. Versions before 12 cannot carry a null name.
             name: if by_id { None } else { Some(wanted.name.clone().unwrap_or_default()) },
             topic_id: if by_id { wanted.topic_id } else { Uuid::ZERO },
             topic_authorized_operations: name
-                .filter(|_| is_told)
+                .filter(|_| is_reported)
                 .map_or(i32::MIN, |name| self.operations(name)),
             ..MetadataResponseTopic::default()
         }
@@ -279,9 +279,9 @@ impl TopicDescriber<'_> {
 
     /// Returns whether the client may describe a topic and, if it is missing, create it.
     fn may_see(&self, name: &str) -> bool {
-        self.asked.is_none_or(|asked| {
-            asked.asker.now().may(Operation::Describe, ResourceKind::Topic, name)
-                && !asked.creation.denied.contains(name)
+        self.query.is_none_or(|query| {
+            query.requester.now().may(Operation::Describe, ResourceKind::Topic, name)
+                && !query.creation.denied.contains(name)
         })
     }
 
@@ -302,8 +302,8 @@ impl TopicDescriber<'_> {
 
     /// Returns the client's authorized operations on a topic.
     fn operations(&self, name: &str) -> i32 {
-        self.asked.map_or(i32::MIN, |asked| {
-            asked.asker.now().operations(ResourceKind::Topic, name, asked.topic_operations)
+        self.query.map_or(i32::MIN, |query| {
+            query.requester.now().operations(ResourceKind::Topic, name, query.topic_operations)
         })
     }
 
@@ -314,10 +314,10 @@ impl TopicDescriber<'_> {
         };
         let (replica_nodes, isr_nodes) = (shown(&partition.replicas), shown(&partition.isr));
         let is_led = is_alive(self.image, partition.leader) && !self.gone.contains(&partition.leader);
-        let is_told = is_led && is_shown(self.image, partition.leader, self.listener);
-        let error = if is_led && !is_told && self.version >= LISTENER_NOT_FOUND_FROM {
+        let is_reported = is_led && is_shown(self.image, partition.leader, self.listener);
+        let error = if is_led && !is_reported && self.version >= LISTENER_NOT_FOUND_FROM {
             ErrorCode::ListenerNotFound
-        } else if !is_told {
+        } else if !is_reported {
             ErrorCode::LeaderNotAvailable
         } else if replica_nodes.len() < partition.replicas.len() || isr_nodes.len() < partition.isr.len() {
             ErrorCode::ReplicaNotAvailable
@@ -327,7 +327,7 @@ impl TopicDescriber<'_> {
         MetadataResponsePartition {
             error_code: error.code(),
             partition_index: index,
-            leader_id: if is_told { partition.leader } else { -1 },
+            leader_id: if is_reported { partition.leader } else { -1 },
             leader_epoch: partition.leader_epoch,
             replica_nodes,
             isr_nodes,
@@ -346,7 +346,7 @@ mod tests {
     }
 
     fn partition_without(image: &Image, gone: &[NodeId], version: i16) -> MetadataResponsePartition {
-        TopicDescriber { image, gone, version, listener: None, asked: None }
+        TopicDescriber { image, gone, version, listener: None, query: None }
             .found(image.topic("t").unwrap())
             .partitions
             .remove(0)

@@ -38,13 +38,13 @@ pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<AuditExtractor<Of
         return None;
     }
     let (group, topics) = (request.group_id.clone(), request.topics.clone());
-    Some(Box::new(move |answer| {
-        let parts = topics.iter().zip(&answer.topics).flat_map(|(topic, answered)| {
+    Some(Box::new(move |response| {
+        let parts = topics.iter().zip(&response.topics).flat_map(|(topic, result)| {
             let name =
                 if topic.name.is_empty() { topic.topic_id.to_string() } else { topic.name.to_string() };
-            topic.partitions.iter().zip(&answered.partitions).map(move |(wanted, answered)| {
+            topic.partitions.iter().zip(&result.partitions).map(move |(wanted, result)| {
                 let part = format!("{name}-{} to {}", wanted.partition_index, wanted.committed_offset);
-                (answered.error_code, part)
+                (result.error_code, part)
             })
         });
         let changes = by_error((Operation::Read, ResourceKind::Group, &group), parts);
@@ -59,19 +59,19 @@ pub(crate) fn handle(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
 ) -> Outcome {
-    let may_commit = call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id);
+    let may_commit = call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id);
     let refused = (!may_commit).then_some(ErrorCode::GroupAuthorizationFailed);
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut answered = Vec::with_capacity(request.topics.len());
+    let mut result = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let by_id = call.version >= BY_ID_FROM;
         let (for_coordinator, for_client) =
-            commits::sort(call.asker, replicas, requested_topic(topic), by_id, refused);
+            commits::sort(call.requester, replicas, requested_topic(topic), by_id, refused);
         topics.extend(for_coordinator);
-        answered.push(for_client);
+        result.push(for_client);
     }
     if topics.is_empty() {
-        return call.ready(&build_response(answered, Vec::new()));
+        return call.ready(&build_response(result, Vec::new()));
     }
     let group: Arc<str> = arc(&request.group_id);
     let request = coordinator::OffsetCommitRequest {
@@ -85,8 +85,8 @@ pub(crate) fn handle(
     };
     let requests = vec![(group, coordinator::Request::OffsetCommit(request))];
     forward(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::OffsetCommit(response)) => build_response(answered, response.topics),
-        _ => build_response(answered, Vec::new()),
+        Some(coordinator::Response::OffsetCommit(response)) => build_response(result, response.topics),
+        _ => build_response(result, Vec::new()),
     })
 }
 
@@ -101,10 +101,10 @@ fn requested_topic(topic: OffsetCommitRequestTopic) -> RequestedTopic {
 }
 
 fn build_response(
-    answered: Vec<PendingTopicResult>,
+    result: Vec<PendingTopicResult>,
     coordinators: Vec<coordinator::TopicErrors>,
 ) -> OffsetCommitResponse {
-    let topics = commits::merge_results(answered, coordinators, ErrorCode::UnknownServerError).map(|topic| {
+    let topics = commits::merge_results(result, coordinators, ErrorCode::UnknownServerError).map(|topic| {
         let partitions = topic.partitions.into_iter().map(|(partition_index, error)| {
             OffsetCommitResponsePartition { partition_index, error_code: error.code() }
         });

@@ -50,18 +50,18 @@ pub(crate) fn handle(
 ) -> Outcome {
     let version = call.version;
     let require_stable = request.require_stable;
-    let mut wanted_groups = if version >= GROUPS_FROM { request.groups } else { vec![single(request)] };
-    leave_out_repeats(&mut wanted_groups);
+    let mut requested_groups = if version >= GROUPS_FROM { request.groups } else { vec![single(request)] };
+    drop_excess_duplicates(&mut requested_groups);
     // Groups that are not fetched: the client is not authorized, or must not resume from a stale offset.
-    let refusal = |group: &Str| match call.asker.may(Operation::Describe, ResourceKind::Group, group) {
+    let refusal = |group: &Str| match call.requester.may(Operation::Describe, ResourceKind::Group, group) {
         false => Some(ErrorCode::GroupAuthorizationFailed),
         true => (require_stable && groups.may_be_elsewhere(group)).then_some(ErrorCode::NotCoordinator),
     };
-    let refused: BTreeMap<Str, ErrorCode> = wanted_groups
+    let refused: BTreeMap<Str, ErrorCode> = requested_groups
         .iter()
         .filter_map(|group| Some((group.group_id.clone(), refusal(&group.group_id)?)))
         .collect();
-    let seen = wanted_groups.iter().filter(|group| !refused.contains_key(&group.group_id));
+    let seen = requested_groups.iter().filter(|group| !refused.contains_key(&group.group_id));
     let requests = seen.map(|group| {
         let group_id: Arc<str> = arc(&group.group_id);
         let topics = group
@@ -72,21 +72,21 @@ pub(crate) fn handle(
         (group_id, coordinator::Request::OffsetFetch(request))
     });
     let requests = requests.collect();
-    let own = wanted_groups.iter().map(|group| group.group_id.clone());
+    let own = requested_groups.iter().map(|group| group.group_id.clone());
     let own: Vec<Str> = own
         .filter(|id| require_stable && !refused.contains_key(id) && groups.could_be_elsewhere(id))
         .collect();
-    let (replicas, asker) = (replicas.clone(), call.asker.later());
-    let refused_groups = if own.is_empty() { Vec::new() } else { wanted_groups.clone() };
-    let refused_by = (refused.clone(), replicas.clone(), call.asker.later());
+    let (replicas, requester) = (replicas.clone(), call.requester.later());
+    let refused_groups = if own.is_empty() { Vec::new() } else { requested_groups.clone() };
+    let refused_by = (refused.clone(), replicas.clone(), call.requester.later());
     let outcome = forward(call, groups, requests, move |responses| {
         let mut responses = responses.into_iter();
-        let answers = wanted_groups.into_iter().map(|group| {
+        let answers = requested_groups.into_iter().map(|group| {
             let response = match refused.get(&group.group_id) {
                 Some(error) => refuse(*error),
                 None => responses.next().unwrap_or_else(|| refuse(ErrorCode::CoordinatorNotAvailable)),
             };
-            build_response(asker.now(), &replicas, group, response, version)
+            build_response(requester.now(), &replicas, group, response, version)
         });
         whole(answers.collect(), version)
     });
@@ -94,21 +94,21 @@ pub(crate) fn handle(
         return outcome;
     }
     let (responder, groups) = (call.responder, groups.clone());
-    made_sure(outcome, async move {
+    with_leadership_check(outcome, async move {
         if groups.still_coordinates(&own).await {
             return None;
         }
-        let (refused, replicas, asker) = refused_by;
+        let (refused, replicas, requester) = refused_by;
         let answers = refused_groups.into_iter().map(|group| {
             let error = refused.get(&group.group_id).copied().unwrap_or(ErrorCode::NotCoordinator);
-            build_response(asker.now(), &replicas, group, refuse(error), version)
+            build_response(requester.now(), &replicas, group, refuse(error), version)
         });
         Some(responder.frame(&whole(answers.collect(), version)))
     })
 }
 
 /// Drops excess duplicates of partitions, and of groups whose offsets are all requested.
-fn leave_out_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
+fn drop_excess_duplicates(groups: &mut Vec<OffsetFetchRequestGroup>) {
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     groups.retain(|group| group.topics.is_some() || repeats.allow(met.insert(group.group_id.clone())));
     let mut met: BTreeMap<(Str, Str, TopicId), BTreeSet<i32>> = BTreeMap::new();
@@ -121,15 +121,18 @@ fn leave_out_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
 }
 
 /// Wraps an outcome so that `instead` can replace the response once it is built.
-fn made_sure(outcome: Outcome, instead: impl Future<Output = Option<Response>> + Send + 'static) -> Outcome {
-    let answer: Pin<Box<dyn Future<Output = Response> + Send>> = match outcome {
-        Outcome::Ready(answer) => Box::pin(std::future::ready(answer)),
-        Outcome::Pending(answer) => answer,
+fn with_leadership_check(
+    outcome: Outcome,
+    instead: impl Future<Output = Option<Response>> + Send + 'static,
+) -> Outcome {
+    let response: Pin<Box<dyn Future<Output = Response> + Send>> = match outcome {
+        Outcome::Ready(response) => Box::pin(std::future::ready(response)),
+        Outcome::Pending(response) => response,
         other => return other,
     };
     let work = tokio::spawn(async move {
-        let answer = answer.await;
-        instead.await.unwrap_or(answer)
+        let response = response.await;
+        instead.await.unwrap_or(response)
     });
     Outcome::Pending(Box::pin(async move {
         work.await.unwrap_or_else(|_| Response { close: true, ..Response::default() })
@@ -181,7 +184,7 @@ fn wanted(
 }
 
 fn build_response(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     replicas: &Replicas,
     group: OffsetFetchRequestGroup,
     response: coordinator::Response,
@@ -192,7 +195,7 @@ fn build_response(
         _ => (ErrorCode::UnknownServerError, Vec::new()),
     };
     let by_id = version >= BY_ID_FROM;
-    let may_see = |name: &str| asker.sees(Operation::Describe, ResourceKind::Topic, name);
+    let may_see = |name: &str| requester.sees(Operation::Describe, ResourceKind::Topic, name);
     let topics = match group.topics {
         None => {
             let seen = topics.into_iter().filter(|topic| may_see(&topic.topic));
@@ -200,11 +203,11 @@ fn build_response(
         }
         Some(_) if !error.is_ok() && version >= GROUP_ERROR_FROM => Vec::new(),
         Some(wanted) => {
-            let mut answered = topics.into_iter();
+            let mut result = topics.into_iter();
             wanted
                 .into_iter()
                 .map(|topic| {
-                    let found = answered.next();
+                    let found = result.next();
                     let name: &str = match &found {
                         Some(found) => &found.topic,
                         None => &topic.name,
@@ -213,7 +216,7 @@ fn build_response(
                         ErrorCode::None if by_id && name.is_empty() => {
                             named(topic, None, ErrorCode::UnknownTopicId)
                         }
-                        ErrorCode::None if !asker.may(Operation::Describe, ResourceKind::Topic, name) => {
+                        ErrorCode::None if !requester.may(Operation::Describe, ResourceKind::Topic, name) => {
                             named(topic, None, ErrorCode::TopicAuthorizationFailed)
                         }
                         error => named(topic, found, error),

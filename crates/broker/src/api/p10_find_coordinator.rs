@@ -59,16 +59,16 @@ pub(crate) fn handle(
         _ => true,
     };
     if is_there {
-        let answer = build_response(&places, call.asker, request, version, Ok(()));
-        return Outcome::Ready(call.responder.frame_of(&answer));
+        let response = build_response(&places, call.requester, request, version, Ok(()));
+        return Outcome::Ready(call.responder.frame_of(&response));
     }
-    let (asker, responder) = (call.asker.later(), call.responder);
+    let (requester, responder) = (call.requester.later(), call.responder);
     call.spawn_response(async move {
         let created = match request.key_type {
             GROUP => places.groups.create_topic().await,
             _ => places.transactions.create_topic().await,
         };
-        responder.frame_of(&build_response(&places, asker.now(), request, version, created))
+        responder.frame_of(&build_response(&places, requester.now(), request, version, created))
     })
 }
 
@@ -81,13 +81,13 @@ struct CoordinatorLookup {
 
 fn build_response(
     places: &CoordinatorLookup,
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     request: FindCoordinatorRequest,
     version: i16,
     created: Result<(), ErrorCode>,
 ) -> MaybeLastResponse<FindCoordinatorResponse> {
     let key_type = request.key_type;
-    let one = |key| find(places, asker, key, key_type, created);
+    let one = |key| find(places, requester, key, key_type, created);
     let is_missing = |found: &Coordinator| found.error_code == ErrorCode::CoordinatorNotAvailable.code();
     if version >= KEYS_FROM {
         let coordinators: Vec<Coordinator> = request.coordinator_keys.into_iter().map(one).collect();
@@ -112,12 +112,12 @@ fn build_response(
 
 fn find(
     places: &CoordinatorLookup,
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     key: Str,
     key_type: i8,
     created: Result<(), ErrorCode>,
 ) -> Coordinator {
-    let may = |kind| asker.may(Operation::Describe, kind, &key);
+    let may = |kind| requester.may(Operation::Describe, kind, &key);
     let found = match (key_type, created) {
         (GROUP, _) if !may(ResourceKind::Group) => {
             Err((ErrorCode::GroupAuthorizationFailed, "Not authorized to access group"))
@@ -132,7 +132,7 @@ fn find(
         (GROUP | TRANSACTION, Err(error)) => Err((error, "cannot create the coordinator's internal topic")),
         (GROUP, Ok(())) if places.groups.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
         (TRANSACTION, Ok(())) if places.transactions.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
-        (GROUP | TRANSACTION, Ok(())) => leader(places, asker, key_type, &key)
+        (GROUP | TRANSACTION, Ok(())) => leader(places, requester, key_type, &key)
             .ok_or((ErrorCode::CoordinatorNotAvailable, "the coordinator's partition has no leader")),
         _ => Err((ErrorCode::InvalidRequest, "share groups are not supported yet")),
     };
@@ -154,7 +154,7 @@ fn find(
 /// Returns the address of the leader of the key's partition.
 fn leader(
     places: &CoordinatorLookup,
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     key_type: i8,
     name: &str,
 ) -> Option<Address> {
@@ -164,5 +164,5 @@ fn leader(
     };
     let image = places.cluster.image();
     let leader = image.broker(image.partition(topic, partition)?.leader)?;
-    if leader.fenced { None } else { places.cluster.address_of(leader, asker.connection()) }
+    if leader.fenced { None } else { places.cluster.address_of(leader, requester.connection()) }
 }

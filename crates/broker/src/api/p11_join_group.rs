@@ -23,7 +23,7 @@ use crate::util::random;
 use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Groups>) -> Outcome {
-    if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return call.ready(&JoinGroupResponse { error_code, ..JoinGroupResponse::default() });
     }
@@ -35,7 +35,7 @@ pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Gr
         member_id: arc(&request.member_id),
         group_instance_id: request.group_instance_id.as_deref().map(arc),
         client_id: call.client_id.as_deref().map(arc).unwrap_or_default(),
-        client_host: client_host(call.asker.connection()),
+        client_host: client_host(call.requester.connection()),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         protocol_type: arc(&request.protocol_type),

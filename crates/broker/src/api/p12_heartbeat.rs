@@ -15,7 +15,7 @@ use crate::outcome::Outcome;
 use crate::util::text::arc;
 
 pub(crate) fn handle(call: &Call<'_>, request: HeartbeatRequest, groups: &Arc<Groups>) -> Outcome {
-    if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return call.ready(&HeartbeatResponse { error_code, ..HeartbeatResponse::default() });
     }

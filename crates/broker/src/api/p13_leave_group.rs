@@ -21,7 +21,7 @@ use crate::util::text::{arc, text};
 const MEMBERS_FROM: i16 = 3;
 
 pub(crate) fn handle(call: &Call<'_>, request: LeaveGroupRequest, groups: &Arc<Groups>) -> Outcome {
-    if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return call.ready(&LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() });
     }

@@ -17,7 +17,7 @@ use crate::outcome::Outcome;
 use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: SyncGroupRequest, groups: &Arc<Groups>) -> Outcome {
-    if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return call.ready(&SyncGroupResponse { error_code, ..SyncGroupResponse::default() });
     }

@@ -22,13 +22,13 @@ use crate::outcome::Outcome;
 use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &Arc<Groups>) -> Outcome {
-    let (asked, asker) = (request.include_authorized_operations, call.asker.later());
+    let (requested, requester) = (request.include_authorized_operations, call.requester.later());
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     let (allowed, denied): (Vec<Str>, Vec<Str>) = request
         .groups
         .into_iter()
         .filter(|group| repeats.allow(met.insert(group.clone())))
-        .partition(|group| call.asker.may(Operation::Describe, ResourceKind::Group, group));
+        .partition(|group| call.requester.may(Operation::Describe, ResourceKind::Group, group));
     let requests = allowed.iter().map(|group| {
         let group: Arc<str> = arc(group);
         let request =
@@ -41,7 +41,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &A
             _ => Vec::new(),
         });
         let groups = groups.map(|group| {
-            let operations = asker.now().operations(ResourceKind::Group, &group.group_id, asked);
+            let operations = requester.now().operations(ResourceKind::Group, &group.group_id, requested);
             build_response(group, operations)
         });
         DescribeGroupsResponse {

@@ -34,7 +34,7 @@ fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
 }
 
 pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<Groups>) -> Outcome {
-    let asker = call.asker.later();
+    let requester = call.requester.later();
     let request = coordinator::Request::ListGroups(coordinator::ListGroupsRequest {
         states_filter: reduced(
             &request.states_filter,
@@ -42,13 +42,13 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
         ),
         types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
     });
-    group_requests::respond(call, groups.ask_all(&request), move |responses| {
+    group_requests::respond(call, groups.submit_to_all(&request), move |responses| {
         let mut answer = build_response(responses);
-        let asker = asker.now();
-        if !asker.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
+        let requester = requester.now();
+        if !requester.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
             answer
                 .groups
-                .retain(|group| asker.sees(Operation::Describe, ResourceKind::Group, &group.group_id));
+                .retain(|group| requester.sees(Operation::Describe, ResourceKind::Group, &group.group_id));
         }
         answer
     })

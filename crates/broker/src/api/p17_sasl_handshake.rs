@@ -17,11 +17,11 @@ use crate::outcome::Outcome;
 
 pub(crate) fn handle(call: &Call<'_>, request: SaslHandshakeRequest, access: &Arc<Access>) -> Outcome {
     let sign_in = access.sign_in();
-    let connection = call.asker.connection();
+    let connection = call.requester.connection();
     let begun = sign_in.begin(connection, &request.mechanism, call.version == 0);
     let error = begun.err().unwrap_or(ErrorCode::None);
     let mechanisms = sign_in.mechanisms(connection).iter();
     let mechanisms = mechanisms.map(|mechanism| Str::from_static(mechanism.name())).collect();
-    let answer = SaslHandshakeResponse { error_code: error.code(), mechanisms };
-    if error == ErrorCode::UnsupportedSaslMechanism { call.last(&answer) } else { call.ready(&answer) }
+    let response = SaslHandshakeResponse { error_code: error.code(), mechanisms };
+    if error == ErrorCode::UnsupportedSaslMechanism { call.last(&response) } else { call.ready(&response) }
 }

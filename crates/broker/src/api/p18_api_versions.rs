@@ -40,11 +40,11 @@ pub(crate) fn handle(
     if let Some(named) = &request.cluster_id
         && (**named != *image.cluster_id().to_string() || request.node_id != node.id)
     {
-        tracing::debug!(client = %call.asker.connection().peer, expected_node = request.node_id, expected_cluster = %named, node = node.id, cluster = %image.cluster_id(), "client expects a different node or cluster; requesting rebootstrap");
+        tracing::debug!(client = %call.requester.connection().peer, expected_node = request.node_id, expected_cluster = %named, node = node.id, cluster = %image.cluster_id(), "client expects a different node or cluster; requesting rebootstrap");
         return call.ready(&refused(ErrorCode::RebootstrapRequired));
     }
     if call.version >= 3 {
-        call.asker.connection().set_software(ClientSoftware {
+        call.requester.connection().set_software(ClientSoftware {
             name: request.client_software_name.to_string(),
             version: request.client_software_version.to_string(),
         });

@@ -25,7 +25,7 @@ use chronik_protocol::messages::create_topics::{
     CreateTopicsRequest, CreateTopicsResponse,
 };
 
-use super::alter_settings::setting_in_words;
+use super::alter_settings::format_setting;
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
@@ -34,7 +34,7 @@ use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 use crate::replicas::Replicas;
 use crate::settings::Dynamic;
 use crate::topic_names::{is_internal, is_reserved};
@@ -47,11 +47,12 @@ const TOPICS_MAX: usize = 10_000;
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<AuditExtractor<CreateTopicsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |response| {
         let wanted: BTreeMap<&str, &CreatableTopic> =
             topics.iter().map(|topic| (&*topic.name, topic)).collect();
-        let changes = answer.topics.iter().map(|made| {
-            let what = wanted.get(&*made.name).map(|topic| in_words(topic, made)).unwrap_or_default();
+        let changes = response.topics.iter().map(|made| {
+            let what =
+                wanted.get(&*made.name).map(|topic| describe_for_audit(topic, made)).unwrap_or_default();
             AuditEntry::new(Operation::Create, ResourceKind::Topic, &made.name, made.error_code, what)
         });
         unless_checked_only(is_checked_only, changes.collect())
@@ -59,19 +60,19 @@ pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<AuditExtractor<Cr
 }
 
 /// Describes the partition count, replication factor and configs: as in the response if it has them, else as requested.
-fn in_words(topic: &CreatableTopic, made: &CreatableTopicResult) -> String {
+fn describe_for_audit(topic: &CreatableTopic, made: &CreatableTopicResult) -> String {
     let mut parts = Vec::new();
-    for (asked, done, what) in [
+    for (requested, done, what) in [
         (topic.num_partitions, made.num_partitions, "partitions"),
         (topic.replication_factor.into(), made.replication_factor.into(), "replicas"),
     ] {
-        let number = if done > 0 { done } else { asked };
+        let number = if done > 0 { done } else { requested };
         if number > 0 {
             parts.push(format!("{what}={number}"));
         }
     }
     let settings = topic.configs.iter();
-    parts.extend(settings.map(|config| setting_in_words(&config.name, "=", config.value.as_deref())));
+    parts.extend(settings.map(|config| format_setting(&config.name, "=", config.value.as_deref())));
     parts.join(", ")
 }
 
@@ -83,7 +84,7 @@ pub(crate) fn handle(
     quotas: &QuotaManager,
 ) -> Outcome {
     let (administration, replicas) = (administration.clone(), replicas.clone());
-    let asker = call.asker.later();
+    let requester = call.requester.later();
     let planned = plan_all(call, &administration, quotas, &request);
     let timeout_ms = request.timeout_ms;
     if request.validate_only || planned.iter().all(|(_, plan)| plan.is_err()) {
@@ -95,13 +96,13 @@ pub(crate) fn handle(
                 image.check(&plan.command(&name, id, administration.wall_ms()))?;
                 Ok(plan)
             });
-            build_response(call.asker, &administration, name, checked, id)
+            build_response(call.requester, &administration, name, checked, id)
         });
         let topics = topics.collect();
         return call.ready(&CreateTopicsResponse { topics, ..CreateTopicsResponse::default() });
     }
     call.spawn(async move {
-        let topics = create(&asker, &administration, &replicas, planned, timeout_ms).await;
+        let topics = create(&requester, &administration, &replicas, planned, timeout_ms).await;
         CreateTopicsResponse { topics, ..CreateTopicsResponse::default() }
     })
 }
@@ -121,7 +122,7 @@ impl TopicPlan {
     }
 }
 
-type PlannedTopics = Vec<(Str, Result<TopicPlan, ApiError>)>;
+type PlannedTopics = Vec<(Str, Result<TopicPlan, RequestError>)>;
 
 fn plan_all(
     call: &Call<'_>,
@@ -131,18 +132,19 @@ fn plan_all(
 ) -> PlannedTopics {
     if request.topics.len() > TOPICS_MAX {
         let message = format!("A request can create at most {TOPICS_MAX} topics: split it into several.");
-        let refusal = ApiError::new(ErrorCode::PolicyViolation, message);
+        let refusal = RequestError::new(ErrorCode::PolicyViolation, message);
         return request.topics.iter().map(|topic| (topic.name.clone(), Err(refusal.clone()))).collect();
     }
-    let asker = call.asker;
+    let requester = call.requester;
     let image = administration.image();
     let dynamic = administration.settings();
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(&topic.name).or_default() += 1;
     }
-    let may_create_all = asker.sees(Operation::Create, ResourceKind::Cluster, CLUSTER_NAME);
-    let may_create = |name: &str| may_create_all || asker.may(Operation::Create, ResourceKind::Topic, name);
+    let may_create_all = requester.sees(Operation::Create, ResourceKind::Cluster, CLUSTER_NAME);
+    let may_create =
+        |name: &str| may_create_all || requester.may(Operation::Create, ResourceKind::Topic, name);
     let mut promised = 0;
     let mut planned = PlannedTopics::new();
     for topic in &request.topics {
@@ -150,7 +152,7 @@ fn plan_all(
             None => continue,
             Some(1) if !may_create(&topic.name) => {
                 let message = "Authorization failed.";
-                Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
+                Err(RequestError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(&image, &dynamic, topic, promised).and_then(|plan| {
                 quotas.change_partitions(call, plan.assignments.len())?;
@@ -158,7 +160,7 @@ fn plan_all(
             }),
             Some(_) => {
                 times.remove(&*topic.name);
-                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(RequestError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
         promised += plan.as_ref().map_or(0, |plan| plan.assignments.len());
@@ -172,13 +174,13 @@ fn plan(
     dynamic: &Dynamic,
     topic: &CreatableTopic,
     promised: usize,
-) -> Result<TopicPlan, ApiError> {
+) -> Result<TopicPlan, RequestError> {
     if is_reserved(&topic.name) {
         let message = format!("Creation of internal topic {} is prohibited.", topic.name);
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     if let Some(problem) = topic_name_problem(&topic.name) {
-        return Err(ApiError::new(ErrorCode::InvalidTopicException, problem));
+        return Err(RequestError::new(ErrorCode::InvalidTopicException, problem));
     }
     image.check_name(&topic.name)?;
     let (configs, written) = settings(dynamic, topic)?;
@@ -187,7 +189,7 @@ fn plan(
             -1 => dynamic.settings.default_replication_factor(image.brokers().count()),
             replicas => positive(replicas.into()).ok_or_else(|| {
                 let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-                ApiError::new(ErrorCode::InvalidReplicationFactor, message)
+                RequestError::new(ErrorCode::InvalidReplicationFactor, message)
             })?,
         };
         let count = match topic.num_partitions {
@@ -196,7 +198,7 @@ fn plan(
         };
         let count = positive(count.into()).ok_or_else(|| {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            ApiError::new(ErrorCode::InvalidPartitions, message)
+            RequestError::new(ErrorCode::InvalidPartitions, message)
         })?;
         check_room(image, promised, count, dynamic.config.max_partitions_per_node)?;
         automatic_uncordoned(image, 0, count, replicas)?
@@ -211,12 +213,15 @@ fn plan(
 }
 
 /// Returns the topic's configs in stored form, and as the client wrote them.
-fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTreeMap<Str, Str>), ApiError> {
+fn settings(
+    dynamic: &Dynamic,
+    topic: &CreatableTopic,
+) -> Result<(Configs, BTreeMap<Str, Str>), RequestError> {
     let missing = topic.configs.iter().filter(|config| config.value.is_none());
     let missing: Vec<&str> = missing.map(|config| &*config.name).collect();
     if !missing.is_empty() {
         let message = format!("Null value not supported for topic configs: {}", missing.join(","));
-        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+        return Err(RequestError::new(ErrorCode::InvalidConfig, message));
     }
     let configs = topic.configs.iter();
     let written: BTreeMap<Str, Str> =
@@ -228,7 +233,7 @@ fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTree
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
     }
     validate_topic(&configs, &dynamic.settings)
-        .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
+        .map_err(|error| RequestError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     Ok((configs, written))
 }
 
@@ -237,10 +242,10 @@ fn positive(number: i64) -> Option<usize> {
 }
 
 /// Returns the manual assignment, ordered by partition.
-fn manual(topic: &CreatableTopic) -> Result<Assignments, ApiError> {
+fn manual(topic: &CreatableTopic) -> Result<Assignments, RequestError> {
     let refuse = |what: &str| {
         let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
-        Err(ApiError::new(ErrorCode::InvalidRequest, message))
+        Err(RequestError::new(ErrorCode::InvalidRequest, message))
     };
     if topic.replication_factor != -1 {
         return refuse("replication factor");
@@ -253,18 +258,18 @@ fn manual(topic: &CreatableTopic) -> Result<Assignments, ApiError> {
         if by_index.insert(*partition_index, broker_ids).is_some() {
             let message =
                 format!("Found multiple manual partition assignments for partition {partition_index}");
-            return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+            return Err(RequestError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
     }
     if !by_index.keys().copied().eq(0..i32::try_from(by_index.len()).unwrap_or(0)) {
         let message = "partitions should be a consecutive 0-based integer sequence";
-        return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+        return Err(RequestError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
     Ok(by_index.into_values().cloned().collect())
 }
 
 async fn create(
-    asker: &OwnedRequestContext,
+    requester: &OwnedRequestContext,
     administration: &Administration,
     replicas: &Replicas,
     planned: PlannedTopics,
@@ -282,22 +287,22 @@ async fn create(
     }
     let mut done = ids.into_iter().zip(administration.commit_within(commands, timeout_ms).await);
     let outcomes = planned.into_iter().map(|(name, plan)| match plan {
-        Err(refusal) => build_response(asker.now(), administration, name, Err(refusal), Uuid::ZERO),
+        Err(refusal) => build_response(requester.now(), administration, name, Err(refusal), Uuid::ZERO),
         Ok(plan) => match done.next() {
             Some((id, Ok(_))) if replicas.topics.by_id(id).is_some() => {
-                build_response(asker.now(), administration, name, Ok(plan), id)
+                build_response(requester.now(), administration, name, Ok(plan), id)
             }
             Some((_, Err(error))) => {
-                build_response(asker.now(), administration, name, Err(error.into()), Uuid::ZERO)
+                build_response(requester.now(), administration, name, Err(error.into()), Uuid::ZERO)
             }
             _ => {
                 let message =
                     "the topic exists, but this node cannot open its partitions: see the node's log";
                 build_response(
-                    asker.now(),
+                    requester.now(),
                     administration,
                     name,
-                    Err(ApiError::new(ErrorCode::KafkaStorageError, message)),
+                    Err(RequestError::new(ErrorCode::KafkaStorageError, message)),
                     Uuid::ZERO,
                 )
             }
@@ -307,10 +312,10 @@ async fn create(
 }
 
 fn build_response(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     administration: &Administration,
     name: Str,
-    plan: Result<TopicPlan, ApiError>,
+    plan: Result<TopicPlan, RequestError>,
     topic_id: Uuid,
 ) -> CreatableTopicResult {
     let plan = match plan {
@@ -324,7 +329,7 @@ fn build_response(
             };
         }
     };
-    if !asker.sees(Operation::DescribeConfigs, ResourceKind::Topic, &name) {
+    if !requester.sees(Operation::DescribeConfigs, ResourceKind::Topic, &name) {
         return CreatableTopicResult {
             name,
             topic_id,

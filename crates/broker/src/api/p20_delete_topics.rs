@@ -30,18 +30,18 @@ use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<AuditExtractor<DeleteTopicsResponse>> {
-    Some(Box::new(|answer| {
+    Some(Box::new(|response| {
         let change = |deleted: &DeletableTopicResult| {
             let name =
                 deleted.name.as_ref().map_or_else(|| deleted.topic_id.to_string(), ToString::to_string);
             AuditEntry::new(Operation::Delete, ResourceKind::Topic, &name, deleted.error_code, "")
         };
-        answer.responses.iter().map(change).collect()
+        response.responses.iter().map(change).collect()
     }))
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn handle(
 struct TopicDeletion {
     name: Option<Str>,
     topic_id: TopicId,
-    outcome: Result<TopicId, ApiError>,
+    outcome: Result<TopicId, RequestError>,
 }
 
 fn find_all(
@@ -101,14 +101,14 @@ fn find_all(
     let refuse = |wanted: &DeleteTopicState, code: ErrorCode, message: &str| TopicDeletion {
         name: wanted.name.clone(),
         topic_id: wanted.topic_id,
-        outcome: Err(ApiError::new(code, message)),
+        outcome: Err(RequestError::new(code, message)),
     };
     if !enabled {
         let message = "Topic deletion is disabled (delete.topic.enable).";
         let all = wanted.iter().map(|wanted| refuse(wanted, ErrorCode::TopicDeletionDisabled, message));
         return all.collect();
     }
-    let asker = call.asker;
+    let requester = call.requester;
     let mut times: BTreeMap<(Option<&str>, TopicId), usize> = BTreeMap::new();
     for topic in wanted {
         *times.entry((topic.name.as_deref(), topic.topic_id)).or_default() += 1;
@@ -119,22 +119,22 @@ fn find_all(
         .filter_map(|(name, _)| Some(image.topic((*name)?)?.id))
         .filter(|id| times.contains_key(&(None::<&str>, *id)))
         .collect();
-    let may_delete_all = asker.sees(Operation::Delete, ResourceKind::Cluster, CLUSTER_NAME);
+    let may_delete_all = requester.sees(Operation::Delete, ResourceKind::Cluster, CLUSTER_NAME);
     let find = |wanted: &DeleteTopicState| {
         let topic = find(image, wanted);
         let name = topic.as_ref().ok().map(|topic| &*topic.name).or(wanted.name.as_deref());
         if let Some(name) = name
             && !may_delete_all
-            && let is_seen = asker.sees(Operation::Describe, ResourceKind::Topic, name)
+            && let is_seen = requester.sees(Operation::Describe, ResourceKind::Topic, name)
             // A client that may describe a topic may learn that it does not exist.
             && !(is_seen && topic.is_err())
-            && !(is_seen && asker.may(Operation::Delete, ResourceKind::Topic, name))
+            && !(is_seen && requester.may(Operation::Delete, ResourceKind::Topic, name))
         {
             return Some(TopicDeletion {
                 // A name that was not in the request is revealed only to clients that may describe the topic.
                 name: wanted.name.clone().or_else(|| is_seen.then(|| Str::from(name))),
                 topic_id: wanted.topic_id,
-                outcome: Err(ApiError::new(
+                outcome: Err(RequestError::new(
                     ErrorCode::TopicAuthorizationFailed,
                     "Topic authorization failed.",
                 )),
@@ -144,13 +144,13 @@ fn find_all(
             Err(refusal) => Err(refusal.clone()),
             Ok(topic) if is_internal(&topic.name) => {
                 let message = format!("{} is an internal topic and cannot be deleted.", topic.name);
-                Err(ApiError::new(ErrorCode::InvalidRequest, message))
+                Err(RequestError::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) if named_both_ways.contains(&topic.id) => {
                 // The entry with the topic's name carries the error.
                 wanted.name.as_ref()?;
                 let message = "The provided topic name maps to an ID that was already supplied.";
-                Err(ApiError::new(ErrorCode::InvalidRequest, message))
+                Err(RequestError::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) => quotas.change_partitions(call, topic.partitions.len()).map(|()| topic.id),
         };
@@ -178,11 +178,11 @@ fn find_all(
 }
 
 /// Looks up a topic by name or id.
-fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, ApiError> {
+fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, RequestError> {
     let found = match &wanted.name {
-        Some(name) => image.topic(name).ok_or_else(ApiError::unknown_topic),
+        Some(name) => image.topic(name).ok_or_else(RequestError::unknown_topic),
         None => image.topic_by_id(&wanted.topic_id).ok_or_else(|| {
-            ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
+            RequestError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
         }),
     };
     found.map(|topic| &**topic)

@@ -45,12 +45,12 @@ const REPARTITION: &str = "-repartition";
 /// Returns the audit entries. Only the first few purges by Kafka Streams are audited.
 pub(crate) fn changes(request: &DeleteRecordsRequest) -> Option<AuditExtractor<DeleteRecordsResponse>> {
     let topics = each_once(request.topics.clone());
-    Some(Box::new(move |answer| {
-        let changes = topics.iter().zip(&answer.topics).flat_map(|(topic, answered)| {
-            let parts = topic.partitions.iter().zip(&answered.partitions).map(|(wanted, answered)| {
-                let before = if answered.error_code == 0 { answered.low_watermark } else { wanted.offset };
+    Some(Box::new(move |response| {
+        let changes = topics.iter().zip(&response.topics).flat_map(|(topic, result)| {
+            let parts = topic.partitions.iter().zip(&result.partitions).map(|(wanted, result)| {
+                let before = if result.error_code == 0 { result.low_watermark } else { wanted.offset };
                 let part = format!("records of partition {} before {before}", wanted.partition_index);
-                (answered.error_code, part)
+                (result.error_code, part)
             });
             let changes = by_error((Operation::Delete, ResourceKind::Topic, &topic.name), parts);
             let is_routine = topic.name.ends_with(REPARTITION);
@@ -67,7 +67,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     request.topics = each_once(request.topics);
     let names = request.topics.iter().map(|topic| &topic.name);
-    let denied = names.filter(|name| !call.asker.may(Operation::Delete, ResourceKind::Topic, name));
+    let denied = names.filter(|name| !call.requester.may(Operation::Delete, ResourceKind::Topic, name));
     let denied: BTreeSet<Str> = denied.cloned().collect();
     let waiting = unflushed(replicas, &request);
     if waiting.is_empty() {

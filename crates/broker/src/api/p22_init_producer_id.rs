@@ -33,7 +33,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     let version = call.version;
     if let Some(id) = &request.transactional_id {
-        if let Err(error) = may_write(call.asker, id) {
+        if let Err(error) = may_write(call.requester, id) {
             return call.ready(&refused(error, version));
         }
         // The id and the epoch must both be set, or neither.
@@ -60,8 +60,8 @@ pub(crate) fn handle(
         );
     }
     // The order matters: only the second check audits a denial.
-    if !call.asker.may_with_any(Operation::Write, ResourceKind::Topic)
-        && !call.asker.may_with_cluster(Operation::IdempotentWrite)
+    if !call.requester.may_with_any(Operation::Write, ResourceKind::Topic)
+        && !call.requester.may_with_cluster(Operation::IdempotentWrite)
     {
         return call.ready(&refused(ErrorCode::ClusterAuthorizationFailed, version));
     }

@@ -33,14 +33,14 @@ pub(crate) fn handle(
 ) -> Outcome {
     let not_reached = not_reached(&request, replicas);
     if not_reached.is_empty() {
-        return call.ready(&build_response(call.asker, request, replicas, &BTreeSet::new()));
+        return call.ready(&build_response(call.requester, request, replicas, &BTreeSet::new()));
     }
-    let (asker, replicas, cluster) = (call.asker.later(), replicas.clone(), cluster.clone());
+    let (requester, replicas, cluster) = (call.requester.later(), replicas.clone(), cluster.clone());
     call.spawn(async move {
         let led = cluster.still_led(&not_reached).await;
         let replaced = not_reached.iter().filter(|about| !led.contains(about)).map(|(key, _)| *key);
         let replaced: BTreeSet<PartitionKey> = replaced.collect();
-        build_response(asker.now(), request, &replicas, &replaced)
+        build_response(requester.now(), request, &replicas, &replaced)
     })
 }
 
@@ -58,15 +58,15 @@ fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Ve
 }
 
 fn build_response(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     request: OffsetForLeaderEpochRequest,
     replicas: &Replicas,
     replaced: &BTreeSet<PartitionKey>,
 ) -> OffsetForLeaderEpochResponse {
-    let sees_all = asker.sees(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER_NAME);
+    let sees_all = requester.sees(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER_NAME);
     let topics = request.topics.into_iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.topic);
-        let may_see = sees_all || asker.may(Operation::Describe, ResourceKind::Topic, &topic.topic);
+        let may_see = sees_all || requester.may(Operation::Describe, ResourceKind::Topic, &topic.topic);
         let partitions = topic.partitions.iter().map(|wanted| {
             let partition = found
                 .as_ref()

@@ -40,17 +40,17 @@ pub(crate) fn handle(
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     if call.version >= FOR_BROKERS_FROM {
-        if !call.asker.may_with_cluster(Operation::ClusterAction) {
+        if !call.requester.may_with_cluster(Operation::ClusterAction) {
             let error_code = ErrorCode::ClusterAuthorizationFailed.code();
             return call
                 .ready(&AddPartitionsToTxnResponse { error_code, ..AddPartitionsToTxnResponse::default() });
         }
-        let asked = request.transactions;
-        if let Some(refused) = refuse_unknown(transactions, &asked) {
+        let requested = request.transactions;
+        if let Some(refused) = refuse_unknown(transactions, &requested) {
             return call.ready(&refused);
         }
-        let answers = transactions.submit(asked.iter().map(to_coordinator).collect());
-        return respond(call, answers, move |responses| results(&asked, responses));
+        let answers = transactions.submit(requested.iter().map(to_coordinator).collect());
+        return respond(call, answers, move |responses| results(&requested, responses));
     }
     let (id, version) = (request.v3_and_below_transactional_id, call.version);
     let topics = request.v3_and_below_topics;
@@ -62,11 +62,11 @@ pub(crate) fn handle(
             ..AddPartitionsToTxnResponse::default()
         }
     };
-    if let Err(error) = may_write(call.asker, &id) {
+    if let Err(error) = may_write(call.requester, &id) {
         return call.ready(&all(&topics, &|_, _| error));
     }
     let wrong = |name: &str, index: i32| {
-        if is_internal(name) || !call.asker.may(Operation::Write, ResourceKind::Topic, name) {
+        if is_internal(name) || !call.requester.may(Operation::Write, ResourceKind::Topic, name) {
             return ErrorCode::TopicAuthorizationFailed;
         }
         let is_there = replicas.topics.by_name(name).is_some_and(|topic| topic.has_partition(index));
@@ -92,7 +92,7 @@ pub(crate) fn handle(
 }
 
 /// Handles a verification call from another node, before a transaction's first write to one of its partitions.
-pub(crate) fn answer_node(
+pub(crate) fn handle_peer_call(
     transactions: &Arc<Transactions>,
     payload: Bytes,
 ) -> BoxFuture<Result<Bytes, String>> {
@@ -118,12 +118,12 @@ pub(crate) fn answer_node(
 /// marker.
 fn refuse_unknown(
     transactions: &Transactions,
-    asked: &[AddPartitionsToTxnTransaction],
+    requested: &[AddPartitionsToTxnTransaction],
 ) -> Option<AddPartitionsToTxnResponse> {
     let image = transactions.metadata.image();
     let is_known =
         |partition: &TopicPartition| image.partition(&partition.topic, partition.partition).is_some();
-    let mut joining = asked.iter().filter(|transaction| !transaction.verify_only);
+    let mut joining = requested.iter().filter(|transaction| !transaction.verify_only);
     if joining.all(|transaction| partitions(&transaction.topics).iter().all(is_known)) {
         return None;
     }
@@ -134,11 +134,11 @@ fn refuse_unknown(
         };
         (partition, error)
     };
-    let refusals = asked.iter().map(|transaction| {
+    let refusals = requested.iter().map(|transaction| {
         let partitions = partitions(&transaction.topics).into_iter();
         TransactionResponse::Verify(Ok(partitions.map(refuse).collect()))
     });
-    Some(results(asked, refusals.collect()))
+    Some(results(requested, refusals.collect()))
 }
 
 /// Deduplicates partitions, as Kafka does when it rejects some of them.
@@ -182,10 +182,10 @@ fn to_coordinator(transaction: &AddPartitionsToTxnTransaction) -> (Arc<str>, Tra
 
 /// Returns the coordinators' results for each transaction, in request order.
 fn results(
-    asked: &[AddPartitionsToTxnTransaction],
+    requested: &[AddPartitionsToTxnTransaction],
     responses: Vec<TransactionResponse>,
 ) -> AddPartitionsToTxnResponse {
-    let results = asked.iter().zip(responses).map(|(transaction, response)| {
+    let results = requested.iter().zip(responses).map(|(transaction, response)| {
         let error = response.error().unwrap_or(ErrorCode::None);
         let each: BTreeMap<(Arc<str>, i32), ErrorCode> = match response {
             TransactionResponse::Verify(Ok(verified)) => {

@@ -29,10 +29,10 @@ pub(crate) fn handle(
         error_code: code_in(ApiKey::AddOffsetsToTxn, version, error.code()),
         ..AddOffsetsToTxnResponse::default()
     };
-    if let Err(error) = may_write(call.asker, &request.transactional_id) {
+    if let Err(error) = may_write(call.requester, &request.transactional_id) {
         return call.ready(&build_response(error));
     }
-    if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {
         return call.ready(&build_response(ErrorCode::GroupAuthorizationFailed));
     }
     let join = AddPartitionsRequest {
@@ -61,7 +61,7 @@ async fn join_offsets(
     let Some(partition) = partition else { return ErrorCode::CoordinatorNotAvailable };
     join.partitions = vec![TopicPartition::new(OFFSETS_TOPIC, partition)];
     let id = join.transactional_id.clone();
-    match transactions.ask_one(id, TransactionRequest::AddPartitions(join)).await {
+    match transactions.submit_one(id, TransactionRequest::AddPartitions(join)).await {
         Some(response) => response.error().unwrap_or(ErrorCode::None),
         None => ErrorCode::CoordinatorNotAvailable,
     }

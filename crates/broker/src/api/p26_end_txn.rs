@@ -27,7 +27,7 @@ pub(crate) fn handle(call: &Call<'_>, request: EndTxnRequest, transactions: &Arc
         error_code: code_in(ApiKey::EndTxn, version, error.code()),
         ..EndTxnResponse::default()
     };
-    if let Err(error) = may_write(call.asker, &request.transactional_id) {
+    if let Err(error) = may_write(call.requester, &request.transactional_id) {
         return call.ready(&refused(error));
     }
     let end = TransactionRequest::End(EndRequest {

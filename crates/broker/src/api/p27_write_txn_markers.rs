@@ -31,8 +31,8 @@ pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<AuditExtractor
         .iter()
         .map(|marker| if marker.transaction_result { "committed" } else { "aborted" })
         .collect();
-    Some(Box::new(move |answer| {
-        let topics = answer.markers.iter().zip(&ends).flat_map(|(marker, end)| {
+    Some(Box::new(move |response| {
+        let topics = response.markers.iter().zip(&ends).flat_map(|(marker, end)| {
             marker.topics.iter().map(move |topic| (marker.producer_id, *end, topic))
         });
         let changes = topics.flat_map(|(producer_id, end, topic)| {
@@ -52,7 +52,7 @@ pub(crate) fn handle(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
 ) -> Outcome {
-    let may = |operation| call.asker.may_with_cluster(operation);
+    let may = |operation| call.requester.may_with_cluster(operation);
     if !may(Operation::Alter) && !may(Operation::ClusterAction) {
         let refuse = |marker: &WritableTxnMarker| result(marker, |_| ErrorCode::ClusterAuthorizationFailed);
         return call
@@ -63,7 +63,7 @@ pub(crate) fn handle(
 }
 
 /// Handles a call from a transaction coordinator on another node.
-pub(crate) fn answer_node(
+pub(crate) fn handle_peer_call(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
     payload: Bytes,

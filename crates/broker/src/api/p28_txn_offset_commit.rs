@@ -42,24 +42,24 @@ pub(crate) fn handle(
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let version = call.version;
-    let refused = match may_write(call.asker, &request.transactional_id) {
+    let refused = match may_write(call.requester, &request.transactional_id) {
         Err(error) => Some(error),
-        Ok(()) if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) => {
+        Ok(()) if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) => {
             Some(ErrorCode::GroupAuthorizationFailed)
         }
         Ok(()) => None,
     };
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut answered = Vec::with_capacity(request.topics.len());
+    let mut result = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let by_id = version >= BY_ID_FROM;
         let (for_coordinator, for_client) =
-            commits::sort(call.asker, replicas, requested_topic(topic), by_id, refused);
+            commits::sort(call.requester, replicas, requested_topic(topic), by_id, refused);
         topics.extend(for_coordinator);
-        answered.push(for_client);
+        result.push(for_client);
     }
     if topics.is_empty() {
-        return call.ready(&build_response(answered, Ok(Vec::new()), version));
+        return call.ready(&build_response(result, Ok(Vec::new()), version));
     }
     let commit = coordinator::OffsetCommitRequest {
         api_version: 0,
@@ -78,7 +78,7 @@ pub(crate) fn handle(
     let (groups, transactions) = (groups.clone(), transactions.clone());
     call.spawn(async move {
         let committed = commit_offsets(&groups, &transactions, commit, join, version >= JOINS_FROM).await;
-        build_response(answered, committed, version)
+        build_response(result, committed, version)
     })
 }
 
@@ -116,7 +116,7 @@ async fn commit_offsets(
     };
     let request =
         coordinator::Request::TxnOffsetCommit(coordinator::TxnOffsetCommitRequest { commit, transaction });
-    match groups.ask_one(group, request).await {
+    match groups.submit_one(group, request).await {
         Some(coordinator::Response::OffsetCommit(response)) => Ok(response.topics),
         _ => Err(ErrorCode::CoordinatorNotAvailable),
     }
@@ -133,7 +133,7 @@ fn requested_topic(topic: TxnOffsetCommitRequestTopic) -> RequestedTopic {
 }
 
 fn build_response(
-    answered: Vec<PendingTopicResult>,
+    result: Vec<PendingTopicResult>,
     committed: Result<Vec<coordinator::TopicErrors>, ErrorCode>,
     version: i16,
 ) -> TxnOffsetCommitResponse {
@@ -141,7 +141,7 @@ fn build_response(
         Ok(coordinators) => (coordinators, ErrorCode::UnknownServerError),
         Err(error) => (Vec::new(), error),
     };
-    let topics = commits::merge_results(answered, coordinators, failed).map(|topic| {
+    let topics = commits::merge_results(result, coordinators, failed).map(|topic| {
         let partitions = topic.partitions.into_iter().map(|(partition_index, error)| {
             let error_code = code_in(ApiKey::TxnOffsetCommit, version, error.code());
             TxnOffsetCommitResponsePartition { partition_index, error_code }

@@ -15,7 +15,7 @@ use super::acls::WireFilter;
 use crate::administration::Administration;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeAclsRequest, error: ErrorCode) -> DescribeAclsResponse {
@@ -27,9 +27,11 @@ pub(crate) fn handle(
     request: DescribeAclsRequest,
     administration: &Arc<Administration>,
 ) -> Outcome {
-    let found = match call.asker.has_acls() {
+    let found = match call.requester.has_acls() {
         true => find(administration, &request),
-        false => Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")),
+        false => {
+            Err(RequestError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker"))
+        }
     };
     call.ready(&match found {
         Ok(resources) => DescribeAclsResponse { resources, ..DescribeAclsResponse::default() },
@@ -44,7 +46,7 @@ pub(crate) fn handle(
 fn find(
     administration: &Administration,
     request: &DescribeAclsRequest,
-) -> Result<Vec<DescribeAclsResource>, ApiError> {
+) -> Result<Vec<DescribeAclsResource>, RequestError> {
     let filter = WireFilter {
         kind: request.resource_type_filter,
         name: request.resource_name_filter.as_ref(),

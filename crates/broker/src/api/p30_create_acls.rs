@@ -19,20 +19,20 @@ use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &CreateAclsRequest, error: ErrorCode) -> CreateAclsResponse {
-    build_response(vec![Err(ApiError::new(error, error.name())); request.creations.len()])
+    build_response(vec![Err(RequestError::new(error, error.name())); request.creations.len()])
 }
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreateAclsRequest) -> Option<AuditExtractor<CreateAclsResponse>> {
     let creations = request.creations.clone();
-    Some(Box::new(move |answer| {
-        let pairs = creations.iter().zip(&answer.results);
+    Some(Box::new(move |response| {
+        let pairs = creations.iter().zip(&response.results);
         let change = |(creation, result): (&AclCreation, &AclCreationResult)| {
-            AuditEntry::of_cluster(Operation::Alter, result.error_code, wire(creation).in_words())
+            AuditEntry::of_cluster(Operation::Alter, result.error_code, wire(creation).describe_for_audit())
         };
         pairs.map(change).collect()
     }))
@@ -56,8 +56,8 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let planned = request.creations.iter().map(|creation| {
-        if !call.asker.has_acls() {
-            return Err(ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
+        if !call.requester.has_acls() {
+            return Err(RequestError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
         }
         wire(creation).read().map(|acl| Command::CreateAcls { acls: vec![acl] })
     });
@@ -69,7 +69,7 @@ pub(crate) fn handle(
     call.spawn(async move { build_response(administration.commit_security_changes(planned).await) })
 }
 
-fn build_response(outcomes: Vec<Result<(), ApiError>>) -> CreateAclsResponse {
+fn build_response(outcomes: Vec<Result<(), RequestError>>) -> CreateAclsResponse {
     let results = outcomes.iter().map(|outcome| {
         let (error_code, error_message) = outcome_of(outcome);
         AclCreationResult { error_code, error_message }

@@ -22,7 +22,7 @@ use crate::administration::{Administration, NO_TIMEOUT};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// The most comparisons of a filter with an ACL in one request. A filter with an exact name is compared only
 /// with the ACLs of that name.
@@ -32,17 +32,17 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &DeleteAclsRequest, error: ErrorCode) -> DeleteAclsResponse {
-    build_response(vec![Err(ApiError::new(error, error.name())); request.filters.len()])
+    build_response(vec![Err(RequestError::new(error, error.name())); request.filters.len()])
 }
 
 /// Returns the audit entries: one per deleted ACL, and one per rejected filter.
 pub(crate) fn changes(request: &DeleteAclsRequest) -> Option<AuditExtractor<DeleteAclsResponse>> {
     let filters = request.filters.clone();
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |response| {
         let change = |error_code, acl: WireAcl<'_>| {
-            AuditEntry::of_cluster(Operation::Alter, error_code, acl.in_words())
+            AuditEntry::of_cluster(Operation::Alter, error_code, acl.describe_for_audit())
         };
-        let changes = filters.iter().zip(&answer.filter_results).flat_map(|(filter, result)| {
+        let changes = filters.iter().zip(&response.filter_results).flat_map(|(filter, result)| {
             let refused = (result.error_code != 0).then(|| change(result.error_code, wire_of_filter(filter)));
             let gone = result.matching_acls.iter().map(|acl| change(acl.error_code, wire(acl)));
             refused.into_iter().chain(gone)
@@ -82,8 +82,8 @@ pub(crate) fn handle(
     request: DeleteAclsRequest,
     administration: &Arc<Administration>,
 ) -> Outcome {
-    if !call.asker.has_acls() {
-        let refusal = ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER);
+    if !call.requester.has_acls() {
+        let refusal = RequestError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER);
         return call.ready(&build_response(vec![Err(refusal); request.filters.len()]));
     }
     let administration = administration.clone();
@@ -99,7 +99,7 @@ pub(crate) fn handle(
             return build_response(found);
         }
         let plan =
-            |found: &Result<Vec<Acl>, ApiError>| found.clone().map(|acls| Command::DeleteAcls { acls });
+            |found: &Result<Vec<Acl>, RequestError>| found.clone().map(|acls| Command::DeleteAcls { acls });
         let outcomes = administration.commit_planned(found.iter().map(plan).collect(), NO_TIMEOUT).await;
         let settled = found.into_iter().zip(outcomes);
         build_response(settled.map(|(found, outcome)| outcome.and(found)).collect())
@@ -110,7 +110,7 @@ pub(crate) fn handle(
 fn find_all(
     all: Vec<&Acl>,
     filters: &[DeleteAclsFilter],
-) -> Result<Vec<Result<Vec<Acl>, ApiError>>, ApiError> {
+) -> Result<Vec<Result<Vec<Acl>, RequestError>>, RequestError> {
     let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
     all.iter().for_each(|acl| by_name.entry(acl.pattern.name()).or_default().push(acl));
     let candidates = |filter: &AclFilter| match &filter.name {
@@ -124,7 +124,7 @@ fn find_all(
     if comparisons > COMPARISONS_MAX {
         let message =
             format!("The filters require over {COMPARISONS_MAX} comparisons with ACLs: send fewer filters.");
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let (mut found, mut matched, mut repeated_bytes) = (Vec::new(), HashSet::new(), 0);
     for filter in filters {
@@ -140,7 +140,7 @@ fn find_all(
         if repeated_bytes > REPEATED_BYTES_MAX {
             let message =
                 "The filters match over 4 MiB of ACLs more than once: send filters that overlap less.";
-            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+            return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
         found.push(filter.map(|_| acls.into_iter().cloned().collect()));
     }
@@ -148,7 +148,7 @@ fn find_all(
 }
 
 /// Parses a filter. Returns `None` if it cannot match anything.
-fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, ApiError> {
+fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, RequestError> {
     let filter = WireFilter {
         kind: filter.resource_type_filter,
         name: filter.resource_name_filter.as_ref(),
@@ -161,7 +161,7 @@ fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, ApiError> {
     filter.read()
 }
 
-fn build_response(found: Vec<Result<Vec<Acl>, ApiError>>) -> DeleteAclsResponse {
+fn build_response(found: Vec<Result<Vec<Acl>, RequestError>>) -> DeleteAclsResponse {
     let filter_results = found.into_iter().map(|found| match found {
         Ok(acls) => DeleteAclsFilterResult {
             matching_acls: acls.iter().map(matching).collect(),

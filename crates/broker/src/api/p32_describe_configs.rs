@@ -30,7 +30,7 @@ use crate::administration::Administration;
 use crate::administration::{BROKER, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -40,13 +40,13 @@ pub(crate) fn handle(
     let image = administration.image();
     // `1`, `01` and `+1` name the same broker.
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
-    let answered = request.resources.iter().filter(|resource| {
+    let allowed = request.resources.iter().filter(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
         let broker = name.parse::<i32>().ok().filter(|_| kind == BROKER);
         repeats.allow(met.insert((kind, broker, if broker.is_some() { "" } else { name })))
     });
     let result = |resource: &DescribeConfigsResource| {
-        let described = describe(call.asker, administration, &image, resource);
+        let described = describe(call.requester, administration, &image, resource);
         let (error_code, error_message) = outcome_of(&described);
         let wanted = resource.configuration_keys.as_ref().filter(|names| !names.is_empty());
         let wanted: Option<BTreeSet<&str>> = wanted.map(|names| names.iter().map(|name| &**name).collect());
@@ -63,7 +63,7 @@ pub(crate) fn handle(
             configs: configs.collect(),
         }
     };
-    call.ready(&LazyResponse { resources: answered.collect(), result })
+    call.ready(&LazyResponse { resources: allowed.collect(), result })
 }
 
 /// A `DescribeConfigsResponse` that holds one result at a time: as structs, the settings of a topic take several
@@ -84,12 +84,12 @@ impl<F: Fn(&DescribeConfigsResource) -> DescribeConfigsResult> Encode for LazyRe
 }
 
 fn describe(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     administration: &Administration,
     image: &Image,
     wanted: &DescribeConfigsResource,
-) -> Result<Vec<Described>, ApiError> {
-    may_configure(asker, Operation::DescribeConfigs, wanted.resource_type, &wanted.resource_name)?;
+) -> Result<Vec<Described>, RequestError> {
+    may_configure(requester, Operation::DescribeConfigs, wanted.resource_type, &wanted.resource_name)?;
     let resource = ConfigTarget::find(administration, image, wanted.resource_type, &wanted.resource_name)?;
     let current = resource.current(image);
     let settings = &administration.settings().settings;
@@ -107,7 +107,7 @@ fn describe(
         ConfigTarget::Node(id) => {
             let own = administration.node_id();
             let message = format!("Unexpected broker id, expected {own} or empty string, but received {id}");
-            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+            return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
         ConfigTarget::AllNodes => describe_cluster_defaults(&current),
         ConfigTarget::Group | ConfigTarget::ClientMetrics => Vec::new(),

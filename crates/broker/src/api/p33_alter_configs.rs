@@ -16,12 +16,12 @@ use chronik_protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::alter_settings::{self, Altered, ConfigAlteration, alter, setting_in_words};
+use super::alter_settings::{self, Altered, ConfigAlteration, alter, format_setting};
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<AuditExtractor<AlterConfigsResponse>> {
@@ -55,9 +55,9 @@ impl ConfigAlteration for AlterConfigsResource {
         self.configs.iter().map(|config| (&*config.name, config.value.is_none())).collect()
     }
 
-    fn in_words(&self) -> String {
+    fn describe_for_audit(&self) -> String {
         let configs = self.configs.iter();
-        let settings = configs.map(|config| setting_in_words(&config.name, "=", config.value.as_deref()));
+        let settings = configs.map(|config| format_setting(&config.name, "=", config.value.as_deref()));
         let settings: Vec<String> = settings.chain(["everything else to its default".to_owned()]).collect();
         settings.join(", ")
     }
@@ -67,7 +67,7 @@ impl ConfigAlteration for AlterConfigsResource {
         administration: &Administration,
         image: &Image,
         resource: ConfigTarget,
-    ) -> Result<Option<Command>, ApiError> {
+    ) -> Result<Option<Command>, RequestError> {
         let mut changes: BTreeMap<String, Option<String>> =
             resource.current(image).keys().map(|name| (name.clone(), None)).collect();
         let wanted = self.configs.iter();

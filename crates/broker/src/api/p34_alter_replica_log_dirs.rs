@@ -40,9 +40,9 @@ pub(crate) fn handle(
     let own = log_dir(node);
     let mut results = Vec::new();
     for dir in request.dirs {
-        for asked in dir.topics {
-            let topic = replicas.topics.by_name(&asked.name);
-            let partitions = asked.partitions.iter().map(|&partition_index| {
+        for requested in dir.topics {
+            let topic = replicas.topics.by_name(&requested.name);
+            let partitions = requested.partitions.iter().map(|&partition_index| {
                 let error = match &topic {
                     _ if *dir.path != *own => ErrorCode::LogDirNotFound,
                     None => ErrorCode::UnknownTopicOrPartition,
@@ -53,7 +53,7 @@ pub(crate) fn handle(
             });
             results.push(AlterReplicaLogDirTopicResult {
                 partitions: partitions.collect(),
-                topic_name: asked.name.clone(),
+                topic_name: requested.name.clone(),
             });
         }
     }

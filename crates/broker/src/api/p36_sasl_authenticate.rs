@@ -19,7 +19,8 @@ use crate::outcome::{CloseReason, Outcome, Response};
 use crate::parts::Parts;
 
 pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: &Arc<Access>) -> Outcome {
-    let (access, connection, responder) = (access.clone(), call.asker.connection().clone(), call.responder);
+    let (access, connection, responder) =
+        (access.clone(), call.requester.connection().clone(), call.responder);
     let Some(exchange) = connection.take_exchange() else {
         return call.ready(&refused(
             ErrorCode::IllegalSaslState,
@@ -29,10 +30,10 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
     };
     Outcome::Later(Box::pin(async move {
         Outcome::Ready(match access.sign_in().step(&connection, exchange, request.auth_bytes).await {
-            Ok(answer) => responder.frame(&SaslAuthenticateResponse {
+            Ok(response) => responder.frame(&SaslAuthenticateResponse {
                 error_message: None,
-                auth_bytes: answer.bytes.into(),
-                session_lifetime_ms: answer.session_ms,
+                auth_bytes: response.bytes.into(),
+                session_lifetime_ms: response.session_ms,
                 ..SaslAuthenticateResponse::default()
             }),
             Err(message) => responder.last_frame(&refused(ErrorCode::SaslAuthenticationFailed, &message)),
@@ -58,10 +59,10 @@ pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, m
     let (access, connection) = (parts.access.clone(), connection.clone());
     Outcome::Later(Box::pin(async move {
         Outcome::Ready(match access.sign_in().step(&connection, exchange, message).await {
-            Ok(answer) => {
-                let mut frame = BytesMut::with_capacity(4 + answer.bytes.len());
-                frame.put_u32(u32::try_from(answer.bytes.len()).unwrap_or(0));
-                frame.put_slice(&answer.bytes);
+            Ok(response) => {
+                let mut frame = BytesMut::with_capacity(4 + response.bytes.len());
+                frame.put_u32(u32::try_from(response.bytes.len()).unwrap_or(0));
+                frame.put_slice(&response.bytes);
                 Response { chunks: vec![Chunk::Bytes(frame.freeze())], ..Response::default() }
             }
             Err(_) => Response { close: true, ..Response::default() },

@@ -28,15 +28,15 @@ use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |response| {
         let counts: BTreeMap<&str, i32> = topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
-        let changes = answer.results.iter().map(|result| {
+        let changes = response.results.iter().map(|result| {
             let what = counts.get(&*result.name).map(|count| format!("partitions={count}"));
             let (name, error) = (&result.name, result.error_code);
             AuditEntry::new(Operation::Alter, ResourceKind::Topic, name, error, what.unwrap_or_default())
@@ -54,7 +54,7 @@ pub(crate) fn handle(
     let (administration, image) = (administration.clone(), administration.image());
     let limit = administration.settings().config.max_partitions_per_node;
     let planned = plan_all(call, &image, quotas, &request, limit);
-    let (names, plans): (Vec<Str>, Vec<Result<Command, ApiError>>) = planned.into_iter().unzip();
+    let (names, plans): (Vec<Str>, Vec<Result<Command, RequestError>>) = planned.into_iter().unzip();
     let timeout_ms = request.timeout_ms;
     if request.validate_only || plans.iter().all(Result::is_err) {
         let checked = plans.into_iter().map(|plan| plan.and_then(|command| Ok(image.check(&command)?)));
@@ -66,7 +66,7 @@ pub(crate) fn handle(
     })
 }
 
-type PlannedPartitions = Vec<(Str, Result<Command, ApiError>)>;
+type PlannedPartitions = Vec<(Str, Result<Command, RequestError>)>;
 
 fn plan_all(
     call: &Call<'_>,
@@ -84,9 +84,9 @@ fn plan_all(
     for topic in &request.topics {
         let plan = match times.get(&*topic.name) {
             None => continue,
-            Some(1) if !call.asker.may(Operation::Alter, ResourceKind::Topic, &topic.name) => {
+            Some(1) if !call.requester.may(Operation::Alter, ResourceKind::Topic, &topic.name) => {
                 let message = "The topic authorization is failed.";
-                Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
+                Err(RequestError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(image, topic, promised, limit).and_then(|(plan, additional)| {
                 quotas.change_partitions(call, additional)?;
@@ -94,7 +94,7 @@ fn plan_all(
             }),
             Some(_) => {
                 times.remove(&*topic.name);
-                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(RequestError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
         if let Ok(Command::CreatePartitions { assignments, .. }) = &plan {
@@ -110,15 +110,15 @@ fn plan(
     wanted: &CreatePartitionsTopic,
     promised: usize,
     limit: usize,
-) -> Result<(Command, usize), ApiError> {
-    let topic = image.topic(&wanted.name).ok_or_else(ApiError::unknown_topic)?;
+) -> Result<(Command, usize), RequestError> {
+    let topic = image.topic(&wanted.name).ok_or_else(RequestError::unknown_topic)?;
     if is_internal(&topic.name) {
         let message =
             format!("Cannot change the partition count of {}: it maps groups to coordinators.", topic.name);
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let current = topic.partitions.len();
-    let refuse = |message| Err(ApiError::new(ErrorCode::InvalidPartitions, message));
+    let refuse = |message| Err(RequestError::new(ErrorCode::InvalidPartitions, message));
     let count = match usize::try_from(wanted.count) {
         Ok(count) if count > current => count,
         Ok(count) if count == current => return refuse(format!("Topic already has {current} partition(s).")),
@@ -138,7 +138,7 @@ fn plan(
         Some(lists) => {
             let lists: Vec<Vec<i32>> = lists.iter().map(|list| list.broker_ids.clone()).collect();
             if lists.len() != additional {
-                return Err(ApiError::new(
+                return Err(RequestError::new(
                     ErrorCode::InvalidReplicaAssignment,
                     format!(
                         "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
@@ -155,7 +155,7 @@ fn plan(
     Ok((Command::CreatePartitions { topic: topic.id, first, assignments }, additional))
 }
 
-fn build_response(names: Vec<Str>, outcomes: Vec<Result<(), ApiError>>) -> CreatePartitionsResponse {
+fn build_response(names: Vec<Str>, outcomes: Vec<Result<(), RequestError>>) -> CreatePartitionsResponse {
     let results = names.into_iter().zip(outcomes).map(|(name, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);
         CreatePartitionsTopicResult { name, error_code, error_message }

@@ -24,10 +24,10 @@ use crate::tokens::{TokenRequest, Tokens};
 pub(crate) fn changes(
     _request: &CreateDelegationTokenRequest,
 ) -> Option<AuditExtractor<CreateDelegationTokenResponse>> {
-    Some(Box::new(|answer| {
-        let owner = format!("{}:{}", answer.principal_type, answer.principal_name);
-        let what = format!("delegation token {}", answer.token_id);
-        vec![AuditEntry::new(Operation::CreateTokens, ResourceKind::User, &owner, answer.error_code, what)]
+    Some(Box::new(|response| {
+        let owner = format!("{}:{}", response.principal_type, response.principal_name);
+        let what = format!("delegation token {}", response.token_id);
+        vec![AuditEntry::new(Operation::CreateTokens, ResourceKind::User, &owner, response.error_code, what)]
     }))
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn handle(
     request: CreateDelegationTokenRequest,
     tokens: &Arc<Tokens>,
 ) -> Outcome {
-    let requester = Principal::clone(&call.asker.connection().principal());
+    let requester = Principal::clone(&call.requester.connection().principal());
     let owner = match &request.owner_principal_name {
         Some(name) if !name.is_empty() => {
             principal(request.owner_principal_type.as_ref().unwrap_or(&Str::EMPTY), name)
@@ -47,7 +47,7 @@ pub(crate) fn handle(
         request.renewers.iter().map(|one| user(&one.principal_type, &one.principal_name)).collect();
     let shown = owner.clone().unwrap_or_else(|_| requester.clone());
     let refused = |error: ErrorCode| call.ready(&build_response(&shown, &requester, error));
-    if !call.asker.may_use_tokens() {
+    if !call.requester.may_use_tokens() {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let owner = match owner {
@@ -55,10 +55,10 @@ pub(crate) fn handle(
         Err(error) => return refused(error),
     };
     let is_own = owner == requester;
-    if !is_own && !call.asker.may(Operation::CreateTokens, ResourceKind::User, &owner.to_string()) {
+    if !is_own && !call.requester.may(Operation::CreateTokens, ResourceKind::User, &owner.to_string()) {
         return refused(ErrorCode::DelegationTokenAuthorizationFailed);
     }
-    if !is_own && call.asker.is_reserved(&owner) {
+    if !is_own && call.requester.is_reserved(&owner) {
         return refused(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let renewers = match renewers {

@@ -19,17 +19,17 @@ use crate::tokens::Tokens;
 pub(crate) fn changes(
     _request: &RenewDelegationTokenRequest,
 ) -> Option<AuditExtractor<RenewDelegationTokenResponse>> {
-    Some(Box::new(|answer| {
-        let what = format!("delegation token renewed until {} ms since 1970", answer.expiry_timestamp_ms);
-        vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]
+    Some(Box::new(|response| {
+        let what = format!("delegation token renewed until {} ms since 1970", response.expiry_timestamp_ms);
+        vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, what)]
     }))
 }
 
 pub(crate) fn handle(call: &Call<'_>, request: RenewDelegationTokenRequest, tokens: &Arc<Tokens>) -> Outcome {
-    if !call.asker.may_use_tokens() {
+    if !call.requester.may_use_tokens() {
         return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
-    let (tokens, who) = (tokens.clone(), call.asker.connection().principal());
+    let (tokens, who) = (tokens.clone(), call.requester.connection().principal());
     call.spawn(
         async move { build_response(tokens.renew(&who, &request.hmac, request.renew_period_ms).await) },
     )

@@ -19,9 +19,9 @@ use crate::tokens::Tokens;
 pub(crate) fn changes(
     _request: &ExpireDelegationTokenRequest,
 ) -> Option<AuditExtractor<ExpireDelegationTokenResponse>> {
-    Some(Box::new(|answer| {
-        let what = format!("delegation token expires at {} ms since 1970", answer.expiry_timestamp_ms);
-        vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]
+    Some(Box::new(|response| {
+        let what = format!("delegation token expires at {} ms since 1970", response.expiry_timestamp_ms);
+        vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, what)]
     }))
 }
 
@@ -30,10 +30,10 @@ pub(crate) fn handle(
     request: ExpireDelegationTokenRequest,
     tokens: &Arc<Tokens>,
 ) -> Outcome {
-    if !call.asker.may_use_tokens() {
+    if !call.requester.may_use_tokens() {
         return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
-    let (tokens, who) = (tokens.clone(), call.asker.connection().principal());
+    let (tokens, who) = (tokens.clone(), call.requester.connection().principal());
     call.spawn(async move {
         build_response(tokens.expire(&who, &request.hmac, request.expiry_time_period_ms).await)
     })

@@ -26,11 +26,11 @@ pub(crate) fn handle(
     request: DescribeDelegationTokenRequest,
     tokens: &Arc<Tokens>,
 ) -> Outcome {
-    let asker = call.asker;
-    if !asker.may_use_tokens() {
+    let requester = call.requester;
+    if !requester.may_use_tokens() {
         return call.ready(&refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
-    let who = asker.connection().principal();
+    let who = requester.connection().principal();
     let owners = request.owners.as_ref().map(|owners| {
         let names = owners.iter().map(|one| (&*one.principal_type, &*one.principal_name));
         names.collect::<BTreeSet<(&str, &str)>>()
@@ -40,8 +40,8 @@ pub(crate) fn handle(
     };
     let is_seen = |token: &DelegationToken| {
         principals(token).any(|one| one == (who.kind(), who.name()))
-            || asker.sees(Operation::Describe, ResourceKind::DelegationToken, &token.id.to_string())
-            || asker.sees(Operation::DescribeTokens, ResourceKind::User, &token.owner.to_string())
+            || requester.sees(Operation::Describe, ResourceKind::DelegationToken, &token.id.to_string())
+            || requester.sees(Operation::DescribeTokens, ResourceKind::User, &token.owner.to_string())
     };
     match tokens.list(|token| is_wanted(token) && is_seen(token)) {
         Ok(listed) => call.ready(&DescribeDelegationTokenResponse {

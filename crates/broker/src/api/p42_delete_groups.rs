@@ -24,11 +24,11 @@ use crate::util::text::{arc, text};
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<AuditExtractor<DeleteGroupsResponse>> {
-    Some(Box::new(|answer| {
+    Some(Box::new(|response| {
         let change = |deleted: &DeletableGroupResult| {
             AuditEntry::new(Operation::Delete, ResourceKind::Group, &deleted.group_id, deleted.error_code, "")
         };
-        answer.results.iter().map(change).collect()
+        response.results.iter().map(change).collect()
     }))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DeleteGroupsRequest, groups: &Arc
         .groups_names
         .into_iter()
         .filter(|group| met.insert(group.clone()))
-        .partition(|group| call.asker.may(Operation::Delete, ResourceKind::Group, group));
+        .partition(|group| call.requester.may(Operation::Delete, ResourceKind::Group, group));
     let requests = allowed.iter().map(|group| {
         let group: Arc<str> = arc(group);
         let request = coordinator::DeleteGroupsRequest { groups: vec![group.clone()] };

@@ -26,7 +26,7 @@ use crate::administration::{Administration, check_named};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -52,15 +52,15 @@ pub(crate) fn refused(request: &ElectLeadersRequest, error: ErrorCode) -> ElectL
 /// Returns the audit entries.
 pub(crate) fn changes(request: &ElectLeadersRequest) -> Option<AuditExtractor<ElectLeadersResponse>> {
     let kind = if request.election_type == UNCLEAN { "unclean" } else { "preferred" };
-    Some(Box::new(move |answer| {
-        if answer.replica_election_results.is_empty() && answer.error_code != 0 {
+    Some(Box::new(move |response| {
+        if response.replica_election_results.is_empty() && response.error_code != 0 {
             return vec![AuditEntry::of_cluster(
                 Operation::Alter,
-                answer.error_code,
+                response.error_code,
                 format!("{kind} leaders"),
             )];
         }
-        let changes = answer.replica_election_results.iter().flat_map(|topic| {
+        let changes = response.replica_election_results.iter().flat_map(|topic| {
             let name = &topic.topic;
             let parts = topic.partition_result.iter();
             let part = |part: &PartitionResult| format!("{kind} leader of {name}-{}", part.partition_id);
@@ -105,7 +105,7 @@ pub(crate) fn handle(
 }
 
 /// The partitions of the request, each with its command or error.
-type PlannedElections = Vec<((Str, i32), Result<Command, ApiError>)>;
+type PlannedElections = Vec<((Str, i32), Result<Command, RequestError>)>;
 
 fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> PlannedElections {
     let mut planned = PlannedElections::new();
@@ -117,16 +117,16 @@ fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> PlannedEle
     planned
 }
 
-fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command, ApiError> {
-    let topic = image.topic(name).ok_or_else(ApiError::unknown_topic)?;
-    let partition = topic.partitions.get(index).ok_or_else(ApiError::unknown_topic)?;
+fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command, RequestError> {
+    let topic = image.topic(name).ok_or_else(RequestError::unknown_topic)?;
+    let partition = topic.partitions.get(index).ok_or_else(RequestError::unknown_topic)?;
     if let Some(&preferred) = partition.replicas.first()
         && !unclean
         && ![preferred, -1].contains(&partition.leader)
         && is_in_maintenance(image, preferred)
     {
         let message = format!("The preferred leader, broker {preferred}, is in maintenance mode.");
-        return Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, message));
+        return Err(RequestError::new(ErrorCode::PreferredLeaderNotAvailable, message));
     }
     Ok(Command::ElectLeader { topic: topic.id, partition: index, unclean })
 }
@@ -137,7 +137,7 @@ fn all(image: &Image, unclean: bool) -> PlannedElections {
     for topic in image.topics() {
         let name = Str::from(&*topic.name);
         for (index, _) in topic.partitions.iter() {
-            let check = |command| image.check(&command).map(|()| command).map_err(ApiError::from);
+            let check = |command| image.check(&command).map(|()| command).map_err(RequestError::from);
             match plan(image, &name, index, unclean).and_then(check) {
                 Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded => {}
                 plan => planned.push(((name.clone(), index), plan)),
@@ -147,7 +147,7 @@ fn all(image: &Image, unclean: bool) -> PlannedElections {
     planned
 }
 
-fn build_response(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), ApiError>>) -> ElectLeadersResponse {
+fn build_response(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), RequestError>>) -> ElectLeadersResponse {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for ((topic, partition_id), outcome) in places.into_iter().zip(outcomes) {
         let (error_code, error_message) = outcome_of(&outcome);

@@ -20,12 +20,12 @@ use chronik_protocol::messages::incremental_alter_configs::{
 };
 use chronik_protocol::{CONFIG_VALUE_MAX, Str};
 
-use super::alter_settings::{self, Altered, ConfigAlteration, alter, setting_in_words};
+use super::alter_settings::{self, Altered, ConfigAlteration, alter, format_setting};
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// Returns the audit entries.
 pub(crate) fn changes(
@@ -63,7 +63,7 @@ impl ConfigAlteration for AlterConfigsResource {
         self.configs.iter().map(|config| (&*config.name, lacks_value(config))).collect()
     }
 
-    fn in_words(&self) -> String {
+    fn describe_for_audit(&self) -> String {
         let settings = self.configs.iter().map(|config| {
             let (sign, value) = match AlterOp::from_code(config.config_operation) {
                 Some(AlterOp::Delete) => ("", None),
@@ -71,7 +71,7 @@ impl ConfigAlteration for AlterConfigsResource {
                 Some(AlterOp::Subtract) => ("-=", config.value.as_deref()),
                 Some(AlterOp::Set) | None => ("=", config.value.as_deref()),
             };
-            setting_in_words(&config.name, sign, value)
+            format_setting(&config.name, sign, value)
         });
         settings.collect::<Vec<_>>().join(", ")
     }
@@ -81,7 +81,7 @@ impl ConfigAlteration for AlterConfigsResource {
         administration: &Administration,
         image: &Image,
         resource: ConfigTarget,
-    ) -> Result<Option<Command>, ApiError> {
+    ) -> Result<Option<Command>, RequestError> {
         let current = resource.current(image);
         let settings = &administration.settings().settings;
         let mut changes = Vec::with_capacity(self.configs.len());
@@ -89,18 +89,18 @@ impl ConfigAlteration for AlterConfigsResource {
             let name = &config.name;
             let Some(op) = AlterOp::from_code(config.config_operation) else {
                 let message = format!("Unknown operation type {} for {name}", config.config_operation);
-                return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+                return Err(RequestError::new(ErrorCode::InvalidRequest, message));
             };
             let value = config.value.as_deref().unwrap_or_default();
             let change = altered_setting(resource.scope(), name, op, value, &current, settings)
-                .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
+                .map_err(|error| RequestError::new(ErrorCode::InvalidConfig, error.to_string()))?;
             let length = change.1.as_ref().map_or(0, String::len);
             if op == AlterOp::Append && length > CONFIG_VALUE_MAX {
                 let message = format!(
                     "{name} would be {length} bytes long, which exceeds the limit of \
                      {CONFIG_VALUE_MAX}: remove entries first."
                 );
-                return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+                return Err(RequestError::new(ErrorCode::InvalidConfig, message));
             }
             changes.push(change);
         }

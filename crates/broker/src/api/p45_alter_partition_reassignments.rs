@@ -24,7 +24,7 @@ use crate::administration::{check_cordons, check_manual, check_named};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
@@ -52,18 +52,18 @@ pub(crate) fn changes(
     request: &AlterPartitionReassignmentsRequest,
 ) -> Option<AuditExtractor<AlterPartitionReassignmentsResponse>> {
     let topics = request.topics.clone();
-    Some(Box::new(move |answer| {
-        if answer.responses.is_empty() && answer.error_code != 0 {
-            return vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, "reassignments")];
+    Some(Box::new(move |response| {
+        if response.responses.is_empty() && response.error_code != 0 {
+            return vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, "reassignments")];
         }
-        let changes = topics.iter().zip(&answer.responses).flat_map(|(topic, answered)| {
-            let parts = topic.partitions.iter().zip(&answered.partitions).map(|(wanted, answered)| {
+        let changes = topics.iter().zip(&response.responses).flat_map(|(topic, result)| {
+            let parts = topic.partitions.iter().zip(&result.partitions).map(|(wanted, result)| {
                 let place = format!("{}-{}", topic.name, wanted.partition_index);
                 let what = match &wanted.replicas {
                     Some(replicas) => format!("{place} to {replicas:?}"),
                     None => format!("{place} reassignment cancelled"),
                 };
-                (answered.error_code, what)
+                (result.error_code, what)
             });
             by_error(CLUSTER, parts)
         });
@@ -90,7 +90,7 @@ pub(crate) fn handle(
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|wanted| plan(&image, &topic.name, wanted, may_resize))
     });
-    let plans: Vec<Result<Command, ApiError>> = partitions.collect();
+    let plans: Vec<Result<Command, RequestError>> = partitions.collect();
     if plans.iter().all(Result::is_err) {
         let outcomes = plans.into_iter().map(|plan| plan.map(|_| ()));
         return call.ready(&build_response(&request, outcomes));
@@ -107,17 +107,17 @@ fn plan(
     name: &str,
     wanted: &ReassignablePartition,
     may_resize: bool,
-) -> Result<Command, ApiError> {
+) -> Result<Command, RequestError> {
     let index = wanted.partition_index;
-    let topic = image.topic(name).ok_or_else(ApiError::unknown_topic)?;
-    let partition = topic.partitions.get(index).ok_or_else(ApiError::unknown_topic)?;
+    let topic = image.topic(name).ok_or_else(RequestError::unknown_topic)?;
+    let partition = topic.partitions.get(index).ok_or_else(RequestError::unknown_topic)?;
     if let Some(replicas) = &wanted.replicas {
         check_manual(image, std::slice::from_ref(replicas), None)?;
         check_cordons(image, replicas.iter().filter(|id| !partition.replicas.contains(id)))?;
         let (before, after) = (size(partition), replicas.len());
         if !may_resize && before != after {
             let message = format!("The replication factor is changed from {before} to {after}");
-            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
+            return Err(RequestError::new(ErrorCode::InvalidReplicationFactor, message));
         }
     }
     // The quorum decides whether there is a reassignment to cancel, since this node's image may be behind.
@@ -131,7 +131,7 @@ fn size(partition: &Partition) -> usize {
 
 fn build_response(
     request: &AlterPartitionReassignmentsRequest,
-    mut outcomes: impl Iterator<Item = Result<(), ApiError>>,
+    mut outcomes: impl Iterator<Item = Result<(), RequestError>>,
 ) -> AlterPartitionReassignmentsResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut outcomes).map(|(wanted, outcome)| {
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::metadata::tests::image;
 
-    fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, ApiError> {
+    fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, RequestError> {
         let wanted = ReassignablePartition { partition_index: 0, replicas };
         plan(image, "t", &wanted, may_resize)
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn moves_are_checked_and_taken_back() {
         let mut image = image(3, &[]);
-        let code = |outcome: Result<Command, ApiError>| outcome.unwrap_err().code;
+        let code = |outcome: Result<Command, RequestError>| outcome.unwrap_err().code;
         let nothing = image.check(&to(&image, None, true).unwrap()).unwrap_err();
         assert_eq!(nothing.code(), ErrorCode::NoReassignmentInProgress);
         assert_eq!(code(to(&image, Some(vec![7]), true)), ErrorCode::InvalidReplicaAssignment);

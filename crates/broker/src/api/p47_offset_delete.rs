@@ -34,7 +34,7 @@ pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<AuditExtractor<Of
         let parts = answer.topics.iter().flat_map(|topic| {
             let name = &topic.name;
             let part = move |index| format!("offset of {name}-{index}");
-            topic.partitions.iter().map(move |answered| (answered.error_code, part(answered.partition_index)))
+            topic.partitions.iter().map(move |result| (result.error_code, part(result.partition_index)))
         });
         by_error(resource, parts)
     }))
@@ -46,13 +46,14 @@ pub(crate) fn handle(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
 ) -> Outcome {
-    if !call.asker.may(Operation::Delete, ResourceKind::Group, &request.group_id) {
+    if !call.requester.may(Operation::Delete, ResourceKind::Group, &request.group_id) {
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return call.ready(&OffsetDeleteResponse { error_code, ..OffsetDeleteResponse::default() });
     }
     let group_id: Arc<str> = arc(&request.group_id);
-    let may_read =
-        |topic: &OffsetDeleteRequestTopic| call.asker.may(Operation::Read, ResourceKind::Topic, &topic.name);
+    let may_read = |topic: &OffsetDeleteRequestTopic| {
+        call.requester.may(Operation::Read, ResourceKind::Topic, &topic.name)
+    };
     let denied: BTreeSet<Str> =
         request.topics.iter().filter(|topic| !may_read(topic)).map(|topic| topic.name.clone()).collect();
     let replicas = replicas.clone();
@@ -91,13 +92,13 @@ fn build_response(
     if !response.error.is_ok() {
         return OffsetDeleteResponse { error_code: response.error.code(), ..OffsetDeleteResponse::default() };
     }
-    let topics = wanted.into_iter().zip(response.topics).map(|(wanted, answered)| {
-        let mut answered = answered.partitions.into_iter().peekable();
+    let topics = wanted.into_iter().zip(response.topics).map(|(wanted, result)| {
+        let mut result = result.partitions.into_iter().peekable();
         let is_denied = denied.contains(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {
             let index = partition.partition_index;
             // The coordinator received only the partitions that exist, in this order.
-            let answer = answered.next_if(|(answered, _)| *answered == index);
+            let answer = result.next_if(|(result, _)| *result == index);
             let error = match answer {
                 _ if is_denied => ErrorCode::TopicAuthorizationFailed,
                 Some((_, error)) => error,

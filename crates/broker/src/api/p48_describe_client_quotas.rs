@@ -16,18 +16,18 @@ use chronik_protocol::messages::describe_client_quotas::{
 use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &DescribeClientQuotasRequest,
     error: ErrorCode,
 ) -> DescribeClientQuotasResponse {
-    failed(&ApiError::new(error, error.name()))
+    failed(&RequestError::new(error, error.name()))
 }
 
 /// Builds an error response. Its list is null, as in Kafka.
-fn failed(refusal: &ApiError) -> DescribeClientQuotasResponse {
+fn failed(refusal: &RequestError) -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse {
         error_code: refusal.code.code(),
         error_message: refusal.text(),
@@ -66,8 +66,8 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    fn new(request: &'a DescribeClientQuotasRequest) -> Result<Self, ApiError> {
-        let invalid = |message: String| ApiError::new(ErrorCode::InvalidRequest, message);
+    fn new(request: &'a DescribeClientQuotasRequest) -> Result<Self, RequestError> {
+        let invalid = |message: String| RequestError::new(ErrorCode::InvalidRequest, message);
         let mut components = BTreeMap::new();
         for QuotaComponent { entity_type, match_type, match_name } in &request.components {
             if entity_type.is_empty() {
@@ -75,7 +75,7 @@ impl<'a> Filter<'a> {
             }
             let kind = EntityKind::from_name(entity_type).ok_or_else(|| {
                 let message = format!("Unsupported entity type {entity_type}");
-                ApiError::new(ErrorCode::UnsupportedVersion, message)
+                RequestError::new(ErrorCode::UnsupportedVersion, message)
             })?;
             let also =
                 |name: &str| invalid(format!("Request specified {name}, but also specified a match string."));

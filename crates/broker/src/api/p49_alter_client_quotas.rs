@@ -23,7 +23,7 @@ use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Kafka's limits for integer quotas.
 const LONG_MAX: f64 = i64::MAX as f64;
@@ -34,7 +34,7 @@ type EntityComponents = BTreeMap<Str, Option<Str>>;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterClientQuotasRequest, error: ErrorCode) -> AlterClientQuotasResponse {
-    let refusal = || Err(ApiError::new(error, error.name()));
+    let refusal = || Err(RequestError::new(error, error.name()));
     build_response(request.entries.iter().map(|entry| (named(&entry.entity), refusal())))
 }
 
@@ -43,10 +43,10 @@ pub(crate) fn changes(
     request: &AlterClientQuotasRequest,
 ) -> Option<AuditExtractor<AlterClientQuotasResponse>> {
     let (entries, is_checked_only) = (request.entries.clone(), request.validate_only);
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |response| {
         let wanted: BTreeMap<EntityComponents, &QuotaChanges> =
             entries.iter().map(|entry| (named(&entry.entity), entry)).collect();
-        let changes = answer.entries.iter().map(|changed| {
+        let changes = response.entries.iter().map(|changed| {
             let entity = named(&changed.entity);
             let limit = |change: &QuotaChange| match change.remove {
                 true => format!("{} removed", change.key),
@@ -69,11 +69,11 @@ pub(crate) fn handle(
     request: AlterClientQuotasRequest,
     administration: &Arc<Administration>,
 ) -> Outcome {
-    let mut planned: BTreeMap<EntityComponents, Result<Command, ApiError>> = BTreeMap::new();
+    let mut planned: BTreeMap<EntityComponents, Result<Command, RequestError>> = BTreeMap::new();
     for entry in &request.entries {
         let named = named(&entry.entity);
         let plan = match planned.contains_key(&named) || has_duplicates(&entry.ops) {
-            true => Err(invalid(format!("Ignoring duplicate entity {}", in_words(&named)))),
+            true => Err(invalid(format!("Ignoring duplicate entity {}", format_entity(&named)))),
             false => plan(&named, &entry.ops),
         };
         planned.insert(named, plan);
@@ -100,22 +100,22 @@ fn has_duplicates(changes: &[QuotaChange]) -> bool {
 }
 
 /// Formats an entity as Kafka's messages do.
-fn in_words(named: &EntityComponents) -> String {
+fn format_entity(named: &EntityComponents) -> String {
     let part = |(kind, name): (&Str, &Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
     format!("ClientQuotaEntity(entries={{{}}})", named.iter().map(part).collect::<Vec<_>>().join(", "))
 }
 
-fn invalid(message: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> RequestError {
+    RequestError::new(ErrorCode::InvalidRequest, message)
 }
 
-fn plan(named: &EntityComponents, changes: &[QuotaChange]) -> Result<Command, ApiError> {
+fn plan(named: &EntityComponents, changes: &[QuotaChange]) -> Result<Command, RequestError> {
     let entity = entity(named)?;
     let changes = changes.iter().map(|one| change(&entity, one)).collect::<Result<_, _>>()?;
     Ok(Command::AlterQuotas { entity, changes })
 }
 
-fn entity(named: &EntityComponents) -> Result<QuotaEntity, ApiError> {
+fn entity(named: &EntityComponents) -> Result<QuotaEntity, RequestError> {
     let mut entity = QuotaEntity::new();
     for (kind, name) in named {
         let known = EntityKind::from_name(kind)
@@ -138,7 +138,7 @@ fn entity(named: &EntityComponents) -> Result<QuotaEntity, ApiError> {
     }
 }
 
-fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Option<Limit>), ApiError> {
+fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Option<Limit>), RequestError> {
     let QuotaChange { key: name, value, remove } = change;
     let is_of_address = |key: &QuotaKey| *key == QuotaKey::ConnectionCreationRate;
     let key = QuotaKey::from_name(name)
@@ -167,7 +167,7 @@ fn change(entity: &QuotaEntity, change: &QuotaChange) -> Result<(QuotaKey, Optio
 }
 
 fn build_response(
-    outcomes: impl Iterator<Item = (EntityComponents, Result<(), ApiError>)>,
+    outcomes: impl Iterator<Item = (EntityComponents, Result<(), RequestError>)>,
 ) -> AlterClientQuotasResponse {
     let entries = outcomes.map(|(named, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);

@@ -23,7 +23,7 @@ use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(
@@ -32,7 +32,7 @@ pub(crate) fn refused(
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let users = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    let refusal = || Err(ApiError::new(error, error.name()));
+    let refusal = || Err(RequestError::new(error, error.name()));
     let outcomes: BTreeMap<Str, _> = users.map(|user| (user.clone(), refusal())).collect();
     build_response(outcomes.into_iter())
 }
@@ -48,12 +48,12 @@ pub(crate) fn changes(
     let deleted = request.deletions.iter().map(|one| in_words(&one.name, one.mechanism, "deleted"));
     let set = request.upsertions.iter().map(|one| in_words(&one.name, one.mechanism, "set"));
     let users: BTreeMap<Str, String> = deleted.chain(set).collect();
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |response| {
         let change = |result: &ScramAlteration| {
             let what = users.get(&result.user).cloned().unwrap_or_default();
             AuditEntry::of_cluster(Operation::Alter, result.error_code, what)
         };
-        answer.results.iter().map(change).collect()
+        response.results.iter().map(change).collect()
     }))
 }
 
@@ -64,14 +64,14 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let image = metadata.image();
-    let mut planned: BTreeMap<Str, Result<Command, ApiError>> = BTreeMap::new();
+    let mut planned: BTreeMap<Str, Result<Command, RequestError>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|one| (&one.name, deletion(one, &image)));
     let upsertions = request.upsertions.iter().map(|one| (&one.name, upsertion(call, one)));
     for (user, plan) in deletions.chain(upsertions) {
         let twice = "A user credential cannot be altered twice in the same request";
         let plan = match planned.get(user) {
             None => plan,
-            Some(Ok(_)) => Err(ApiError::new(ErrorCode::DuplicateResource, twice)),
+            Some(Ok(_)) => Err(RequestError::new(ErrorCode::DuplicateResource, twice)),
             // The first error wins, as in Kafka.
             Some(Err(_)) => continue,
         };
@@ -85,16 +85,16 @@ pub(crate) fn handle(
     })
 }
 
-fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command, ApiError> {
+fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command, RequestError> {
     let mechanism = checked(&deletion.name, deletion.mechanism)?;
     if image.security().credential(&deletion.name, mechanism).is_none() {
         let missing = "Attempt to delete a user credential that does not exist";
-        return Err(ApiError::new(ErrorCode::ResourceNotFound, missing));
+        return Err(RequestError::new(ErrorCode::ResourceNotFound, missing));
     }
     Ok(Command::DeleteCredential { user: deletion.name.to_string(), mechanism })
 }
 
-fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, ApiError> {
+fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, RequestError> {
     let mechanism = checked(&upsertion.name, upsertion.mechanism)?;
     // The salt is stored, and sent to any client that starts to authenticate as this user.
     const SALT_MAX: usize = 1024;
@@ -103,31 +103,31 @@ fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Co
             "The salt is {} bytes long, which exceeds the limit of {SALT_MAX}.",
             upsertion.salt.len()
         );
-        return Err(ApiError::new(ErrorCode::UnacceptableCredential, message));
+        return Err(RequestError::new(ErrorCode::UnacceptableCredential, message));
     }
-    if call.asker.has_password_file(&upsertion.name) {
+    if call.requester.has_password_file(&upsertion.name) {
         let overridden = "The password of admin comes from admin.password.file: change that file on every node and \
                           restart the nodes, or create a user with another name";
-        return Err(ApiError::new(ErrorCode::UnacceptableCredential, overridden));
+        return Err(RequestError::new(ErrorCode::UnacceptableCredential, overridden));
     }
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let made = credential_of_salted(&upsertion.salted_password, mechanism, iterations, &upsertion.salt);
     let unacceptable =
-        |problem: PasswordProblem| ApiError::new(ErrorCode::UnacceptableCredential, problem.to_string());
+        |problem: PasswordProblem| RequestError::new(ErrorCode::UnacceptableCredential, problem.to_string());
     let credential = made.map_err(unacceptable)?;
     Ok(Command::PutCredential { user: upsertion.name.to_string(), mechanism, credential })
 }
 
-fn checked(user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
+fn checked(user: &str, mechanism: i8) -> Result<ScramMechanism, RequestError> {
     if user.is_empty() {
-        return Err(ApiError::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
+        return Err(RequestError::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
     }
-    let unknown = || ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || RequestError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     ScramMechanism::from_code(mechanism).ok_or_else(unknown)
 }
 
 fn build_response(
-    outcomes: impl Iterator<Item = (Str, Result<(), ApiError>)>,
+    outcomes: impl Iterator<Item = (Str, Result<(), RequestError>)>,
 ) -> AlterUserScramCredentialsResponse {
     let results = outcomes.map(|(user, outcome)| {
         let (error_code, error_message) = outcome_of(&outcome);

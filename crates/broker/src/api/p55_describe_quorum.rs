@@ -28,9 +28,9 @@ use crate::administration::check_named;
 use crate::call::Call;
 use crate::metadata::{INTERNAL_LISTENER, Metadata};
 use crate::node::Node;
-use crate::node_calls::ASK_QUORUM;
+use crate::node_calls::DESCRIBE_QUORUM;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 
 /// The name of Kafka's metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -65,8 +65,8 @@ pub(crate) fn handle(
     let (node, metadata, peers, version) = (node.clone(), metadata.clone(), peers.clone(), call.version);
     call.spawn(async move {
         let payload = encode_payload(&request, version);
-        let asked = peers.call(leader, ASK_QUORUM, payload, LEADER_WAIT).await;
-        let response = match asked.map(decode_payload::<DescribeQuorumResponse>) {
+        let forwarded = peers.call(leader, DESCRIBE_QUORUM, payload, LEADER_WAIT).await;
+        let response = match forwarded.map(decode_payload::<DescribeQuorumResponse>) {
             Ok(Ok((_, response))) => response,
             Ok(Err(error)) => {
                 tracing::warn!(leader, %error, "failed to decode the metadata leader's DescribeQuorum response");
@@ -95,11 +95,11 @@ fn without_former(mut response: DescribeQuorumResponse, peers: &Peers) -> Descri
     response
 }
 
-/// Handles another node's [`ASK_QUORUM`] call.
+/// Handles another node's [`DESCRIBE_QUORUM`] call.
 ///
 /// # Errors
 /// The payload is malformed.
-pub(crate) fn answer_node(node: &Node, metadata: &Metadata, payload: Bytes) -> Result<Bytes, String> {
+pub(crate) fn handle_peer_call(node: &Node, metadata: &Metadata, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<DescribeQuorumRequest>(payload).map_err(|error| error.to_string())?;
     Ok(encode_payload(&build_response(node, metadata, &request), version))
@@ -118,7 +118,7 @@ fn build_response(
             if *topic.topic_name == *METADATA_TOPIC && index == 0 {
                 return describe(&status, &image, node.wall_ms());
             }
-            let refusal = ApiError::unknown_topic();
+            let refusal = RequestError::unknown_topic();
             PartitionDataResponse {
                 partition_index: index,
                 error_code: refusal.code.code(),
@@ -143,16 +143,16 @@ fn build_response(
 fn describe(status: &QuorumStatus, image: &Image, wall_ms: i64) -> PartitionDataResponse {
     let own = status.raft.map_or(status.offset, |raft| raft.last_log);
     let committed = status.raft.map_or(status.offset, |raft| raft.committed);
-    let state = |node: NodeId, lag: Option<u64>, heard_ms: Option<u64>| {
-        let heard_ms = if node == status.node { Some(0) } else { heard_ms };
+    let state = |node: NodeId, lag: Option<u64>, contact_age_ms: Option<u64>| {
+        let contact_age_ms = if node == status.node { Some(0) } else { contact_age_ms };
         let lag = if node == status.node { Some(0) } else { lag };
-        let heard = heard_ms.map_or(-1, |ago| wall_ms.saturating_sub(number(ago)));
+        let last_contact = contact_age_ms.map_or(-1, |ago| wall_ms.saturating_sub(number(ago)));
         ReplicaState {
             replica_id: node,
             replica_directory_id: image.broker(node).map_or(Uuid::ZERO, |broker| broker.directory),
             log_end_offset: lag.map_or(-1, |lag| number(own.saturating_sub(lag))),
-            last_fetch_timestamp: heard,
-            last_caught_up_timestamp: if lag == Some(0) { heard } else { -1 },
+            last_fetch_timestamp: last_contact,
+            last_caught_up_timestamp: if lag == Some(0) { last_contact } else { -1 },
         }
     };
     PartitionDataResponse {

@@ -16,7 +16,7 @@ use crate::administration::{Administration, Direction, FeatureLevelUpdate, plan_
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UpdateFeaturesRequest, error: ErrorCode) -> UpdateFeaturesResponse {
@@ -28,8 +28,8 @@ pub(crate) fn changes(request: &UpdateFeaturesRequest) -> Option<AuditExtractor<
     let level = |update: &FeatureUpdate| format!("{} to level {}", update.feature, update.max_version_level);
     let what = request.feature_updates.iter().map(level).collect::<Vec<_>>().join(", ");
     let is_checked_only = request.validate_only;
-    Some(Box::new(move |answer| {
-        let change = AuditEntry::of_cluster(Operation::Alter, answer.error_code, what);
+    Some(Box::new(move |response| {
+        let change = AuditEntry::of_cluster(Operation::Alter, response.error_code, what);
         unless_checked_only(is_checked_only, vec![change])
     }))
 }
@@ -40,9 +40,9 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let version = call.version;
-    let wishes: Vec<FeatureLevelUpdate> =
+    let updates: Vec<FeatureLevelUpdate> =
         request.feature_updates.iter().map(|update| level_update(update, version)).collect();
-    let planned = plan_features(&wishes, &administration.image());
+    let planned = plan_features(&updates, &administration.image());
     let command = match planned {
         Ok(Some(command)) if !request.validate_only => command,
         Ok(_) => return call.ready(&build_response(&request, &Ok(()))),
@@ -66,7 +66,10 @@ fn level_update(update: &FeatureUpdate, version: i16) -> FeatureLevelUpdate {
     FeatureLevelUpdate { feature: update.feature.to_string(), level: update.max_version_level, direction }
 }
 
-fn build_response(request: &UpdateFeaturesRequest, outcome: &Result<(), ApiError>) -> UpdateFeaturesResponse {
+fn build_response(
+    request: &UpdateFeaturesRequest,
+    outcome: &Result<(), RequestError>,
+) -> UpdateFeaturesResponse {
     let (error_code, error_message) = outcome_of(outcome);
     let all = "The update failed for all features since the following feature had an error: ";
     let error_message = error_message.map(|message| Str::from(format!("{all}{message}").as_str()));

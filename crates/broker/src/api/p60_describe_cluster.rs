@@ -38,20 +38,20 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeClusterRequest, cluster: 
     }
     let image = cluster.image();
     let shown = image.brokers().filter(|other| !other.fenced || request.include_fenced_brokers);
-    let connection = call.asker.connection();
+    let connection = call.requester.connection();
     let addresses = shown.filter_map(|other| cluster.address_of(other, connection));
     let brokers = addresses.map(|Address { id, host, port, rack, fenced }| {
         let (host, rack) = (Str::from(host), rack.map(Str::from));
         DescribeClusterBroker { broker_id: id, host, port, rack, is_fenced: fenced }
     });
-    let asked = request.include_cluster_authorized_operations;
+    let requested = request.include_cluster_authorized_operations;
     call.ready(&DescribeClusterResponse {
         error_message: None,
         endpoint_type: BROKERS,
         cluster_id: Str::from(image.cluster_id().to_string()),
         controller_id: cluster.controller_id(&image, connection.listener()),
         brokers: brokers.collect(),
-        cluster_authorized_operations: call.asker.cluster_operations(asked),
+        cluster_authorized_operations: call.requester.cluster_operations(requested),
         ..DescribeClusterResponse::default()
     })
 }

@@ -19,7 +19,7 @@ use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 use crate::replicas::Replicas;
 
 pub(crate) fn handle(
@@ -30,12 +30,11 @@ pub(crate) fn handle(
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     let topics = request.topics.into_iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
-        let partitions = match refusal(call.asker, &topic.name) {
+        let partitions = match refusal(call.requester, &topic.name) {
             Some(error) => indexes.map(|index| refused(index, error)).collect(),
             None => {
-                let answered =
-                    indexes.filter(|index| repeats.allow(met.insert((topic.name.clone(), *index))));
-                answered.map(|index| one(replicas, &topic.name, index)).collect()
+                let result = indexes.filter(|index| repeats.allow(met.insert((topic.name.clone(), *index))));
+                result.map(|index| one(replicas, &topic.name, index)).collect()
             }
         };
         TopicResponse { partitions, name: topic.name }
@@ -45,11 +44,11 @@ pub(crate) fn handle(
 }
 
 /// Returns the error that applies to all partitions of a topic, if any.
-fn refusal(asker: RequestContext<'_>, topic: &str) -> Option<ErrorCode> {
+fn refusal(requester: RequestContext<'_>, topic: &str) -> Option<ErrorCode> {
     if topic_name_problem(topic).is_some() {
         return Some(ErrorCode::InvalidTopicException);
     }
-    let may_read = asker.may(Operation::Read, ResourceKind::Topic, topic);
+    let may_read = requester.may(Operation::Read, ResourceKind::Topic, topic);
     (!may_read).then_some(ErrorCode::TopicAuthorizationFailed)
 }
 
@@ -68,9 +67,9 @@ fn one(replicas: &Replicas, topic: &str, index: i32) -> PartitionResponse {
         Err(error) => {
             let refusal = match error {
                 ErrorCode::NotLeaderOrFollower => {
-                    ApiError::new(error, "This node has no replica of the partition.")
+                    RequestError::new(error, "This node has no replica of the partition.")
                 }
-                _ => ApiError::unknown_topic(),
+                _ => RequestError::unknown_topic(),
             };
             return PartitionResponse {
                 partition_index: index,

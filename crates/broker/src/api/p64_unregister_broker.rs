@@ -17,7 +17,7 @@ use crate::administration::{Administration, NO_TIMEOUT};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UnregisterBrokerRequest, error: ErrorCode) -> UnregisterBrokerResponse {
@@ -27,7 +27,7 @@ pub(crate) fn refused(_request: &UnregisterBrokerRequest, error: ErrorCode) -> U
 /// Returns the audit entries.
 pub(crate) fn changes(request: &UnregisterBrokerRequest) -> Option<AuditExtractor<UnregisterBrokerResponse>> {
     let what = format!("broker {}", request.broker_id);
-    Some(Box::new(|answer| vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]))
+    Some(Box::new(|response| vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, what)]))
 }
 
 pub(crate) fn handle(
@@ -46,9 +46,9 @@ pub(crate) fn handle(
     })
 }
 
-fn refusal(error: MetaError) -> ApiError {
+fn refusal(error: MetaError) -> RequestError {
     match error {
-        MetaError::UnknownBroker(id) => ApiError::new(
+        MetaError::UnknownBroker(id) => RequestError::new(
             ErrorCode::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered."),
         ),

@@ -32,15 +32,15 @@ pub(crate) fn handle(
     let mut ids = request.transactional_ids;
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     ids.retain(|id| repeats.allow(met.insert(id.clone())));
-    let may_see = |id: &Str| call.asker.may(Operation::Describe, ResourceKind::TransactionalId, id);
+    let may_see = |id: &Str| call.requester.may(Operation::Describe, ResourceKind::TransactionalId, id);
     let seen: Vec<bool> = ids.iter().map(may_see).collect();
-    let asked = ids.iter().zip(&seen).filter(|(_, seen)| **seen);
-    let requests = asked.map(|(id, _)| (arc(id), TransactionRequest::Describe(arc(id)))).collect();
-    let asker = call.asker.later();
+    let requested = ids.iter().zip(&seen).filter(|(_, seen)| **seen);
+    let requests = requested.map(|(id, _)| (arc(id), TransactionRequest::Describe(arc(id)))).collect();
+    let requester = call.requester.later();
     respond(call, transactions.submit(requests), move |responses| {
         let mut responses = responses.into_iter();
         let states = ids.iter().zip(&seen).map(|(id, seen)| match seen {
-            true => describe(asker.now(), id, responses.next()),
+            true => describe(requester.now(), id, responses.next()),
             false => refused(id, ErrorCode::TransactionalIdAuthorizationFailed),
         });
         DescribeTransactionsResponse {
@@ -51,7 +51,7 @@ pub(crate) fn handle(
 }
 
 fn describe(
-    asker: RequestContext<'_>,
+    requester: RequestContext<'_>,
     id: &Str,
     response: Option<TransactionResponse>,
 ) -> DescribedTransaction {
@@ -64,7 +64,7 @@ fn describe(
     for partition in &value.partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition);
     }
-    topics.retain(|topic, _| asker.sees(Operation::Describe, ResourceKind::Topic, topic));
+    topics.retain(|topic, _| requester.sees(Operation::Describe, ResourceKind::Topic, topic));
     let topics = topics
         .into_iter()
         .map(|(topic, partitions)| DescribedTransactionTopic { topic: text(topic), partitions });

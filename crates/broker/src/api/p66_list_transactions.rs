@@ -75,8 +75,8 @@ pub(crate) fn handle(
             ..ListTransactionsResponse::default()
         });
     }
-    let asker = call.asker.later();
-    respond(call, transactions.ask_all(&TransactionRequest::List(filter)), move |responses| {
+    let requester = call.requester.later();
+    respond(call, transactions.submit_to_all(&TransactionRequest::List(filter)), move |responses| {
         let mut answer = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
         for response in responses {
             let listed = match response {
@@ -87,7 +87,8 @@ pub(crate) fn handle(
                     continue;
                 }
             };
-            let may_see = |id: &str| asker.now().sees(Operation::Describe, ResourceKind::TransactionalId, id);
+            let may_see =
+                |id: &str| requester.now().sees(Operation::Describe, ResourceKind::TransactionalId, id);
             let matches = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
             let seen = listed
                 .into_iter()

@@ -46,13 +46,13 @@ pub(crate) fn handle(
         let topics = vec![topic];
         return call.ready(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
-    call.ready(&build_response(&cluster.image(), &request, Some(call.asker)))
+    call.ready(&build_response(&cluster.image(), &request, Some(call.requester)))
 }
 
 fn build_response(
     image: &Image,
     request: &DescribeTopicPartitionsRequest,
-    asker: Option<RequestContext<'_>>,
+    requester: Option<RequestContext<'_>>,
 ) -> DescribeTopicPartitionsResponse {
     let (from, from_partition) = match &request.cursor {
         Some(cursor) => (&*cursor.topic_name, cursor.partition_index),
@@ -65,7 +65,7 @@ fn build_response(
         is_named: !request.topics.is_empty(),
         left: request.response_partition_limit.clamp(1, PIECE_MAX),
         topics: Vec::new(),
-        asker,
+        requester,
     };
     let next_cursor = if request.topics.is_empty() {
         image.topics_from(from).find_map(|topic| piece.add(&topic.name, Some(topic)))
@@ -88,7 +88,7 @@ struct ResponsePage<'a> {
     left: i32,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     /// `None` skips authorization.
-    asker: Option<RequestContext<'a>>,
+    requester: Option<RequestContext<'a>>,
 }
 
 impl ResponsePage<'_> {
@@ -97,9 +97,9 @@ impl ResponsePage<'_> {
         let cursor = |partition_index| Some(Cursor { topic_name: Str::from(name), partition_index });
         let first = if name == self.from { self.from_partition } else { 0 };
         // Denials are audited only for topics that the request named.
-        let is_hidden = self.asker.is_some_and(|asker| match self.is_named {
-            true => !asker.may(Operation::Describe, ResourceKind::Topic, name),
-            false => !asker.sees(Operation::Describe, ResourceKind::Topic, name),
+        let is_hidden = self.requester.is_some_and(|requester| match self.is_named {
+            true => !requester.may(Operation::Describe, ResourceKind::Topic, name),
+            false => !requester.sees(Operation::Describe, ResourceKind::Topic, name),
         });
         // A listing of all topics omits it, and so does the cursor.
         if is_hidden && !self.is_named {
@@ -139,7 +139,7 @@ impl ResponsePage<'_> {
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> DescribeTopicPartitionsResponsePartition {
-        let listener = self.asker.and_then(|asker| asker.connection().listener());
+        let listener = self.requester.and_then(|requester| requester.connection().listener());
         let is_led = is_shown(self.image, partition.leader, listener);
         DescribeTopicPartitionsResponsePartition {
             error_code: if is_led { 0 } else { ErrorCode::LeaderNotAvailable.code() },
@@ -156,7 +156,7 @@ impl ResponsePage<'_> {
 
     /// Returns the client's authorized operations on a topic.
     fn operations(&self, name: &str) -> i32 {
-        self.asker.map_or(0, |asker| asker.operations(ResourceKind::Topic, name, true))
+        self.requester.map_or(0, |requester| requester.operations(ResourceKind::Topic, name, true))
     }
 }
 
@@ -205,14 +205,14 @@ mod tests {
         };
         let mut pieces = Vec::new();
         loop {
-            let answer = build_response(&image(), &request, None);
-            let topics = answer.topics.iter();
+            let response = build_response(&image(), &request, None);
+            let topics = response.topics.iter();
             pieces.push(
                 topics
                     .map(|t| (t.name.clone().unwrap().to_string(), t.error_code, t.partitions.len()))
                     .collect(),
             );
-            request.cursor = answer.next_cursor;
+            request.cursor = response.next_cursor;
             if request.cursor.is_none() || pieces.len() > 20 {
                 return pieces;
             }

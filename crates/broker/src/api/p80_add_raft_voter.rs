@@ -22,7 +22,7 @@ use crate::call::Call;
 use crate::metadata::INTERNAL_LISTENER;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &AddRaftVoterRequest, error: ErrorCode) -> AddRaftVoterResponse {
@@ -32,7 +32,7 @@ pub(crate) fn refused(_request: &AddRaftVoterRequest, error: ErrorCode) -> AddRa
 /// Returns the audit entries.
 pub(crate) fn changes(request: &AddRaftVoterRequest) -> Option<AuditExtractor<AddRaftVoterResponse>> {
     let what = format!("voter {}", request.voter_id);
-    Some(Box::new(|answer| vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]))
+    Some(Box::new(|response| vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, what)]))
 }
 
 pub(crate) fn handle(call: &Call<'_>, request: AddRaftVoterRequest, metadata: &Arc<Metadata>) -> Outcome {
@@ -43,16 +43,16 @@ pub(crate) fn handle(call: &Call<'_>, request: AddRaftVoterRequest, metadata: &A
     })
 }
 
-async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), ApiError> {
+async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), RequestError> {
     let id = request.voter_id;
     voters::check_cluster(metadata, request.cluster_id.as_deref())?;
     if id < 0 {
         let message = format!("invalid node id {id}: it must be 0 or greater");
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     if voters::all(metadata).iter().any(|voter| voter.node == id) {
         let message = format!("node {id} is already a voter");
-        return Err(ApiError::new(ErrorCode::DuplicateVoter, message));
+        return Err(RequestError::new(ErrorCode::DuplicateVoter, message));
     }
     voters::check_directory(metadata, id, request.voter_directory_id)?;
     let address = address(&request.listeners)?;
@@ -68,12 +68,12 @@ async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), A
                 "node {id} is not a voter after {} ms; the change may still complete",
                 request.timeout_ms
             );
-            Err(ApiError::new(ErrorCode::RequestTimedOut, message))
+            Err(RequestError::new(ErrorCode::RequestTimedOut, message))
         }
     }
 }
 
-fn address(listeners: &[Listener]) -> Result<String, ApiError> {
+fn address(listeners: &[Listener]) -> Result<String, RequestError> {
     let listener = match listeners {
         [one] => Some(one),
         several => several.iter().find(|listener| *listener.name == *INTERNAL_LISTENER),
@@ -86,7 +86,7 @@ fn address(listeners: &[Listener]) -> Result<String, ApiError> {
         _ => {
             let message = "specify the host and port of the node's listener: either a single listener, or one \
                  named \"INTERNAL\"";
-            Err(ApiError::new(ErrorCode::InvalidRequest, message))
+            Err(RequestError::new(ErrorCode::InvalidRequest, message))
         }
     }
 }

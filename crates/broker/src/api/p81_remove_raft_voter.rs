@@ -16,7 +16,7 @@ use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::refusal::{ApiError, outcome_of};
+use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &RemoveRaftVoterRequest, error: ErrorCode) -> RemoveRaftVoterResponse {
@@ -26,7 +26,7 @@ pub(crate) fn refused(_request: &RemoveRaftVoterRequest, error: ErrorCode) -> Re
 /// Returns the audit entries.
 pub(crate) fn changes(request: &RemoveRaftVoterRequest) -> Option<AuditExtractor<RemoveRaftVoterResponse>> {
     let what = format!("voter {}", request.voter_id);
-    Some(Box::new(|answer| vec![AuditEntry::of_cluster(Operation::Alter, answer.error_code, what)]))
+    Some(Box::new(|response| vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, what)]))
 }
 
 pub(crate) fn handle(call: &Call<'_>, request: RemoveRaftVoterRequest, metadata: &Arc<Metadata>) -> Outcome {
@@ -37,7 +37,7 @@ pub(crate) fn handle(call: &Call<'_>, request: RemoveRaftVoterRequest, metadata:
     })
 }
 
-async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
+async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result<(), RequestError> {
     let id = request.voter_id;
     voters::check_cluster(metadata, request.cluster_id.as_deref())?;
     let voters = voters::all(metadata);
@@ -45,11 +45,11 @@ async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result
     if !is_voter || voters::check_directory(metadata, id, request.voter_directory_id).is_err() {
         let known: Vec<_> = voters.iter().map(|voter| voter.node).collect();
         let message = format!("node {id} is not a voter with that directory id: the voters are {known:?}");
-        return Err(ApiError::new(ErrorCode::VoterNotFound, message));
+        return Err(RequestError::new(ErrorCode::VoterNotFound, message));
     }
     if voters.len() == 1 {
         let message = format!("node {id} is the only voter: add another voter first");
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let removed = metadata.quorum().remove_voter(id).await;
     removed.map_err(|problem| voters::refusal(metadata, problem))

@@ -25,7 +25,7 @@ pub(super) fn record<A: Decode + 'static>(
     outcome: Outcome,
 ) -> Outcome {
     let Some(changes) = changes else { return outcome };
-    let (by, key, version) = (call.asker.by(), call.responder.key, call.version);
+    let (by, key, version) = (call.requester.by(), call.responder.key, call.version);
     match outcome {
         Outcome::Ready(response) => {
             audit.record(&by, read(&response, key, version, changes));

@@ -17,11 +17,11 @@ impl Repeats {
 
     /// Returns whether to respond to an entry. A first occurrence (`is_new`) is always allowed.
     pub(super) fn allow(&mut self, is_new: bool) -> bool {
-        let is_answered = is_new || self.left > 0;
+        let is_allowed = is_new || self.left > 0;
         if !is_new {
             self.left = self.left.saturating_sub(1);
         }
-        is_answered
+        is_allowed
     }
 }
 
@@ -32,8 +32,8 @@ mod tests {
     #[test]
     fn what_is_new_is_always_answered() {
         let mut repeats = Repeats::new();
-        let answered = (0..50).filter(|_| repeats.allow(false)).count();
-        assert_eq!(answered, REPEATS_MAX);
+        let allowed = (0..50).filter(|_| repeats.allow(false)).count();
+        assert_eq!(allowed, REPEATS_MAX);
         assert!(repeats.allow(true) && !repeats.allow(false));
     }
 }

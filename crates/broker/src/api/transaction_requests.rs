@@ -29,8 +29,8 @@ pub(super) fn forward<B: Encode + Send + 'static>(
 }
 
 /// Authorizes the use of a transactional id.
-pub(super) fn may_write(asker: RequestContext<'_>, transactional_id: &str) -> Result<(), ErrorCode> {
-    match asker.may(Operation::Write, ResourceKind::TransactionalId, transactional_id) {
+pub(super) fn may_write(requester: RequestContext<'_>, transactional_id: &str) -> Result<(), ErrorCode> {
+    match requester.may(Operation::Write, ResourceKind::TransactionalId, transactional_id) {
         true => Ok(()),
         false => Err(ErrorCode::TransactionalIdAuthorizationFailed),
     }

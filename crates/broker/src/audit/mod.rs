@@ -102,12 +102,12 @@ impl Audit {
     pub(crate) fn record(&self, by: &AuditOrigin, changes: impl IntoIterator<Item = AuditEntry>) {
         for change in changes {
             let now_ms = self.node.now_ms();
-            let is_news = !change.is_routine || self.routine.hold().is_news(by, &change, now_ms);
+            let should_record = !change.is_routine || self.routine.hold().should_record(by, &change, now_ms);
             // Log lines for rejections have their own rate limit.
-            if is_news || !change.error.is_ok() {
+            if should_record || !change.error.is_ok() {
                 self.log(by, &change, now_ms);
             }
-            if let Some(outbox) = self.outbox.as_ref().filter(|_| is_news) {
+            if let Some(outbox) = self.outbox.as_ref().filter(|_| should_record) {
                 let time = self.node.wall_ms();
                 outbox.put(
                     &AuditRecord::new(self.node.id, time, by, &change),

@@ -22,20 +22,19 @@ pub(super) struct Routine {
 
 impl Routine {
     /// Returns whether this occurrence should be audited.
-    pub(super) fn is_news(&mut self, by: &AuditOrigin, change: &AuditEntry, now_ms: u64) -> bool {
+    pub(super) fn should_record(&mut self, by: &AuditOrigin, change: &AuditEntry, now_ms: u64) -> bool {
         let AuditOrigin { principal, host, connection: Some(connection), api } = by else { return true };
         let AuditEntry { operation, kind, resource, .. } = change;
         let outcome = change.outcome();
         // Groups often have the same name as the topic that they consume.
-        let who_and_what =
-            format!("{connection} {host} {principal} {api} {operation} {outcome} {kind} {resource}");
+        let key = format!("{connection} {host} {principal} {api} {operation} {outcome} {kind} {resource}");
         if self.seen.len() >= KEPT {
             self.seen.retain(|_, (_, last_ms)| now_ms.saturating_sub(*last_ms) < PAUSE_MS);
         }
         if self.seen.len() >= KEPT {
             self.seen.clear();
         }
-        let (count, last_ms) = self.seen.entry(who_and_what).or_insert((0, now_ms));
+        let (count, last_ms) = self.seen.entry(key).or_insert((0, now_ms));
         if now_ms.saturating_sub(*last_ms) >= PAUSE_MS {
             *count = 0;
         }
@@ -68,7 +67,7 @@ mod tests {
     fn the_first_are_news_and_those_after_a_pause() {
         let (mut routine, group) = (Routine::default(), reading(ResourceKind::Group));
         let news = |routine: &mut Routine, connection, times: std::ops::Range<u64>| {
-            times.filter(|at| routine.is_news(&client(connection), &group, at * 5_000)).count()
+            times.filter(|at| routine.should_record(&client(connection), &group, at * 5_000)).count()
         };
         assert_eq!(news(&mut routine, 1, 0..1_000), 5);
         assert_eq!(news(&mut routine, 2, 1_000..1_002), 2, "another connection");
@@ -78,35 +77,35 @@ mod tests {
     #[test]
     fn a_topic_is_news_after_the_group_of_its_name() {
         let mut routine = Routine::default();
-        let mut is_news = |kind| routine.is_news(&client(1), &reading(kind), 0);
-        assert_eq!((0..10).filter(|_| is_news(ResourceKind::Group)).count(), 5);
-        assert!(is_news(ResourceKind::Topic));
+        let mut should_record = |kind| routine.should_record(&client(1), &reading(kind), 0);
+        assert_eq!((0..10).filter(|_| should_record(ResourceKind::Group)).count(), 5);
+        assert!(should_record(ResourceKind::Topic));
     }
 
     #[test]
     fn only_identical_requests_of_one_connection_are_deduplicated() {
         let (mut routine, read) = (Routine::default(), reading(ResourceKind::Topic));
-        assert_eq!((0..10).filter(|_| routine.is_news(&client(1), &read, 0)).count(), 5);
-        assert!(routine.is_news(&AuditOrigin { api: "Fetch", ..client(1) }, &read, 0));
-        assert!(routine.is_news(
+        assert_eq!((0..10).filter(|_| routine.should_record(&client(1), &read, 0)).count(), 5);
+        assert!(routine.should_record(&AuditOrigin { api: "Fetch", ..client(1) }, &read, 0));
+        assert!(routine.should_record(
             &client(1),
             &AuditEntry::new(Operation::Write, ResourceKind::Topic, "g", 0, ""),
             0
         ));
         let denied = chronik_base::ErrorCode::TopicAuthorizationFailed.code();
-        assert!(routine.is_news(
+        assert!(routine.should_record(
             &client(1),
             &AuditEntry::new(Operation::Read, ResourceKind::Topic, "g", denied, ""),
             0
         ));
         let http = AuditOrigin { connection: None, ..client(1) };
-        assert!((0..10).all(|_| routine.is_news(&http, &read, 0)));
+        assert!((0..10).all(|_| routine.should_record(&http, &read, 0)));
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
         let (mut routine, group) = (Routine::default(), reading(ResourceKind::Group));
-        assert!((0..5_000).all(|connection| routine.is_news(&client(connection), &group, 0)));
+        assert!((0..5_000).all(|connection| routine.should_record(&client(connection), &group, 0)));
         assert!(routine.seen.len() <= KEPT);
     }
 }

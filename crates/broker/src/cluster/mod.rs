@@ -34,7 +34,7 @@ pub(crate) struct Cluster {
     /// Whether the node has or expects peers, which binds it to its cluster.
     is_bound: bool,
     /// Whether the cluster id has been announced to other nodes.
-    is_told: AtomicBool,
+    is_announced: AtomicBool,
     /// Nodes whose process has just exited.
     gone: ExitedNodes,
     /// Recently deleted topics.
@@ -65,19 +65,19 @@ impl Cluster {
             advertised: options.advertised,
             first_peers: options.first_peers,
             is_bound: options.is_bound,
-            is_told: AtomicBool::new(false),
+            is_announced: AtomicBool::new(false),
             gone: ExitedNodes::default(),
             deleted: RecentDeletions::default(),
         });
         let image = cluster.metadata.image();
-        cluster.tell_id(&image);
+        cluster.announce_cluster_id(&image);
         cluster.dial(&image);
         cluster
     }
 
     /// Applies a metadata change.
     pub(crate) fn follow(&self, before: &Image, after: &Image, changes: &[TopicChange]) {
-        self.tell_id(after);
+        self.announce_cluster_id(after);
         if !before.brokers().eq(after.brokers()) {
             self.gone.on_image(before, after, self.node.now_ms());
             self.dial(after);
@@ -90,9 +90,9 @@ impl Cluster {
 
     /// Announces this node's cluster id to its peers. An empty node without peers does not, because it may still be
     /// invited into another cluster.
-    fn tell_id(&self, image: &Image) {
+    fn announce_cluster_id(&self, image: &Image) {
         let is_bound = self.is_bound || image.topic_count() > 0;
-        if is_bound && !image.cluster_id().is_zero() && !self.is_told.swap(true, Ordering::AcqRel) {
+        if is_bound && !image.cluster_id().is_zero() && !self.is_announced.swap(true, Ordering::AcqRel) {
             self.peers.set_cluster_id(image.cluster_id());
         }
     }

@@ -56,7 +56,7 @@ pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
     /// The internal topic.
     const TOPIC: &'static str;
     /// A description of the stored state, for log lines.
-    const KEEPS: &'static str;
+    const STATE_NAME: &'static str;
 
     /// Returns the topic's parameters for a cluster of `nodes` nodes.
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic;
@@ -71,7 +71,7 @@ pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
     fn handle(machine: &mut Self::Machine, now: Now, event: Self::Event) -> Vec<Self::Action>;
     fn todo(action: Self::Action) -> ShardAction<Self>;
     /// Returns whether these records are written only as a coordinator epoch check.
-    fn is_proof_of_office(_records: &[Self::Record]) -> bool {
+    fn is_epoch_check(_records: &[Self::Record]) -> bool {
         false
     }
 

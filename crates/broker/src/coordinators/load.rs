@@ -59,7 +59,7 @@ async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coord
     }
     let limit = coordinators.upgrade().map(|strong| strong.settings.fixed.max_decompressed_bytes);
     if let Some(limit) = limit
-        && read_patiently(&shard, limit, || coordinators.strong_count() > 0).await
+        && read_with_retries(&shard, limit, || coordinators.strong_count() > 0).await
         && let Some(strong) = coordinators.upgrade()
     {
         shard.finish_loading(&strong);
@@ -68,7 +68,7 @@ async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coord
 
 /// Loads the partition into its coordinator, retrying until it succeeds. Returns false if the load became obsolete:
 /// `is_wanted` returns false, or this node no longer leads the partition in the coordinator's epoch.
-async fn read_patiently<K: CoordinatorKind>(
+async fn read_with_retries<K: CoordinatorKind>(
     shard: &Arc<Shard<K>>,
     max_decompressed: usize,
     is_wanted: impl Fn() -> bool,
@@ -89,10 +89,10 @@ async fn read_patiently<K: CoordinatorKind>(
                 return true;
             }
             Ok(Err(error)) => {
-                tracing::error!(topic = %shard.partition.topic, partition = shard.partition.index, state = K::KEEPS, retry_s = retry.as_secs(), %error, "failed to load coordinator state; retrying");
+                tracing::error!(topic = %shard.partition.topic, partition = shard.partition.index, state = K::STATE_NAME, retry_s = retry.as_secs(), %error, "failed to load coordinator state; retrying");
             }
             Err(error) => {
-                tracing::error!(partition = shard.partition.index, state = K::KEEPS, %error, "coordinator load task failed");
+                tracing::error!(partition = shard.partition.index, state = K::STATE_NAME, %error, "coordinator load task failed");
             }
         }
         shard.restart_loading();
@@ -178,7 +178,7 @@ mod tests {
         let world = World::moved_away();
         let machine = GroupCoordinator::new(CoordinatorConfig::default());
         let shard = Shard::<ConsumerGroups>::new(world.partition.clone(), 1, machine);
-        let reading = read_patiently(&shard, 1 << 20, || true);
+        let reading = read_with_retries(&shard, 1 << 20, || true);
         let is_read = tokio::time::timeout(Duration::from_secs(20), reading).await;
         assert_eq!(is_read, Ok(false));
     }

@@ -55,12 +55,12 @@ struct ShardState<K: CoordinatorKind> {
 
 impl<K: CoordinatorKind> ShardState<K> {
     /// Allocates the next request id and the channel for its response.
-    fn expect_answer(&mut self) -> (RequestId, oneshot::Receiver<K::Response>) {
-        let (answer, answered) = oneshot::channel();
+    fn register_request(&mut self) -> (RequestId, oneshot::Receiver<K::Response>) {
+        let (response, receiver) = oneshot::channel();
         let id = RequestId(self.next_request);
         self.next_request += 1;
-        self.waiting.insert(id, answer);
-        (id, answered)
+        self.waiting.insert(id, response);
+        (id, receiver)
     }
 }
 
@@ -106,9 +106,9 @@ impl<K: CoordinatorKind> Shard<K> {
         request: K::Request,
     ) -> oneshot::Receiver<K::Response> {
         let mut state = self.state.hold();
-        let (id, answered) = state.expect_answer();
+        let (id, receiver) = state.register_request();
         self.event(coordinators, &mut state, K::requested(id, request));
-        answered
+        receiver
     }
 
     /// Submits a request once the coordinator has loaded. Requests are processed in call order.
@@ -118,10 +118,10 @@ impl<K: CoordinatorKind> Shard<K> {
         request: K::Request,
     ) -> oneshot::Receiver<K::Response> {
         let mut state = self.state.hold();
-        let (id, answered) = state.expect_answer();
+        let (id, receiver) = state.register_request();
         if self.is_loaded() || state.closing || K::is_for_loading(&request) {
             self.event(coordinators, &mut state, K::requested(id, request));
-            return answered;
+            return receiver;
         }
         state.early.push_back((id, request));
         drop(state);
@@ -132,7 +132,7 @@ impl<K: CoordinatorKind> Shard<K> {
                 shard.end_wait(&coordinators, id);
             }
         });
-        answered
+        receiver
     }
 
     /// Ends a request's wait for loading, if it is still waiting, and lets the coordinator respond in its current
@@ -195,8 +195,8 @@ impl<K: CoordinatorKind> Shard<K> {
     /// Discards the loaded state, to load again.
     pub(super) fn restart_loading(&self) {
         let mut state = self.state.hold();
-        let answers = K::resign(&mut state.machine);
-        deliver(&mut state, answers);
+        let responses = K::resign(&mut state.machine);
+        deliver(&mut state, responses);
         if !state.closing {
             K::start_loading(&mut state.machine);
         }
@@ -241,7 +241,7 @@ impl<K: CoordinatorKind> Shard<K> {
                 ShardAction::Reply(request, response) => send_response(state, request, response),
                 ShardAction::Other(other) => K::carry_out(coordinators, self, other),
                 ShardAction::Persist { token, records, .. }
-                    if K::is_proof_of_office(&records) && coordinators.is_only_node() =>
+                    if K::is_epoch_check(&records) && coordinators.is_only_node() =>
                 {
                     todo.extend(K::handle(
                         &mut state.machine,
@@ -274,8 +274,8 @@ impl<K: CoordinatorKind> Shard<K> {
 
     fn resign_if_idle(&self, state: &mut ShardState<K>) {
         if state.closing && !K::has_writes(&state.machine) {
-            let answers = K::resign(&mut state.machine);
-            deliver(state, answers);
+            let responses = K::resign(&mut state.machine);
+            deliver(state, responses);
             self.deadline.store(NEVER, Ordering::SeqCst);
         }
     }
@@ -331,7 +331,7 @@ impl<K: CoordinatorKind> Shard<K> {
 
     fn complain(&self, coordinators: &Coordinators<K>, error: &dyn std::error::Error) {
         if let Some(suppressed) = self.log_line.allow(coordinators.node.now_ms()) {
-            tracing::warn!(suppressed, topic = %self.partition.topic, partition = self.partition.index, state = K::KEEPS, %error, "failed to write coordinator records");
+            tracing::warn!(suppressed, topic = %self.partition.topic, partition = self.partition.index, state = K::STATE_NAME, %error, "failed to write coordinator records");
         }
     }
 }

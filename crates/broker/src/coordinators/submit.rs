@@ -18,14 +18,14 @@ pub(crate) enum CoordinatorResponses<K: CoordinatorKind> {
 
 /// A response, or the channel that will deliver it.
 enum PendingResponse<R> {
-    Answered(R),
+    Ready(R),
     Waiting(oneshot::Receiver<R>),
 }
 
 impl<R> PendingResponse<R> {
     fn new(mut answer: oneshot::Receiver<R>) -> Self {
         match answer.try_recv() {
-            Ok(response) => PendingResponse::Answered(response),
+            Ok(response) => PendingResponse::Ready(response),
             Err(_) => PendingResponse::Waiting(answer),
         }
     }
@@ -39,46 +39,46 @@ impl<K: CoordinatorKind> Coordinators<K> {
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
             let is_cut_off = self.is_cut_off();
-            let asked = shards.iter().zip(requests).map(|(shard, (name, request))| {
+            let pending = shards.iter().zip(requests).map(|(shard, (name, request))| {
                 // Heartbeats would succeed, and a transaction would be "still ending", for as long as the network
                 // partition lasts: the client would never look for the new coordinator.
                 if is_cut_off && !K::is_query(&request) && self.may_be_elsewhere(&name) {
-                    return PendingResponse::Answered(K::refusal(ErrorCode::NotCoordinator, &request));
+                    return PendingResponse::Ready(K::refusal(ErrorCode::NotCoordinator, &request));
                 }
                 PendingResponse::new(shard.submit_in_turn(self, request))
             });
-            return collect_responses(asked.collect());
+            return collect_responses(pending.collect());
         }
         let coordinators = self.clone();
         let task = self.runtime.spawn(async move {
-            let mut asked = Vec::with_capacity(requests.len());
+            let mut pending = Vec::with_capacity(requests.len());
             for (name, request) in requests {
-                asked.push(match coordinators.shard(&name).await {
+                pending.push(match coordinators.shard(&name).await {
                     Ok(shard) => PendingResponse::new(shard.submit_in_turn(&coordinators, request)),
-                    Err(error) => PendingResponse::Answered(K::refusal(error, &request)),
+                    Err(error) => PendingResponse::Ready(K::refusal(error, &request)),
                 });
             }
-            wait(asked).await
+            wait(pending).await
         });
         CoordinatorResponses::Later(Box::pin(async move { task.await.ok().flatten() }))
     }
 
     /// Submits a request to the coordinator of one key. Returns `None` if the node shuts down first.
-    pub(crate) async fn ask_one(
+    pub(crate) async fn submit_one(
         self: &Arc<Self>,
         name: Arc<str>,
         request: K::Request,
     ) -> Option<K::Response> {
-        let answers = match self.submit(vec![(name, request)]) {
-            CoordinatorResponses::Ready(answers) => Some(answers),
-            CoordinatorResponses::Later(answers) => answers.await,
+        let responses = match self.submit(vec![(name, request)]) {
+            CoordinatorResponses::Ready(responses) => Some(responses),
+            CoordinatorResponses::Later(responses) => responses.await,
         };
-        answers?.pop()
+        responses?.pop()
     }
 
     /// Submits the same request to every coordinator on this node. There are no responses while the topic does not
     /// exist.
-    pub(crate) fn ask_all(self: &Arc<Self>, request: &K::Request) -> CoordinatorResponses<K> {
+    pub(crate) fn submit_to_all(self: &Arc<Self>, request: &K::Request) -> CoordinatorResponses<K> {
         let shards = self.shards();
         collect_responses(
             shards.iter().map(|shard| PendingResponse::new(shard.submit(self, request.clone()))).collect(),
@@ -87,23 +87,23 @@ impl<K: CoordinatorKind> Coordinators<K> {
 }
 
 fn collect_responses<K: CoordinatorKind>(
-    asked: Vec<PendingResponse<K::Response>>,
+    pending: Vec<PendingResponse<K::Response>>,
 ) -> CoordinatorResponses<K> {
-    if !asked.iter().all(|asked| matches!(asked, PendingResponse::Answered(_))) {
-        return CoordinatorResponses::Later(Box::pin(wait(asked)));
+    if !pending.iter().all(|pending| matches!(pending, PendingResponse::Ready(_))) {
+        return CoordinatorResponses::Later(Box::pin(wait(pending)));
     }
-    let answered = asked.into_iter().filter_map(|asked| match asked {
-        PendingResponse::Answered(response) => Some(response),
+    let ready = pending.into_iter().filter_map(|pending| match pending {
+        PendingResponse::Ready(response) => Some(response),
         PendingResponse::Waiting { .. } => None,
     });
-    CoordinatorResponses::Ready(answered.collect())
+    CoordinatorResponses::Ready(ready.collect())
 }
 
-async fn wait<R>(asked: Vec<PendingResponse<R>>) -> Option<Vec<R>> {
-    let mut responses = Vec::with_capacity(asked.len());
-    for asked in asked {
-        responses.push(match asked {
-            PendingResponse::Answered(response) => response,
+async fn wait<R>(pending: Vec<PendingResponse<R>>) -> Option<Vec<R>> {
+    let mut responses = Vec::with_capacity(pending.len());
+    for pending in pending {
+        responses.push(match pending {
+            PendingResponse::Ready(response) => response,
             PendingResponse::Waiting(answer) => answer.await.ok()?,
         });
     }

@@ -47,7 +47,7 @@ pub(crate) struct FetchClient {
     /// The client's rack (`client.rack`), possibly empty.
     pub(crate) rack: Str,
     /// The principal and its permissions.
-    pub(crate) asker: OwnedRequestContext,
+    pub(crate) requester: OwnedRequestContext,
 }
 
 /// A fetch in progress.
@@ -70,7 +70,7 @@ struct PartitionRead {
     bytes: usize,
     /// Whether more records are available than fit in this response, so that waiting is pointless.
     more: bool,
-    /// Whether the result depends on a pending leadership check: see [`Fetch::make_sure`].
+    /// Whether the result depends on a pending leadership check: see [`Fetch::confirm_leadership`].
     is_open: bool,
     /// Whether the consumer has read everything that is committed here.
     is_drained: bool,
@@ -116,7 +116,7 @@ impl Fetch {
     }
 
     /// Requests an fsync, here and on the other replicas, if the consumer waits for records that lack only that.
-    pub(crate) fn ask_for_flush(&self) {
+    pub(crate) fn request_flush(&self) {
         let mut unflushed = false;
         for known in self.session.hold().partitions() {
             let Ok(partition) = self.find(&known.partition) else { continue };
@@ -125,9 +125,9 @@ impl Fetch {
             }
             if partition.is_leader() {
                 unflushed = true;
-                partition.ask_followers_to_flush();
+                partition.request_follower_flush();
             } else {
-                self.shared.replicas.ask_leader_to_flush(&partition);
+                self.shared.replicas.request_leader_flush(&partition);
             }
         }
         if unflushed {
@@ -140,9 +140,9 @@ impl Fetch {
     ///
     /// A consumer that gets `OFFSET_OUT_OF_RANGE` resets and reads everything twice. A leader that was replaced without
     /// knowing lacks the offsets that its successor assigned, so it first confirms its leadership.
-    pub(crate) async fn make_sure(&self) -> bool {
+    pub(crate) async fn confirm_leadership(&self) -> bool {
         let is_open =
-            |(about, answer): (&(PartitionKey, i32), &Option<bool>)| answer.is_none().then_some(*about);
+            |(about, response): (&(PartitionKey, i32), &Option<bool>)| response.is_none().then_some(*about);
         let open: Vec<_> = self.beyond.hold().iter().filter_map(is_open).collect();
         if open.is_empty() {
             return false;
@@ -153,7 +153,7 @@ impl Fetch {
     }
 
     /// Returns the response if enough data is available. With `finally`, always returns one unless a leadership check
-    /// is pending ([`Fetch::make_sure`]).
+    /// is pending ([`Fetch::confirm_leadership`]).
     pub(crate) fn attempt(&self, finally: bool) -> Option<FetchResponse> {
         let mut session = self.session.hold();
         let mut parts = Vec::new();
@@ -174,7 +174,7 @@ impl Fetch {
                 && data.error_code == 0
                 && data.diverging_epoch.epoch < 0
                 && !elsewhere
-                && known.told == Some(now);
+                && known.sent == Some(now);
             parts.push(FetchedPartition {
                 reference: known.partition.clone(),
                 data,
@@ -198,7 +198,7 @@ impl Fetch {
         drop(session);
         if bytes == 0 && !failed {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
-            self.ask_for_flush();
+            self.request_flush();
         }
         self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
         if self.shared.replicas.counts_fetches() {
@@ -270,7 +270,7 @@ impl Fetch {
             return Vec::new();
         }
         if self.shared.cluster.is_cut_off() {
-            self.consumer.asker.now().connection().note_refused();
+            self.consumer.requester.now().connection().note_refused();
             return Vec::new();
         }
         let image = self.shared.cluster.image();
@@ -281,8 +281,9 @@ impl Fetch {
                 part.data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
         }
-        let addresses =
-            hints.addresses(&self.shared.cluster, &image, self.consumer.asker.now().connection()).into_iter();
+        let addresses = hints
+            .addresses(&self.shared.cluster, &image, self.consumer.requester.now().connection())
+            .into_iter();
         let endpoint = |Address { id, host, port, rack, .. }| NodeEndpoint {
             node_id: id,
             host: Str::from(host),
@@ -295,7 +296,7 @@ impl Fetch {
     fn find(&self, reference: &PartitionRef) -> Result<Arc<Partition>, ErrorCode> {
         let topics = &self.shared.replicas.topics;
         let may_read = |name: &str| {
-            let is_allowed = self.consumer.asker.now().may(Operation::Read, ResourceKind::Topic, name);
+            let is_allowed = self.consumer.requester.now().may(Operation::Read, ResourceKind::Topic, name);
             if is_allowed { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
         };
         let topic = match &reference.topic {
@@ -329,7 +330,7 @@ impl Fetch {
             return None;
         }
         let image = self.shared.cluster.image();
-        let near = near(&image, partition, rack, self.consumer.asker.now().connection().listener());
+        let near = near(&image, partition, rack, self.consumer.requester.now().connection().listener());
         if near.is_empty() {
             return None;
         }

@@ -48,7 +48,7 @@ pub(crate) struct SessionPartition {
     pub(crate) partition: PartitionRef,
     pub(crate) wanted: FetchParams,
     /// The state last sent to the client. Only changes are sent again.
-    pub(crate) told: Option<SentPartitionState>,
+    pub(crate) sent: Option<SentPartitionState>,
 }
 
 /// The fields of a partition's response that are resent only when they change.
@@ -86,7 +86,7 @@ impl FetchSession {
                 None => {
                     let partition = if self.is_lasting { self.detached(&partition) } else { partition };
                     self.positions.insert(partition.clone(), self.partitions.len());
-                    self.partitions.push(SessionPartition { partition, wanted, told: None });
+                    self.partitions.push(SessionPartition { partition, wanted, sent: None });
                 }
             }
         }
@@ -130,14 +130,14 @@ impl FetchSession {
     /// does not starve the others.
     pub(crate) fn record_sent(
         &mut self,
-        told: impl IntoIterator<Item = (PartitionRef, SentPartitionState, bool)>,
+        sent: impl IntoIterator<Item = (PartitionRef, SentPartitionState, bool)>,
     ) {
         let mut served = Vec::new();
-        for (partition, now, with_data) in told {
+        for (partition, now, with_data) in sent {
             if let Some(&at) = self.positions.get(&partition)
                 && let Some(known) = self.partitions.get_mut(at)
             {
-                known.told = Some(now);
+                known.sent = Some(now);
                 if with_data {
                     served.push(at);
                 }
@@ -300,7 +300,7 @@ mod tests {
         PartitionRef { topic: TopicRef::Name(Str::from(name)), partition }
     }
 
-    const WANTED: FetchParams =
+    const PARAMS: FetchParams =
         FetchParams { fetch_offset: 0, max_bytes: 100, current_leader_epoch: -1, last_fetched_epoch: -1 };
 
     fn order(session: &FetchSession) -> Vec<i32> {
@@ -310,15 +310,15 @@ mod tests {
     #[test]
     fn partitions_that_got_data_go_to_the_end() {
         let mut session = FetchSession::default();
-        session.update((0..4).map(|p| (reference("t", p), WANTED)));
-        let told = SentPartitionState { high_watermark: 1, log_start_offset: 0 };
-        session.record_sent([(reference("t", 0), told, true), (reference("t", 2), told, false)]);
+        session.update((0..4).map(|p| (reference("t", p), PARAMS)));
+        let sent = SentPartitionState { high_watermark: 1, log_start_offset: 0 };
+        session.record_sent([(reference("t", 0), sent, true), (reference("t", 2), sent, false)]);
         assert_eq!(order(&session), [1, 2, 3, 0]);
         session.forget([reference("t", 2)]);
         assert_eq!(order(&session), [1, 3, 0]);
-        session.update([(reference("t", 0), FetchParams { fetch_offset: 7, ..WANTED })]);
+        session.update([(reference("t", 0), FetchParams { fetch_offset: 7, ..PARAMS })]);
         assert_eq!(session.partitions()[2].wanted.fetch_offset, 7);
-        assert_eq!(session.partitions()[2].told, Some(told));
+        assert_eq!(session.partitions()[2].sent, Some(sent));
     }
 
     #[test]
@@ -326,8 +326,8 @@ mod tests {
         let (a, b) = (Str::from("a"), Str::from("b"));
         let named = |name: &Str, partition| PartitionRef { topic: TopicRef::Name(name.clone()), partition };
         let mut session = FetchSession::lasting();
-        session.update([(named(&a, 0), WANTED), (named(&a, 1), WANTED)]);
-        session.update([(named(&b, 0), WANTED), (named(&a, 0), WANTED)]);
+        session.update([(named(&a, 0), PARAMS), (named(&a, 1), PARAMS)]);
+        session.update([(named(&b, 0), PARAMS), (named(&a, 0), PARAMS)]);
         let kept = session.partitions().iter().map(|known| &known.partition);
         let kept = kept.chain(session.positions.keys());
         let places = kept.map(|partition| match &partition.topic {
@@ -358,8 +358,8 @@ mod tests {
         let of = |count: i32| {
             let partition = |partition| SessionPartition {
                 partition: PartitionRef { topic: topic.clone(), partition },
-                wanted: WANTED,
-                told: None,
+                wanted: PARAMS,
+                sent: None,
             };
             FetchSession { partitions: (0..count).map(partition).collect(), ..FetchSession::default() }
         };

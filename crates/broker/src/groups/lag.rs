@@ -38,7 +38,7 @@ impl Groups {
         let shards = self.shards();
         let mut states = GroupState::ALL.map(|state| (state, 0usize));
         let mut committed = Vec::new();
-        let mut left_out = 0usize;
+        let mut omitted = 0usize;
         for shard in shards.iter() {
             shard.inspect(|coordinator| {
                 for (total, (_, count)) in states.iter_mut().zip(coordinator.groups_by_state()) {
@@ -48,7 +48,7 @@ impl Groups {
                     if committed.len() < most {
                         committed.push((group.clone(), (topic.clone(), partition), offset.offset));
                     } else {
-                        left_out += 1;
+                        omitted += 1;
                     }
                 }
             });
@@ -63,7 +63,7 @@ impl Groups {
             Some(([group.to_string(), place.0.to_string(), place.1.to_string()], lag as f64))
         });
         page.lines(&families::CONSUMER_LAG, lags);
-        page.value(&families::CONSUMER_LAG_LEFT_OUT, left_out);
+        page.value(&families::CONSUMER_LAG_OMITTED, omitted);
     }
 
     /// Returns the high watermarks of these partitions that are known locally or that their leaders report in time.
@@ -81,22 +81,22 @@ impl Groups {
             }
         }
         let deadline = Instant::now() + LEADER_WAIT;
-        let (answers, answered) = mpsc::channel();
+        let (responses, receiver) = mpsc::channel();
         for (leader, places) in elsewhere {
-            let (peers, answers) = (self.kind.peers.clone(), answers.clone());
+            let (peers, responses) = (self.kind.peers.clone(), responses.clone());
             self.runtime.spawn(async move {
                 match peers.call(leader, ASK_ENDS, list_offsets_request(&places), LEADER_WAIT).await {
                     // The caller may have timed out.
-                    Ok(payload) => drop(answers.send((leader, payload))),
+                    Ok(payload) => drop(responses.send((leader, payload))),
                     Err(error) => {
                         tracing::debug!(leader, %error, "failed to request end offsets for consumer lag")
                     }
                 }
             });
         }
-        drop(answers);
+        drop(responses);
         while let Ok((leader, payload)) =
-            answered.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+            receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()))
         {
             match decode_payload::<ListOffsetsResponse>(payload) {
                 Ok((_, response)) => ends.extend(ends_of(&response)),

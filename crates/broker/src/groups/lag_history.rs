@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Transport};
 
 use super::Groups;
-use crate::node_calls::ASK_LAGS;
+use crate::node_calls::GET_LAG_HISTORY;
 use crate::util::sync::Hold;
 
 /// The length of the history.
@@ -92,13 +92,17 @@ impl Groups {
         if coordinator == self.node.id {
             return self.kind.lags.of(Instant::now(), group);
         }
-        let asked =
-            self.kind.peers.call(coordinator, ASK_LAGS, Bytes::copy_from_slice(group.as_bytes()), WAIT);
-        asked.await.map(decode).unwrap_or_default()
+        let forwarded = self.kind.peers.call(
+            coordinator,
+            GET_LAG_HISTORY,
+            Bytes::copy_from_slice(group.as_bytes()),
+            WAIT,
+        );
+        forwarded.await.map(decode).unwrap_or_default()
     }
 
-    /// Handles another node's [`ASK_LAGS`] call.
-    pub(crate) fn tell_lags(&self, group: &[u8]) -> Bytes {
+    /// Handles another node's [`GET_LAG_HISTORY`] call.
+    pub(crate) fn encode_lag_history(&self, group: &[u8]) -> Bytes {
         encode(&self.kind.lags.of(Instant::now(), &String::from_utf8_lossy(group)))
     }
 }

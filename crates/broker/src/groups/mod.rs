@@ -62,7 +62,7 @@ impl CoordinatorKind for ConsumerGroups {
     type Other = Action;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
-    const KEEPS: &'static str = "offsets and groups";
+    const STATE_NAME: &'static str = "offsets and groups";
 
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic {
         InternalTopic {

@@ -14,7 +14,7 @@ use crate::util::random;
 use crate::util::sync::Hold;
 
 /// How often a wait for the metadata leader checks whether this node is isolated.
-const CUT_OFF_CHECK: Duration = Duration::from_millis(100);
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The listener that is advertised to clients.
 pub const KAFKA_LISTENER: &str = "kafka";
@@ -158,7 +158,7 @@ impl Metadata {
         while !self.quorum.is_cut_off(now_ms()) {
             tokio::select! {
                 caught_up = &mut catch_up => return caught_up.is_ok() || !self.quorum.is_cut_off(now_ms()),
-                () = tokio::time::sleep(CUT_OFF_CHECK) => {}
+                () = tokio::time::sleep(ISOLATION_CHECK_INTERVAL) => {}
             }
         }
         false

@@ -28,7 +28,7 @@ use crate::call::{Call, Responder};
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
-use crate::refusal::ApiError;
+use crate::refusal::RequestError;
 use crate::util::sync::Hold;
 use limiter::{Limiter, Windows};
 use limits::QuotaClient;
@@ -42,8 +42,8 @@ pub(crate) struct QuotaManager {
     /// The maximum throttle time for `request_percentage`, as in Kafka, so that group members can keep sending
     /// heartbeats.
     request_wait_ms_max: u64,
-    held_back: Counter,
-    held_back_ms: Counter,
+    throttled: Counter,
+    throttled_ms: Counter,
 }
 
 impl QuotaManager {
@@ -62,8 +62,8 @@ impl QuotaManager {
             are_any: AtomicBool::new(false),
             limiter: Mutex::new(Limiter::new(windows)),
             request_wait_ms_max: u64::from(config.quota_window_size_seconds) * 1_000,
-            held_back: Counter::default(),
-            held_back_ms: Counter::default(),
+            throttled: Counter::default(),
+            throttled_ms: Counter::default(),
         }
     }
 
@@ -83,13 +83,13 @@ impl QuotaManager {
 
     /// Charges the creation or deletion of `partitions` partitions. A client over its quota is rejected if it knows the
     /// error, and throttled otherwise.
-    pub(crate) fn change_partitions(&self, call: &Call<'_>, partitions: usize) -> Result<(), ApiError> {
+    pub(crate) fn change_partitions(&self, call: &Call<'_>, partitions: usize) -> Result<(), RequestError> {
         if !call.is_limited {
             return Ok(());
         }
         let (who, key) = (OwnedQuotaClient::of(call), QuotaKey::ControllerMutationRate);
         let (now_ms, amount) = (self.node.now_ms(), partitions as f64);
-        if !knows_refusal(call) {
+        if !knows_quota_error(call) {
             let wait_ms = self.limiter.hold().charge(now_ms, key, who.client(), amount);
             call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             return Ok(());
@@ -100,7 +100,7 @@ impl QuotaManager {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             }
             let message = "The throttling quota has been exceeded.";
-            ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message)
+            RequestError::new(ErrorCode::ThrottlingQuotaExceeded, message)
         })
     }
 
@@ -125,8 +125,8 @@ impl QuotaManager {
         let wait_ms = self.limiter.hold().charge(now_ms, QuotaKey::ConsumerByteRate, client, bytes as f64);
         // Without bytes, the caller only looks up a throttle time that was counted before.
         if wait_ms > 0 && bytes > 0 {
-            self.held_back.inc();
-            self.held_back_ms.inc_by(wait_ms);
+            self.throttled.inc();
+            self.throttled_ms.inc_by(wait_ms);
         }
         Duration::from_millis(wait_ms)
     }
@@ -144,7 +144,7 @@ impl QuotaManager {
     }
 
     /// Charges a request of `request_bytes`, and adds the throttle time to its outcome.
-    pub(crate) fn hold_back(
+    pub(crate) fn throttle(
         self: &Arc<Self>,
         call: &Call<'_>,
         request_bytes: usize,
@@ -163,19 +163,19 @@ impl QuotaManager {
             spent: call.began.elapsed(),
             wait_ms: call.wait_ms.get(),
         };
-        served.hold_back(outcome)
+        served.throttle(outcome)
     }
 
     /// Writes the throttle count and time.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
-        page.value(&families::HELD_BACK, self.held_back.get());
-        page.value(&families::HELD_BACK_TIME, self.held_back_ms.get() as f64 / 1e3);
+        page.value(&families::THROTTLED, self.throttled.get());
+        page.value(&families::THROTTLE_TIME, self.throttled_ms.get() as f64 / 1e3);
     }
 }
 
 /// Returns whether the client knows the quota error (KIP-599). Topics that would be auto-created are then reported as
 /// missing.
-fn knows_refusal(call: &Call<'_>) -> bool {
+fn knows_quota_error(call: &Call<'_>) -> bool {
     match call.responder.key {
         ApiKey::CreateTopics => call.version >= 6,
         ApiKey::DeleteTopics => call.version >= 5,
@@ -192,7 +192,7 @@ struct OwnedQuotaClient {
 
 impl OwnedQuotaClient {
     fn of(call: &Call<'_>) -> Self {
-        Self { principal: call.asker.connection().principal(), client_id: call.client_id.clone() }
+        Self { principal: call.requester.connection().principal(), client_id: call.client_id.clone() }
     }
 
     fn client(&self) -> QuotaClient<'_> {
@@ -214,7 +214,7 @@ struct RequestUsage {
 }
 
 impl RequestUsage {
-    fn hold_back(self, outcome: Outcome) -> Outcome {
+    fn throttle(self, outcome: Outcome) -> Outcome {
         match outcome {
             // A client that gets no response (`acks=0`) is still throttled.
             Outcome::NoAnswer => match self.charge_response(Response::default()) {
@@ -240,7 +240,7 @@ impl RequestUsage {
                     false => Outcome::Pending(Box::pin(answer)),
                 }
             }
-            Outcome::Later(work) => Outcome::Later(Box::pin(async move { self.hold_back(work.await) })),
+            Outcome::Later(work) => Outcome::Later(Box::pin(async move { self.throttle(work.await) })),
             Outcome::Close(_) => outcome,
         }
     }
@@ -263,8 +263,8 @@ impl RequestUsage {
             let wait_ms = i32::try_from(wait_ms).unwrap_or(i32::MAX);
             set_throttle_time(&mut response.chunks, key, self.responder.version, wait_ms);
             response.hold_back_ms = wait_ms.unsigned_abs();
-            self.quotas.held_back.inc();
-            self.quotas.held_back_ms.inc_by(u64::from(response.hold_back_ms));
+            self.quotas.throttled.inc();
+            self.quotas.throttled_ms.inc_by(u64::from(response.hold_back_ms));
         }
         response
     }

@@ -297,7 +297,7 @@ impl Partition {
                         self.publish(&state.role);
                         drop(state);
                         if was_there {
-                            self.ask_followers_to_flush();
+                            self.request_follower_flush();
                         }
                     }
                     None => {}
@@ -407,13 +407,13 @@ impl Partition {
         now_ms: u64,
         is_cut_off: bool,
         wakers: &mut Wakers,
-        mut told: impl FnMut(i64, u64, Option<WaitingOn>),
+        mut on_timeout: impl FnMut(i64, u64, Option<WaitingOn>),
     ) -> Ticked {
         let (ticked, _) = self.change(wakers, |state, wakers| {
             let ReplicaRole::Leader(leader) = &mut state.role else { return Ticked::default() };
             let waiting_on = leader.waiting_on(now_ms);
             leader.expire(now_ms, |AckTimeout { who, last_offset, waited_ms }| {
-                told(last_offset, waited_ms, waiting_on);
+                on_timeout(last_offset, waited_ms, waiting_on);
                 wakers.add(who.settle(ErrorCode::RequestTimedOut));
             });
             // A config change may be all that the high watermark was waiting for.

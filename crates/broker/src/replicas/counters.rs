@@ -31,7 +31,7 @@ pub(crate) struct ReplicaCounters {
     /// Appended bytes.
     pub(super) appended_bytes: BusyCounter,
     /// Batches rejected before being appended.
-    pub(crate) refused_batches: Counter,
+    pub(crate) rejected_batches: Counter,
     /// Record bytes fetched by consumers.
     pub(crate) fetched_bytes: BusyCounter,
     /// Acknowledgement timeouts, in the order of [`CAUSES`].
@@ -110,7 +110,7 @@ impl ReplicaCounters {
             page.value(family, counter.get());
         }
         for (family, counter) in [
-            (&families::REFUSED_BATCHES, &self.refused_batches),
+            (&families::REJECTED_BATCHES, &self.rejected_batches),
             (&families::ISR_SHRINKS, &self.isr_shrinks),
             (&families::ISR_EXPANDS, &self.isr_expands),
             (&families::ISR_CHANGES, &self.isr_changes),
@@ -131,7 +131,7 @@ fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
     page.value(&families::LOG_JOURNAL, log.journal_bytes);
     page.value(&families::LOG_SEGMENTS, log.segment_bytes);
     page.value(&families::LOG_CHECKPOINT_BYTES, log.checkpoint_bytes);
-    page.value(&families::LOG_GROUPS, log.groups);
+    page.value(&families::LOG_GROUP_COMMITS, log.groups);
     page.value(&families::LOG_FLUSHES, log.flushes);
     page.value(&families::LOG_FLUSH_TIME, seconds(log.flush_us));
     page.value(&families::LOG_FLUSH_MAX, seconds(log.flush_us_max));

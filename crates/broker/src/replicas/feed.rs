@@ -153,7 +153,7 @@ impl FeedState {
             }
             FeedTurn::Nothing => None,
             FeedTurn::Ended => {
-                let place = wire::encode_place(key, one.stream);
+                let place = wire::encode_stream_key(key, one.stream);
                 self.followed.remove(&key);
                 Some(OutFrame::new(wire::ENDED, vec![Chunk::Bytes(place)]))
             }
@@ -162,7 +162,7 @@ impl FeedState {
 
     /// Records that a waiter needs the sent records fsynced. Returns the stream if the follower needs an explicit
     /// request, which most frames already include.
-    fn ask_for_flush(&mut self, key: PartitionKey) -> Option<StreamId> {
+    fn request_flush(&mut self, key: PartitionKey) -> Option<StreamId> {
         let one = self.followed.get_mut(&key)?;
         std::mem::take(&mut one.lacks_flush).then_some(one.stream)
     }
@@ -249,15 +249,15 @@ impl Feed {
     pub(super) fn end_stream(&self, key: PartitionKey) {
         let followed = self.state.hold().followed.remove(&key);
         if let Some(one) = followed {
-            self.send_control(wire::ENDED, wire::encode_place(key, one.stream));
+            self.send_control(wire::ENDED, wire::encode_stream_key(key, one.stream));
         }
     }
 
     /// Requests an fsync of the sent records from the follower.
-    pub(super) fn ask_for_flush(&self, key: PartitionKey) {
-        let stream = self.state.hold().ask_for_flush(key);
+    pub(super) fn request_flush(&self, key: PartitionKey) {
+        let stream = self.state.hold().request_flush(key);
         let Some(stream) = stream else { return };
-        let place = vec![Chunk::Bytes(wire::encode_place(key, stream))];
+        let place = vec![Chunk::Bytes(wire::encode_stream_key(key, stream))];
         if let Err(error) = self.link.send(wire::FLUSH, place) {
             // The waiter will retry, and `flush.ms` bounds the wait.
             tracing::debug!(follower = self.follower, %error, "failed to send fsync request to follower");
@@ -307,7 +307,7 @@ impl Feed {
             // Records may be written and sent just before their producer is known to be waiting.
             if one.lacks_flush && partition.wants_flush() {
                 one.lacks_flush = false;
-                let place = wire::encode_place(key, one.stream);
+                let place = wire::encode_stream_key(key, one.stream);
                 let frame = OutFrame::new(wire::FLUSH, vec![Chunk::Bytes(place)]);
                 // The high watermark or log start offset may have moved too.
                 return FeedTurn::Frame { frame, more: true };
@@ -511,25 +511,25 @@ mod tests {
         let one = followed(&world);
         let stream = one.stream;
         state.hold().followed.insert(key, one);
-        let asks = || state.hold().ask_for_flush(key) == Some(stream);
-        assert!(asks(), "the follower came with records of its own");
-        assert!(!asks(), "it was asked a moment ago");
+        let needs_request = || state.hold().request_flush(key) == Some(stream);
+        assert!(needs_request(), "the follower came with records of its own");
+        assert!(!needs_request(), "it was asked a moment ago");
         let send = |flush: bool| {
             state.hold().queue(key, true);
             let read = |_: PartitionKey, one: &mut FeedPartition, _: bool| {
-                assert!(asks(), "the frame may be made too early to say that somebody waits");
+                assert!(needs_request(), "the frame may be made too early to say that somebody waits");
                 one.lacks_flush = !flush;
                 FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: false }
             };
             assert!(next_frame(&state, |_| ThrottleScope::None, read).is_some());
         };
         send(true);
-        assert!(!asks(), "the frame has asked for it");
+        assert!(!needs_request(), "the frame has asked for it");
         send(false);
-        assert!(asks() && !asks());
+        assert!(needs_request() && !needs_request());
         state.hold().queue(key, true);
         assert!(next_frame(&state, |_| ThrottleScope::None, |_, _, _| FeedTurn::Nothing).is_none());
-        assert!(!asks(), "nothing more was sent");
+        assert!(!needs_request(), "nothing more was sent");
     }
 
     #[test]
@@ -544,7 +544,7 @@ mod tests {
         };
         assert!(turn().is_some() && turn().is_none());
         partition.watchers.add(&Arc::default());
-        let place = wire::encode_place(partition.key(), StreamId { broker_epoch: 1, number: 1 });
+        let place = wire::encode_stream_key(partition.key(), StreamId { broker_epoch: 1, number: 1 });
         assert_eq!((turn(), turn()), (Some(place.len()), None));
     }
 }

@@ -21,9 +21,9 @@ use crate::util::sync::Hold;
 pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
     let mut later = Vec::new();
     let mut wakers = Wakers::default();
-    for (key, stream, answer) in wire::decode_subscribed(payload)? {
+    for (key, stream, response) in wire::decode_subscribed(payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
-        let answer = match answer {
+        let response = match response {
             Answer::Stream { log_start, .. } | Answer::Diverged { log_start, .. }
                 if replicas.is_to_be_restored(&partition) =>
             {
@@ -31,13 +31,13 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
             }
             other => other,
         };
-        let loss = match answer {
+        let loss = match response {
             Answer::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
             Answer::Reset { log_start } if replicas.lost.is_suspect(key) => Some((Loss::Dropped, log_start)),
             // After any other reset the leader has the records, or has deleted them.
             _ => None,
         };
-        match partition.on_answer(stream, answer, &mut wakers) {
+        match partition.on_answer(stream, response, &mut wakers) {
             Ok(FollowerAction::Stream) => {
                 if partition.log.flushed_offset() < partition.log.log_end_offset() {
                     replicas.log.request_flush();
@@ -49,8 +49,8 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
                 tracing::debug!(topic = %partition.topic, partition = partition.index, leader = from, reason = %refusal, "leader rejected subscription; retrying");
                 later.push(key);
             }
-            Ok(cut @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
-                cut_log(replicas, &partition, from, cut, loss);
+            Ok(truncation @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
+                truncate_log(replicas, &partition, from, truncation, loss);
             }
             // The response is for an earlier subscription.
             Err(_) => {}
@@ -99,18 +99,18 @@ impl Replicas {
 /// Truncates a log to the leader's divergence point. This blocks on disk, so it runs in its own task, and the partition
 /// keeps its role until it is done. `loss` describes how lost committed records are reported, with the leader's log
 /// start offset.
-fn cut_log(
+fn truncate_log(
     replicas: &Arc<Replicas>,
     partition: &Arc<Partition>,
     leader: NodeId,
-    cut: FollowerAction,
+    truncation: FollowerAction,
     loss: Option<(Loss, i64)>,
 ) {
     let (replicas, partition) = (replicas.clone(), partition.clone());
     tokio::task::spawn_blocking(move || {
         let (start, end) = (partition.log.log_start_offset(), partition.log.log_end_offset());
         let committed = replicas.lost.committed(&partition.log);
-        let done = match cut {
+        let done = match truncation {
             FollowerAction::ResetTo(offset) => {
                 tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
                 partition.log.reset_to(offset)
@@ -127,7 +127,7 @@ fn cut_log(
         let key = partition.key();
         match done {
             Ok(()) => {
-                let first = if let FollowerAction::TruncateTo(offset) = cut {
+                let first = if let FollowerAction::TruncateTo(offset) = truncation {
                     replicas.lost.on_truncated(key, offset);
                     offset
                 } else {
@@ -138,7 +138,7 @@ fn cut_log(
                     let offsets = first.max(leaders_start)..end;
                     replicas.report_loss(&partition, loss, offsets, committed, leader);
                 }
-                replicas.end_cut(&partition);
+                replicas.finish_truncation(&partition);
             }
             Err(error) => {
                 replicas.following.log_failure(
@@ -148,7 +148,7 @@ fn cut_log(
                     "failed to truncate the log to the leader's divergence point",
                     &error,
                 );
-                replicas.end_cut(&partition);
+                replicas.finish_truncation(&partition);
                 replicas.want_later(vec![key]);
                 return;
             }
@@ -175,7 +175,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
         Ok(()) if append.is_history() => {}
         Ok(()) if head.flush => replicas.log.request_flush(),
         Ok(()) if !partition.watchers.is_empty() && partition.has_unflushed() => {
-            replicas.ask_leader_to_flush(&partition);
+            replicas.request_leader_flush(&partition);
         }
         Ok(())
         | Err(FollowError::Follower(FollowerError::StaleStream { .. } | FollowerError::Fenced { .. })) => {}
@@ -221,14 +221,14 @@ pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<()
 
 /// Handles the leader's request to fsync the records that it sent.
 pub(super) fn on_flush(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
-    wire::decode_places(wire::FLUSH, payload)?;
+    wire::decode_stream_keys(wire::FLUSH, payload)?;
     replicas.log.request_flush();
     Ok(())
 }
 
 /// Handles streams that the leader ended.
 pub(super) fn on_ended(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
-    let ended = wire::decode_places(wire::ENDED, payload)?;
+    let ended = wire::decode_stream_keys(wire::ENDED, payload)?;
     let mut later = Vec::with_capacity(ended.len());
     for (key, stream) in ended {
         if replicas.hosted(key).is_some_and(|partition| partition.stream_ended(stream)) {
@@ -257,7 +257,7 @@ impl Partition {
         // After a truncation the high watermark may decrease here. No waiter needs to be woken for that.
         let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return None };
-            if state.is_cutting || follower.leader() < 0 || follower.state() != FollowerState::Idle {
+            if state.is_truncating || follower.leader() < 0 || follower.state() != FollowerState::Idle {
                 return None;
             }
             let flushed = if is_trusted { self.log.flushed_offset() } else { 0 };
@@ -298,7 +298,7 @@ impl Partition {
         if follower.state() != FollowerState::Idle {
             return false;
         }
-        if follower.epoch() == marks.leader_epoch && !state.is_cutting {
+        if follower.epoch() == marks.leader_epoch && !state.is_truncating {
             // After an error, the leader's next message retries this.
             let _ = self.log.delete_records(marks.log_start.min(self.log.flushed_offset()));
         }
@@ -318,21 +318,21 @@ impl Partition {
     pub(super) fn on_answer(
         &self,
         stream: StreamId,
-        answer: Answer,
+        response: Answer,
         wakers: &mut Wakers,
     ) -> Result<FollowerAction, FollowerError> {
         let (action, _) = self.change(wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
-            let mut action = follower.on_answer(stream, answer, &LogEpochView(&self.log))?;
+            let mut action = follower.on_answer(stream, response, &LogEpochView(&self.log))?;
             if action == FollowerAction::Stream && self.log.is_cut_unfinished() {
                 // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
                 follower.on_disconnected();
                 action = FollowerAction::TruncateTo(self.log.log_end_offset());
             }
             if matches!(action, FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_)) {
-                state.is_cutting = true;
+                state.is_truncating = true;
             }
             Ok(action)
         });

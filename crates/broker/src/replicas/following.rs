@@ -32,9 +32,9 @@ pub(super) struct Subscriptions {
     /// Acknowledgements that are batched until the end of their burst, by leader.
     acks: Mutex<HashMap<NodeId, Vec<PartitionAck>>>,
     /// When leaders were last notified that this node cannot write.
-    unable_told_ms: AtomicU64,
+    unable_notified_ms: AtomicU64,
     /// The partitions to include in the next such notification.
-    unable_untold: Mutex<HashSet<PartitionKey>>,
+    unable_pending: Mutex<HashSet<PartitionKey>>,
     log_line: RateLimit,
 }
 
@@ -46,9 +46,9 @@ const SUBSCRIBE_AGAIN: Duration = Duration::from_millis(2);
 /// The maximum backoff.
 const SUBSCRIBE_AGAIN_MAX: Duration = Duration::from_millis(100);
 
-/// Returns the backoff after a rejection that follows `vain_before` earlier ones in this leader epoch.
-fn subscribe_again_after(vain_before: u32) -> Duration {
-    SUBSCRIBE_AGAIN.saturating_mul(1 << vain_before.min(16)).min(SUBSCRIBE_AGAIN_MAX)
+/// Returns the backoff after a rejection that follows `earlier_failures` earlier ones in this leader epoch.
+fn subscribe_again_after(earlier_failures: u32) -> Duration {
+    SUBSCRIBE_AGAIN.saturating_mul(1 << earlier_failures.min(16)).min(SUBSCRIBE_AGAIN_MAX)
 }
 
 impl Subscriptions {
@@ -151,13 +151,13 @@ impl Subscriptions {
     /// second.
     fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, wanted: &[PartitionKey]) {
         let now_ms = replicas.node.now_ms();
-        self.unable_untold.hold().extend(wanted);
-        if now_ms.saturating_sub(self.unable_told_ms.load(Ordering::Relaxed)) < UNABLE_INTERVAL_MS {
+        self.unable_pending.hold().extend(wanted);
+        if now_ms.saturating_sub(self.unable_notified_ms.load(Ordering::Relaxed)) < UNABLE_INTERVAL_MS {
             return;
         }
-        self.unable_told_ms.store(now_ms, Ordering::Relaxed);
+        self.unable_notified_ms.store(now_ms, Ordering::Relaxed);
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
-        let untold = std::mem::take(&mut *self.unable_untold.hold());
+        let untold = std::mem::take(&mut *self.unable_pending.hold());
         for key in untold {
             if let Some(leader) = replicas.hosted(key).and_then(|partition| partition.would_follow()) {
                 let number = self.streams.fetch_add(1, Ordering::Relaxed);
@@ -170,7 +170,7 @@ impl Subscriptions {
     /// Notifies a leader that its streams cannot be written here, so that it stops waiting for these replicas.
     pub(super) fn unable(&self, replicas: &Replicas, leader: NodeId, streams: &[(PartitionKey, StreamId)]) {
         for some in streams.chunks(wire::SUBSCRIPTIONS_MAX.get()) {
-            let places = vec![Chunk::Bytes(wire::encode_places(some))];
+            let places = vec![Chunk::Bytes(wire::encode_stream_keys(some))];
             if let Err(error) = replicas.peers.send(leader, wire::UNABLE, places) {
                 tracing::debug!(leader, %error, "failed to notify leader that this replica cannot write");
             }
@@ -197,7 +197,7 @@ impl Replicas {
         let mut by_wait: BTreeMap<Duration, Vec<PartitionKey>> = BTreeMap::new();
         for key in keys {
             let wait = self.hosted(key).map_or(SUBSCRIBE_AGAIN_MAX, |partition| {
-                subscribe_again_after(partition.vain_subscriptions.fetch_add(1, Ordering::Relaxed))
+                subscribe_again_after(partition.failed_subscriptions.fetch_add(1, Ordering::Relaxed))
             });
             by_wait.entry(wait).or_default().push(key);
         }

@@ -21,9 +21,9 @@ use crate::util::sync::Hold;
 /// How long to wait for up-to-date metadata before removing stray logs.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);
 /// The retry interval for partitions that failed to open.
-const OPEN_AGAIN: Duration = Duration::from_secs(1);
+const OPEN_RETRY: Duration = Duration::from_secs(1);
 /// The retry interval for a truncation that must complete before this node leads.
-const CUT_AGAIN: Duration = Duration::from_secs(1);
+const TRUNCATE_RETRY: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// Returns the local replica of a partition.
@@ -73,11 +73,11 @@ impl Replicas {
             }
         }
         if internal_changed {
-            self.tell_internal_topic_changed();
+            self.notify_internal_topic_changed();
         }
     }
 
-    fn tell_internal_topic_changed(&self) {
+    fn notify_internal_topic_changed(&self) {
         for watcher in self.watchers() {
             watcher.internal_topic_changed();
         }
@@ -105,7 +105,7 @@ impl Replicas {
     /// Retries opening partitions. A full disk may soon have space, and no metadata change would trigger the retry.
     fn open_later(self: &Arc<Self>, topic: TopicId, missing: Vec<(i32, LogError)>) {
         let replicas = Arc::downgrade(self);
-        self.later(OPEN_AGAIN, move || {
+        self.later(OPEN_RETRY, move || {
             // This blocks on disk I/O.
             tokio::task::spawn_blocking(move || {
                 let Some(replicas) = replicas.upgrade() else { return };
@@ -114,7 +114,7 @@ impl Replicas {
                 let missing: Vec<i32> = missing.into_iter().map(|(index, _)| index).collect();
                 let still = replicas.host(&image, state, &missing);
                 if is_internal(&state.name) && still.len() < missing.len() {
-                    replicas.tell_internal_topic_changed();
+                    replicas.notify_internal_topic_changed();
                 }
                 if !still.is_empty() {
                     replicas.open_later(topic, still);
@@ -207,7 +207,7 @@ impl Replicas {
                 }
             }
             RoleChange::Follows => self.following.want(partition.key()),
-            RoleChange::Cuts => self.cut_before_leading(partition),
+            RoleChange::MustTruncate => self.truncate_before_leading(partition),
         }
         if partition.is_leader() {
             self.isr.consider(partition);
@@ -216,12 +216,12 @@ impl Replicas {
     }
 
     /// Completes a truncation, and applies any role that the metadata assigned meanwhile.
-    pub(super) fn end_cut(self: &Arc<Self>, partition: &Arc<Partition>) {
+    pub(super) fn finish_truncation(self: &Arc<Self>, partition: &Arc<Partition>) {
         // Otherwise a later role could be applied first.
         let image = self.metadata.hold_still();
         let next = {
             let mut state = partition.role.hold();
-            state.is_cutting = false;
+            state.is_truncating = false;
             state.next.take()
         };
         if let Some(next) = next {
@@ -230,27 +230,27 @@ impl Replicas {
             self.role_changed(partition, change);
             wakers.wake_all();
             if is_internal(&partition.topic) {
-                self.tell_internal_topic_changed();
+                self.notify_internal_topic_changed();
             }
         }
     }
 
     /// Completes a failed truncation before this node leads the partition. Retries until it succeeds or another node
     /// leads.
-    fn cut_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
+    fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
         self.runtime.spawn_blocking(move || {
             let Err(error) = partition.log.truncate_to(partition.log.log_end_offset()) else {
-                return replicas.end_cut(&partition);
+                return replicas.finish_truncation(&partition);
             };
             let what = "failed to truncate the log before becoming leader; retrying";
             replicas.following.log_failure(&replicas, &partition, replicas.node.id, what, &error);
             let weak = Arc::downgrade(&replicas);
-            replicas.later(CUT_AGAIN, move || {
+            replicas.later(TRUNCATE_RETRY, move || {
                 // This may block on the metadata.
                 tokio::task::spawn_blocking(move || {
                     if let Some(replicas) = weak.upgrade() {
-                        replicas.end_cut(&partition);
+                        replicas.finish_truncation(&partition);
                     }
                 });
             });

@@ -100,7 +100,7 @@ async fn propose(replicas: &Arc<Replicas>, some: &[Weak<Partition>]) {
             }
             Err(error) => {
                 let failure =
-                    if is_refusal(&error) { ProposalFailure::Refused } else { ProposalFailure::Unknown };
+                    if is_rejection(&error) { ProposalFailure::Refused } else { ProposalFailure::Unknown };
                 tracing::debug!(topic = %partition.topic, partition = partition.index, isr = ?nodes(&proposal.isr), %error, "ISR change failed");
                 partition.on_proposal_failed(proposal.partition_epoch, failure, now_ms);
                 // A tick checks it again.
@@ -114,7 +114,7 @@ async fn propose(replicas: &Arc<Replicas>, some: &[Weak<Partition>]) {
 }
 
 /// Returns whether the quorum rejected the proposal. After any other error it may still take effect.
-fn is_refusal(error: &MetaError) -> bool {
+fn is_rejection(error: &MetaError) -> bool {
     matches!(
         error.code(),
         ErrorCode::UnknownTopicId

@@ -36,11 +36,11 @@ pub(super) fn on_subscribe(
     let known = replicas.metadata.image().broker(feed.follower).map(|broker| broker.epoch);
     let now_ms = replicas.node.now_ms();
     let mut wakers = Wakers::default();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut streaming = Vec::new();
     for (key, subscription) in wire::decode_subscribe(payload)? {
         let partition = replicas.hosted(key);
-        let answer = match &partition {
+        let response = match &partition {
             // The metadata admits it to the ISR only with its registered broker epoch. A replaced voter arrives with a
             // self-assigned epoch, which its later streams might not exceed.
             Some(_) if known != Some(subscription.stream.broker_epoch) => {
@@ -52,26 +52,26 @@ pub(super) fn on_subscribe(
                     is_eligible: replicas.is_eligible(partition, feed.follower),
                 };
                 let start = partition.log.log_start_offset();
-                let answer =
+                let response =
                     partition.handle_subscription(follower, start, &subscription, now_ms, &mut wakers);
-                match answer {
+                match response {
                     // Deferred until here because it may read from disk.
                     Answer::Reset { .. } | Answer::Diverged { .. } if start > 0 => {
                         let first = partition.log.first_offset().unwrap_or(start);
                         partition.handle_subscription(follower, first, &subscription, now_ms, &mut wakers)
                     }
-                    answer => answer,
+                    response => response,
                 }
             }
             None => Answer::Refused(SubscriptionRefusal::NotLeader),
         };
-        answers.push((key, subscription.stream, answer));
-        if let (Some(partition), Answer::Stream { .. }) = (partition, answer) {
+        responses.push((key, subscription.stream, response));
+        if let (Some(partition), Answer::Stream { .. }) = (partition, response) {
             streaming.push((partition, subscription));
         }
     }
     // Responses go ahead of batches.
-    feed.send_control(wire::SUBSCRIBED, wire::encode_subscribed(&answers));
+    feed.send_control(wire::SUBSCRIBED, wire::encode_subscribed(&responses));
     for (partition, subscription) in streaming {
         feed.follow(&partition, subscription.epoch, subscription.stream, subscription.log_end);
         partition.start_feed(&feed, subscription.stream);
@@ -117,7 +117,7 @@ pub(super) fn on_unable(
 ) -> Result<(), BadFrame> {
     let (follower, now_ms) = (link.peer().node(), replicas.node.now_ms());
     let mut progress = Vec::new();
-    for (key, stream) in wire::decode_places(wire::UNABLE, payload)? {
+    for (key, stream) in wire::decode_stream_keys(wire::UNABLE, payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
         if let ReplicaRole::Leader(leader) = &mut partition.role.hold().role {
             leader.on_follower_unable(follower, stream, now_ms);
@@ -158,23 +158,23 @@ pub(super) fn on_closed(replicas: &Replicas, link: &InboundLink) {
     }
     if link.is_lasting() && replicas.peers.inbound_link(node).is_none_or(|other| other.id() == link.id()) {
         // The node's next connection starts only after this.
-        tell_leaders(replicas, node, |leader| leader.on_follower_closed(node, since_ms));
+        notify_leaders(replicas, node, |leader| leader.on_follower_closed(node, since_ms));
     }
 }
 
 /// Handles a refused connection to a node, which means that its process has exited.
 pub(super) fn on_refused(replicas: &Replicas, node: NodeId) {
     let now_ms = replicas.node.now_ms();
-    tell_leaders(replicas, node, |leader| leader.on_follower_refused(node, now_ms));
+    notify_leaders(replicas, node, |leader| leader.on_follower_refused(node, now_ms));
 }
 
 /// Notifies the locally led partitions that have `node` in their ISR.
-fn tell_leaders(replicas: &Replicas, node: NodeId, tell: impl Fn(&mut Leader<ProduceShare>)) {
+fn notify_leaders(replicas: &Replicas, node: NodeId, notify: impl Fn(&mut Leader<ProduceShare>)) {
     for topic in replicas.topics.all() {
         for partition in topic.partitions().filter(|partition| partition.is_leader()) {
             let concerned = match &mut partition.role.hold().role {
                 ReplicaRole::Leader(leader) if leader.isr().any(|other| other == node) => {
-                    tell(leader);
+                    notify(leader);
                     true
                 }
                 _ => false,
@@ -208,7 +208,7 @@ impl Partition {
         now_ms: u64,
         wakers: &mut Wakers,
     ) -> Answer {
-        let (answer, _) = self.change(wakers, |state, wakers| {
+        let (response, _) = self.change(wakers, |state, wakers| {
             let ReplicaRole::Leader(leader) = &mut state.role else {
                 return Answer::Refused(SubscriptionRefusal::NotLeader);
             };
@@ -230,9 +230,9 @@ impl Partition {
                 first_offset,
                 log: &LogEpochView(&self.log),
             };
-            let answer = answer_subscription(subscription, log);
-            if !matches!(answer, Answer::Stream { .. }) {
-                return answer;
+            let response = answer_subscription(subscription, log);
+            if !matches!(response, Answer::Stream { .. }) {
+                return response;
             }
             let start = StreamStart {
                 node: follower.node,
@@ -242,12 +242,12 @@ impl Partition {
             };
             let acknowledged = |share: ProduceShare| wakers.add(share.settle(ErrorCode::None));
             match leader.on_follower_subscribed(start, now_ms, acknowledged) {
-                Ok(_) => answer,
+                Ok(_) => response,
                 Err(LeaderError::NotReplica(node)) => Answer::Refused(SubscriptionRefusal::NotReplica(node)),
                 Err(_) => Answer::Refused(SubscriptionRefusal::NotLeader),
             }
         });
-        answer
+        response
     }
 
     /// Returns the lowest offset that a follower still needs from this node, or `i64::MAX` if it has no followers.

@@ -34,7 +34,7 @@ const LOGGED: u64 = 20;
 
 /// The checkpointed state of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct CheckpointEntry {
+struct WatermarkEntry {
     high_watermark: i64,
     /// The log's latest epoch at that time. Records of later epochs have replaced those that were committed.
     epoch: i32,
@@ -42,7 +42,7 @@ struct CheckpointEntry {
     is_suspect: bool,
 }
 
-type CheckpointEntries = BTreeMap<PartitionKey, CheckpointEntry>;
+type WatermarkEntries = BTreeMap<PartitionKey, WatermarkEntry>;
 
 /// The way in which a replica lost records.
 #[derive(Clone, Copy)]
@@ -56,9 +56,9 @@ pub(super) enum Loss {
 /// The checkpoint and the report.
 pub(super) struct LostRecords {
     directory: PathBuf,
-    marks: Mutex<CheckpointEntries>,
+    marks: Mutex<WatermarkEntries>,
     /// The contents of the checkpoint. Locked while it is written.
-    written: Mutex<CheckpointEntries>,
+    written: Mutex<WatermarkEntries>,
     /// Held while the report is written.
     report: Mutex<()>,
     log_lines: BurstLimit,
@@ -129,13 +129,13 @@ impl LostRecords {
 }
 
 /// Returns the valid lines of the checkpoint, and the problem with the rest.
-fn read_checkpoint(directory: &Path) -> (CheckpointEntries, Option<String>) {
+fn read_checkpoint(directory: &Path) -> (WatermarkEntries, Option<String>) {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(directory.join(CHECKPOINT))
         .and_then(|file| file.take(CHECKPOINT_BYTES).read_to_end(&mut bytes));
     let mut damage =
         read.err().filter(|error| error.kind() != ErrorKind::NotFound).map(|error| error.to_string());
-    let mut marks = CheckpointEntries::new();
+    let mut marks = WatermarkEntries::new();
     for (at, line) in bytes.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.is_empty()) {
         match str::from_utf8(line).ok().and_then(parse) {
             Some((key, mark)) => drop(marks.insert(key, mark)),
@@ -166,20 +166,20 @@ pub fn check_log_exists(directory: &Path) -> Result<(), String> {
     ))
 }
 
-fn committed(log: &PartitionLog, mark: Option<CheckpointEntry>) -> i64 {
+fn committed(log: &PartitionLog, mark: Option<WatermarkEntry>) -> i64 {
     let stored = mark.and_then(|mark| Some(mark.high_watermark.min(log.end_offset_for_epoch(mark.epoch)?.1)));
     log.high_watermark().max(stored.unwrap_or(0)).min(log.log_end_offset())
 }
 
-fn parse(line: &str) -> Option<(PartitionKey, CheckpointEntry)> {
+fn parse(line: &str) -> Option<(PartitionKey, WatermarkEntry)> {
     let mut words = line.split(' ');
     let key = PartitionKey { topic_id: words.next()?.parse().ok()?, partition: words.next()?.parse().ok()? };
     let high_watermark = words.next()?.parse().ok().filter(|offset| *offset >= 0)?;
     let epoch = words.next()?.parse().ok()?;
-    Some((key, CheckpointEntry { high_watermark, epoch, is_suspect: words.next() == Some("suspect") }))
+    Some((key, WatermarkEntry { high_watermark, epoch, is_suspect: words.next() == Some("suspect") }))
 }
 
-fn format((key, mark): (&PartitionKey, &CheckpointEntry)) -> String {
+fn format((key, mark): (&PartitionKey, &WatermarkEntry)) -> String {
     let suspect = if mark.is_suspect { " suspect" } else { "" };
     format!("{} {} {} {}{suspect}\n", key.topic_id, key.partition, mark.high_watermark, mark.epoch)
 }
@@ -224,13 +224,13 @@ impl Replicas {
             return Ok(());
         }
         let mut written = self.lost.written.hold();
-        let mut next = CheckpointEntries::new();
+        let mut next = WatermarkEntries::new();
         for log in self.log.partitions() {
             let key = log.key();
             let old = self.lost.marks.hold().get(&key).copied();
             let epoch = log.latest_epoch().unwrap_or(-1);
             let is_suspect = old.is_some_and(|mark| mark.is_suspect);
-            let mark = CheckpointEntry { high_watermark: committed(&log, old), epoch, is_suspect };
+            let mark = WatermarkEntry { high_watermark: committed(&log, old), epoch, is_suspect };
             if is_suspect || mark.high_watermark > log.log_start_offset() {
                 next.insert(key, mark);
             }
@@ -272,9 +272,9 @@ mod tests {
     fn the_checkpoint_is_read_up_to_its_damage() {
         let directory = tempfile::tempdir().unwrap();
         let key = |partition| PartitionKey { topic_id: Uuid([7; 16]), partition };
-        let marks = CheckpointEntries::from([
-            (key(0), CheckpointEntry { high_watermark: 12, epoch: 3, is_suspect: false }),
-            (key(1), CheckpointEntry { high_watermark: 0, epoch: -1, is_suspect: true }),
+        let marks = WatermarkEntries::from([
+            (key(0), WatermarkEntry { high_watermark: 12, epoch: 3, is_suspect: false }),
+            (key(1), WatermarkEntry { high_watermark: 0, epoch: -1, is_suspect: true }),
         ]);
         let text = marks.iter().map(format).collect::<String>() + "BwcH 2\0\0";
         std::fs::write(directory.path().join(CHECKPOINT), text).unwrap();

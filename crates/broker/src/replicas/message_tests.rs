@@ -85,7 +85,7 @@ async fn both_sides_begin_anew_where_a_message_has_no_room() {
     let (follower, leader, first) = connected().await;
 
     // The follower would wait for records of a stream that is over.
-    Feed::new(Weak::new(), first.clone()).send_control(wire::ENDED, wire::encode_place(KEY, STREAM));
+    Feed::new(Weak::new(), first.clone()).send_control(wire::ENDED, wire::encode_stream_key(KEY, STREAM));
     let second = next_link(&follower, &leader, first.id()).await;
 
     // The leader would wait for records that the follower has.

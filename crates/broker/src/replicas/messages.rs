@@ -29,7 +29,7 @@ impl Replicas {
         let done = match kind {
             wire::SUBSCRIBE => lead::on_subscribe(self, link, payload),
             wire::ACK => lead::on_acks(self, from, payload),
-            wire::FLUSH => tail::on_flush_wanted(self, payload),
+            wire::FLUSH => tail::on_flush_requested(self, payload),
             wire::UNABLE => lead::on_unable(self, link, payload),
             _ => {
                 tracing::warn!(node = from, kind, "dropped replication message of unknown kind");

@@ -358,7 +358,7 @@ impl Replicas {
             }
             for (partition, offset) in waiting {
                 if partition.high_watermark() < *offset {
-                    partition.ask_followers_to_flush();
+                    partition.request_follower_flush();
                 }
             }
             self.log.request_flush();

@@ -39,7 +39,7 @@ pub(crate) struct Partition {
     pub(super) role: Mutex<RoleState>,
     published: PublishedRole,
     /// Failed subscriptions in the current leader epoch.
-    pub(super) vain_subscriptions: AtomicU32,
+    pub(super) failed_subscriptions: AtomicU32,
     /// The feeds to which a leader sends written records.
     pub(super) feeds: RwLock<Arc<[FeedOf]>>,
     /// Whether the partition is queued for an offset update to its followers.
@@ -81,7 +81,7 @@ impl Partition {
                 epoch_start: AtomicI64::new(0),
                 wants_flush: AtomicBool::new(false),
             },
-            vain_subscriptions: AtomicU32::new(0),
+            failed_subscriptions: AtomicU32::new(0),
             feeds: RwLock::default(),
             on_marks_list: AtomicBool::new(false),
             on_timeout_list: AtomicBool::new(false),
@@ -237,9 +237,9 @@ impl Partition {
     }
 
     /// Requests that followers fsync the records already sent to them.
-    pub(crate) fn ask_followers_to_flush(&self) {
+    pub(crate) fn request_follower_flush(&self) {
         for FeedOf { feed, .. } in self.feeds().iter() {
-            feed.ask_for_flush(self.key());
+            feed.request_flush(self.key());
         }
     }
 

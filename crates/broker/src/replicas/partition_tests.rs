@@ -205,8 +205,8 @@ impl World {
                     flushed_end: log_end / 2,
                     last_epoch: partition.log.end_offset_for_epoch(i32::MAX).map_or(-1, |(epoch, _)| epoch),
                 };
-                let asking = Subscriber { node: 2, is_eligible: true };
-                partition.handle_subscription(asking, 0, &subscription, now_ms, &mut wakers);
+                let subscriber = Subscriber { node: 2, is_eligible: true };
+                partition.handle_subscription(subscriber, 0, &subscription, now_ms, &mut wakers);
             }
             Event::Acknowledged { everything } => {
                 let end = partition.log.log_end_offset();
@@ -221,8 +221,8 @@ impl World {
                     return;
                 }
                 let end = partition.log.log_end_offset();
-                let answer = Answer::Stream { high_watermark: end / 2, log_start: 0 };
-                partition.on_answer(stream, answer, &mut wakers).unwrap();
+                let response = Answer::Stream { high_watermark: end / 2, log_start: 0 };
+                partition.on_answer(stream, response, &mut wakers).unwrap();
                 let mut records = batch().to_vec();
                 records[..8].copy_from_slice(&end.to_be_bytes());
                 records[12..16].copy_from_slice(&partition.leader_epoch().to_be_bytes());
@@ -307,14 +307,14 @@ fn who_waits_for_the_leader_alone_hears_of_no_timeout() {
     assert!(wait.opened());
 }
 
-type Cut = fn(&Arc<PartitionLog>) -> Result<(), AppendError>;
+type Truncation = fn(&Arc<PartitionLog>) -> Result<(), AppendError>;
 
-const BACK_TO_1: Cut = |log| log.truncate_to(1);
-const ANEW_AT_7: Cut = |log| log.reset_to(7);
+const BACK_TO_1: Truncation = |log| log.truncate_to(1);
+const ANEW_AT_7: Truncation = |log| log.reset_to(7);
 
 /// A follower with three records that could not cut its log, because its disk was full for a moment. The journal
 /// may have learned of the cut before.
-fn after_a_failed(cut: Cut, is_in_journal: bool) -> World {
+fn after_a_failed(truncation: Truncation, is_in_journal: bool) -> World {
     let disk = SimulatedDisk::new(1);
     let data_dir = DataDir::unlocked(Path::new("/data"));
     let mut world = World::on(Arc::new(disk.clone()), data_dir, tempfile::tempdir().unwrap());
@@ -325,19 +325,19 @@ fn after_a_failed(cut: Cut, is_in_journal: bool) -> World {
     world.flush();
     let used: usize = disk.files().iter().map(|(_, size)| size).sum();
     disk.set_capacity(Some(if is_in_journal { used } else { 0 }));
-    cut(&world.partition.log).unwrap_err();
+    truncation(&world.partition.log).unwrap_err();
     disk.set_capacity(None);
     world
 }
 
 /// Ends it, once the log has noticed that there is space.
-fn end_cut(world: &World, end: i64) {
+fn finish_truncation(world: &World, end: i64) {
     let log = &world.partition.log;
     while log.truncate_to(log.log_end_offset()).is_err() {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(log.log_end_offset(), end);
-    world.partition.role.hold().is_cutting = false;
+    world.partition.role.hold().is_truncating = false;
 }
 
 #[test]
@@ -346,22 +346,22 @@ fn a_follower_ends_a_cut_that_failed_although_the_leader_asks_for_none() {
     world.stream += 1;
     let (stream, mut wakers) = (world.stream(), Wakers::default());
     world.partition.subscribe(stream, true).unwrap();
-    let answer = Answer::Stream { high_watermark: 0, log_start: 0 };
-    let action = world.partition.on_answer(stream, answer, &mut wakers).unwrap();
+    let response = Answer::Stream { high_watermark: 0, log_start: 0 };
+    let action = world.partition.on_answer(stream, response, &mut wakers).unwrap();
     assert_eq!(action, FollowerAction::TruncateTo(world.partition.log.log_end_offset()));
-    end_cut(&world, 1);
+    finish_truncation(&world, 1);
     world.happen(&Event::Followed);
     assert_eq!(world.partition.log.log_end_offset(), 2);
 }
 
 #[test]
 fn a_replica_whose_cut_failed_leads_only_after_it() {
-    for (cut, end) in [(BACK_TO_1, 1), (ANEW_AT_7, 7)] {
-        let mut world = after_a_failed(cut, true);
+    for (truncation, end) in [(BACK_TO_1, 1), (ANEW_AT_7, 7)] {
+        let mut world = after_a_failed(truncation, true);
         world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
         let partition = world.partition.clone();
         assert!(!partition.is_leader(), "nothing can be appended yet");
-        end_cut(&world, end);
+        finish_truncation(&world, end);
         let next = partition.role.hold().next.take().unwrap();
         let context = RoleContext { node: 1, is_registered: true, lag_time_max_ms: 10_000, now_ms: 1_000 };
         let change = partition.follow_metadata(&next, context, &mut Wakers::default());
@@ -399,9 +399,11 @@ fn what_another_voter_has_decided_counts_in_earlier_epochs_too() {
             world.check().unwrap();
             assert_eq!((world.partition.led_epoch(), world.partition.leader_epoch()), (None, epoch));
             world.stream += 1;
-            let asked =
-                world.partition.subscribe(world.stream(), true).map(|(leader, asked)| (leader, asked.epoch));
-            assert_eq!(asked, Some((2, epoch)), "{before} led, {behind} epochs ago");
+            let requested = world
+                .partition
+                .subscribe(world.stream(), true)
+                .map(|(leader, requested)| (leader, requested.epoch));
+            assert_eq!(requested, Some((2, epoch)), "{before} led, {behind} epochs ago");
         }
     }
 }
@@ -436,8 +438,8 @@ fn records_of_a_successor_are_not_taken_in_the_stream_of_a_replaced_leader() {
         world.stream += 1;
         let stream = world.stream();
         partition.subscribe(stream, true).unwrap();
-        let answer = Answer::Stream { high_watermark: 0, log_start: 0 };
-        partition.on_answer(stream, answer, &mut wakers).unwrap();
+        let response = Answer::Stream { high_watermark: 0, log_start: 0 };
+        partition.on_answer(stream, response, &mut wakers).unwrap();
         let mut records = batch().to_vec();
         records[12..16].copy_from_slice(&(epoch + 1).to_be_bytes());
         let append = Append { epoch, stream, base_offset: 0, end_offset: 1, high_watermark: 0, log_start: 0 };

@@ -28,7 +28,7 @@ pub(super) struct RoleState {
     pub(super) role: ReplicaRole,
     /// Whether the log is being truncated to the leader's divergence point. The role does not change until that is
     /// done.
-    pub(super) is_cutting: bool,
+    pub(super) is_truncating: bool,
     /// The metadata update that arrived meanwhile.
     pub(super) next: Option<Box<chronik_meta::Partition>>,
     /// A leader epoch whose stream delivered records of a later epoch, which were rejected. If the leader grants
@@ -48,7 +48,7 @@ pub(super) enum RoleChange {
     /// This node follows a new leader, or in a new epoch.
     Follows,
     /// This node is elected, but must truncate its log first.
-    Cuts,
+    MustTruncate,
 }
 
 /// The inputs of replica roles other than the metadata.
@@ -89,7 +89,7 @@ impl Partition {
         wakers: &mut Wakers,
     ) -> RoleChange {
         let (change, _) = self.change(wakers, |state, wakers| {
-            if state.is_cutting {
+            if state.is_truncating {
                 state.next = Some(Box::new(now.clone()));
                 return RoleChange::None;
             }
@@ -100,9 +100,9 @@ impl Partition {
                     // A late response from an earlier leader must not truncate the log once this node leads.
                     follower.on_disconnected();
                 }
-                state.is_cutting = true;
+                state.is_truncating = true;
                 state.next = Some(Box::new(now.clone()));
-                return RoleChange::Cuts;
+                return RoleChange::MustTruncate;
             }
             self.take_role(&mut state.role, now, context, wakers)
         });
@@ -182,7 +182,7 @@ impl Partition {
         let known = self.high_watermark().max(self.log.log_start_offset());
         let log_end = self.log.log_end_offset();
         if !leads {
-            self.vain_subscriptions.store(0, Ordering::Relaxed);
+            self.failed_subscriptions.store(0, Ordering::Relaxed);
             *role = ReplicaRole::Follower(Follower::new(leader, epoch, known, log_end));
             return RoleChange::Follows;
         }

@@ -15,7 +15,7 @@ use crate::util::sync::Hold;
 impl Replicas {
     /// Requests an fsync from the leader, because a consumer waits here for records that lack only that. Does nothing
     /// if this node has no leader to follow.
-    pub(crate) fn ask_leader_to_flush(&self, partition: &Partition) {
+    pub(crate) fn request_leader_flush(&self, partition: &Partition) {
         let (leader, stream) = match &partition.role.hold().role {
             ReplicaRole::Follower(follower) => match follower.stream() {
                 Some(stream) => (follower.leader(), stream),
@@ -23,7 +23,7 @@ impl Replicas {
             },
             ReplicaRole::Leader(_) | ReplicaRole::None => return,
         };
-        let place = vec![Chunk::Bytes(wire::encode_place(partition.key(), stream))];
+        let place = vec![Chunk::Bytes(wire::encode_stream_key(partition.key(), stream))];
         if let Err(error) = self.peers.send(leader, wire::FLUSH, place) {
             tracing::debug!(leader, %error, "failed to send fsync request to leader");
         }
@@ -31,13 +31,13 @@ impl Replicas {
 }
 
 /// Fsyncs the written records here and on the followers, because a consumer waits at a follower.
-pub(super) fn on_flush_wanted(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
-    for (key, _) in wire::decode_places(wire::FLUSH, payload)? {
+pub(super) fn on_flush_requested(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
+    for (key, _) in wire::decode_stream_keys(wire::FLUSH, payload)? {
         if let Some(partition) = replicas.hosted(key)
             && partition.is_leader()
             && partition.has_unflushed()
         {
-            partition.ask_followers_to_flush();
+            partition.request_follower_flush();
             replicas.log.request_flush();
         }
     }

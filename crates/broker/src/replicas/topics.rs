@@ -97,11 +97,11 @@ impl Topic {
 /// All topics of the node. Every request reads this, so reader threads avoid writing to shared memory.
 #[derive(Default)]
 pub(crate) struct TopicRegistry {
-    index: ShardedLock<TopicIndex>,
+    index: ShardedLock<TopicMaps>,
 }
 
 #[derive(Default)]
-struct TopicIndex {
+struct TopicMaps {
     by_name: HashMap<Str, Arc<Topic>>,
     by_id: HashMap<TopicId, Arc<Topic>>,
 }

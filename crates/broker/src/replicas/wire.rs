@@ -41,7 +41,7 @@ const SUBSCRIBED_BYTES: usize = KEY_BYTES + STREAM_BYTES + 1 + 8 + 8 + 8;
 const APPEND_HEAD_BYTES: usize = KEY_BYTES + STREAM_BYTES + 4 + 8 + 8 + 8 + 8 + 1;
 const ACK_BYTES: usize = KEY_BYTES + STREAM_BYTES + 4 + 8;
 const MARKS_BYTES: usize = KEY_BYTES + STREAM_BYTES + 4 + 8 + 8;
-const PLACE_BYTES: usize = KEY_BYTES + STREAM_BYTES;
+const STREAM_KEY_BYTES: usize = KEY_BYTES + STREAM_BYTES;
 
 /// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +85,7 @@ pub(super) struct LeaderOffsets {
     pub(super) log_start: i64,
 }
 
-fn put_place(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
+fn put_stream_key(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
     to.put_slice(&key.topic_id.0);
     to.put_i32(key.partition);
     to.put_i64(stream.broker_epoch);
@@ -125,8 +125,8 @@ impl FieldReader {
         Ok(PartitionKey { topic_id: Uuid(id), partition: self.bytes.get_i32() })
     }
 
-    fn place(&mut self) -> Result<(PartitionKey, StreamId), BadFrame> {
-        self.need(PLACE_BYTES)?;
+    fn stream_key(&mut self) -> Result<(PartitionKey, StreamId), BadFrame> {
+        self.need(STREAM_KEY_BYTES)?;
         let key = self.key()?;
         Ok((key, StreamId { broker_epoch: self.bytes.get_i64(), number: self.bytes.get_u64() }))
     }
@@ -151,7 +151,7 @@ impl FieldReader {
 pub(super) fn encode_subscribe(all: &[(PartitionKey, Subscription)]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * SUBSCRIBE_BYTES);
     for (key, one) in all {
-        put_place(&mut to, *key, one.stream);
+        put_stream_key(&mut to, *key, one.stream);
         to.put_i32(one.epoch);
         to.put_i64(one.log_end);
         to.put_i64(one.flushed_end);
@@ -162,7 +162,7 @@ pub(super) fn encode_subscribe(all: &[(PartitionKey, Subscription)]) -> Bytes {
 
 pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, Subscription)>, BadFrame> {
     FieldReader { bytes, kind: SUBSCRIBE }.entries(SUBSCRIBE_BYTES, |from| {
-        let (key, stream) = from.place()?;
+        let (key, stream) = from.stream_key()?;
         let subscription = Subscription {
             stream,
             epoch: from.i32()?,
@@ -176,9 +176,9 @@ pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, Subscr
 
 pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, Answer)]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * SUBSCRIBED_BYTES);
-    for (key, stream, answer) in all {
-        put_place(&mut to, *key, *stream);
-        let (tag, a, b, c) = match *answer {
+    for (key, stream, response) in all {
+        put_stream_key(&mut to, *key, *stream);
+        let (tag, a, b, c) = match *response {
             Answer::Stream { high_watermark, log_start } => (0, high_watermark, log_start, 0),
             Answer::Diverged { epoch, end_offset, log_start } => (1, i64::from(epoch), end_offset, log_start),
             Answer::Reset { log_start } => (2, log_start, 0, 0),
@@ -199,11 +199,11 @@ pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, Answer)]) -> Byt
 
 pub(super) fn decode_subscribed(bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId, Answer)>, BadFrame> {
     FieldReader { bytes, kind: SUBSCRIBED }.entries(SUBSCRIBED_BYTES, |from| {
-        let (key, stream) = from.place()?;
+        let (key, stream) = from.stream_key()?;
         let (tag, a, b, c) = (from.u8()?, from.i64()?, from.i64()?, from.i64()?);
         let bad = BadFrame { kind: SUBSCRIBED };
         let small = |field: i64| i32::try_from(field).map_err(|_| bad);
-        let answer = match tag {
+        let response = match tag {
             0 => Answer::Stream { high_watermark: a, log_start: b },
             1 => Answer::Diverged { epoch: small(a)?, end_offset: b, log_start: c },
             2 => Answer::Reset { log_start: a },
@@ -213,13 +213,13 @@ pub(super) fn decode_subscribed(bytes: Bytes) -> Result<Vec<(PartitionKey, Strea
             6 => Answer::Refused(SubscriptionRefusal::NotReplica(small(a)?)),
             _ => return Err(bad),
         };
-        Ok((key, stream, answer))
+        Ok((key, stream, response))
     })
 }
 
 pub(super) fn encode_append(head: &AppendHead) -> Bytes {
     let mut to = BytesMut::with_capacity(APPEND_HEAD_BYTES);
-    put_place(&mut to, head.key, head.stream);
+    put_stream_key(&mut to, head.key, head.stream);
     to.put_i32(head.leader_epoch);
     to.put_i64(head.from);
     to.put_i64(head.to);
@@ -232,7 +232,7 @@ pub(super) fn encode_append(head: &AppendHead) -> Bytes {
 /// Decodes the header, and returns the batches as a slice of the frame.
 pub(super) fn decode_append(bytes: Bytes) -> Result<(AppendHead, Bytes), BadFrame> {
     let mut from = FieldReader { bytes, kind: APPEND };
-    let (key, stream) = from.place()?;
+    let (key, stream) = from.stream_key()?;
     let head = AppendHead {
         key,
         stream,
@@ -249,7 +249,7 @@ pub(super) fn decode_append(bytes: Bytes) -> Result<(AppendHead, Bytes), BadFram
 pub(super) fn encode_acks(all: &[PartitionAck]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * ACK_BYTES);
     for PartitionAck { key, ack } in all {
-        put_place(&mut to, *key, ack.stream);
+        put_stream_key(&mut to, *key, ack.stream);
         to.put_i32(ack.epoch);
         to.put_i64(ack.flushed_end);
     }
@@ -258,7 +258,7 @@ pub(super) fn encode_acks(all: &[PartitionAck]) -> Bytes {
 
 pub(super) fn decode_acks(bytes: Bytes) -> Result<Vec<PartitionAck>, BadFrame> {
     FieldReader { bytes, kind: ACK }.entries(ACK_BYTES, |from| {
-        let (key, stream) = from.place()?;
+        let (key, stream) = from.stream_key()?;
         let ack = chronik_replica::Ack { stream, epoch: from.i32()?, flushed_end: from.i64()? };
         Ok(PartitionAck { key, ack })
     })
@@ -266,7 +266,7 @@ pub(super) fn decode_acks(bytes: Bytes) -> Result<Vec<PartitionAck>, BadFrame> {
 
 pub(super) fn encode_marks(one: &LeaderOffsets) -> Bytes {
     let mut to = BytesMut::with_capacity(MARKS_BYTES);
-    put_place(&mut to, one.key, one.stream);
+    put_stream_key(&mut to, one.key, one.stream);
     to.put_i32(one.leader_epoch);
     to.put_i64(one.high_watermark);
     to.put_i64(one.log_start);
@@ -275,7 +275,7 @@ pub(super) fn encode_marks(one: &LeaderOffsets) -> Bytes {
 
 pub(super) fn decode_marks(bytes: Bytes) -> Result<Vec<LeaderOffsets>, BadFrame> {
     FieldReader { bytes, kind: PROGRESS }.entries(MARKS_BYTES, |from| {
-        let (key, stream) = from.place()?;
+        let (key, stream) = from.stream_key()?;
         Ok(LeaderOffsets {
             key,
             stream,
@@ -287,21 +287,21 @@ pub(super) fn decode_marks(bytes: Bytes) -> Result<Vec<LeaderOffsets>, BadFrame>
 }
 
 /// Encodes a partition and stream id, the payload of [`FLUSH`] and [`ENDED`].
-pub(super) fn encode_place(key: PartitionKey, stream: StreamId) -> Bytes {
-    let mut to = BytesMut::with_capacity(PLACE_BYTES);
-    put_place(&mut to, key, stream);
+pub(super) fn encode_stream_key(key: PartitionKey, stream: StreamId) -> Bytes {
+    let mut to = BytesMut::with_capacity(STREAM_KEY_BYTES);
+    put_stream_key(&mut to, key, stream);
     to.freeze()
 }
 
 /// Encodes several partitions and stream ids, for [`UNABLE`].
-pub(super) fn encode_places(all: &[(PartitionKey, StreamId)]) -> Bytes {
-    let mut to = BytesMut::with_capacity(all.len() * PLACE_BYTES);
-    all.iter().for_each(|(key, stream)| put_place(&mut to, *key, *stream));
+pub(super) fn encode_stream_keys(all: &[(PartitionKey, StreamId)]) -> Bytes {
+    let mut to = BytesMut::with_capacity(all.len() * STREAM_KEY_BYTES);
+    all.iter().for_each(|(key, stream)| put_stream_key(&mut to, *key, *stream));
     to.freeze()
 }
 
-pub(super) fn decode_places(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId)>, BadFrame> {
-    FieldReader { bytes, kind }.entries(PLACE_BYTES, FieldReader::place)
+pub(super) fn decode_stream_keys(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId)>, BadFrame> {
+    FieldReader { bytes, kind }.entries(STREAM_KEY_BYTES, FieldReader::stream_key)
 }
 
 /// Encodes a [`READ_FOR_REPAIR`] request.
@@ -336,7 +336,7 @@ mod tests {
             Subscription { epoch: 2, stream: STREAM, log_end: 3, flushed_end: 2, last_epoch: -1 };
         let subscribe = [(key(1), subscription)];
         assert_eq!(decode_subscribe(encode_subscribe(&subscribe)).unwrap(), subscribe);
-        let answers = [
+        let responses = [
             Answer::Stream { high_watermark: 5, log_start: 1 },
             Answer::Diverged { epoch: -1, end_offset: 9, log_start: 2 },
             Answer::Reset { log_start: 8 },
@@ -345,8 +345,8 @@ mod tests {
             Answer::Refused(SubscriptionRefusal::NotLeader),
             Answer::Refused(SubscriptionRefusal::NotReplica(9)),
         ]
-        .map(|answer| (key(4), STREAM, answer));
-        assert_eq!(decode_subscribed(encode_subscribed(&answers)).unwrap(), answers);
+        .map(|response| (key(4), STREAM, response));
+        assert_eq!(decode_subscribed(encode_subscribed(&responses)).unwrap(), responses);
         let head = AppendHead {
             key: key(3),
             stream: STREAM,
@@ -366,9 +366,9 @@ mod tests {
         let marks =
             LeaderOffsets { key: key(2), stream: STREAM, leader_epoch: 1, high_watermark: 3, log_start: 0 };
         assert_eq!(decode_marks(encode_marks(&marks)).unwrap(), [marks]);
-        assert_eq!(decode_places(FLUSH, encode_place(key(5), STREAM)).unwrap(), [(key(5), STREAM)]);
+        assert_eq!(decode_stream_keys(FLUSH, encode_stream_key(key(5), STREAM)).unwrap(), [(key(5), STREAM)]);
         let two = [(key(5), STREAM), (key(6), StreamId { number: 9, ..STREAM })];
-        assert_eq!(decode_places(UNABLE, encode_places(&two)).unwrap(), two);
+        assert_eq!(decode_stream_keys(UNABLE, encode_stream_keys(&two)).unwrap(), two);
     }
 
     proptest! {
@@ -380,7 +380,7 @@ mod tests {
             let _ = decode_append(bytes.clone());
             let _ = decode_acks(bytes.clone());
             let _ = decode_marks(bytes.clone());
-            let _ = decode_places(FLUSH, bytes);
+            let _ = decode_stream_keys(FLUSH, bytes);
         }
     }
 }

@@ -15,7 +15,7 @@ const SCHEMAS_MAX: usize = 1_000;
 
 /// A topic's schema requirements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct SchemaRule {
+pub(crate) struct SchemaRequirement {
     key: bool,
     value: bool,
     strategy: SubjectNameStrategy,
@@ -37,7 +37,7 @@ pub(crate) struct SchemaChecks {
     schemas: OnceLock<Arc<dyn Schemas>>,
 }
 
-impl SchemaRule {
+impl SchemaRequirement {
     /// Returns a topic's rule, or `None` if validation is disabled.
     pub(crate) fn of(topic: &TopicConfig) -> Option<Self> {
         let (key, value) = (topic.schema_validation_key, topic.schema_validation_value);

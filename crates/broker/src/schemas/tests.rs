@@ -17,7 +17,7 @@ fn read(key: bool, value: bool, records: &[Fields<'_>]) -> SchemaReferences {
         batch.append(1, *key, *value, headers).unwrap();
     }
     let batch: Bytes = batch.finish().unwrap();
-    let rule = SchemaRule { key, value, strategy: SubjectNameStrategy::Topic };
+    let rule = SchemaRequirement { key, value, strategy: SubjectNameStrategy::Topic };
     rule.read("t", &batch, 1 << 20).unwrap()
 }
 
@@ -58,7 +58,7 @@ fn records_that_are_not_numbered_are_looked_at_as_well() {
     assert_eq!(std::mem::take(&mut batch[second + 3]), 2);
     let crc = BatchHeader::parse(&batch).unwrap().compute_crc(&batch[HEADER_SIZE..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
-    let rule = SchemaRule { key: false, value: true, strategy: SubjectNameStrategy::Topic };
+    let rule = SchemaRequirement { key: false, value: true, strategy: SubjectNameStrategy::Topic };
     let named = rule.read("t", &batch, 1 << 20).unwrap();
     assert_eq!(named.by_schema.into_values().collect::<Vec<_>>(), [[0, 1]]);
 }
@@ -67,7 +67,7 @@ fn records_that_are_not_numbered_are_looked_at_as_well() {
 fn a_record_names_its_schema_in_front_or_in_a_header() {
     let guid = [1; 17];
     // Protobuf's serializer says behind it which message of the schema it is.
-    let with_place = [&[1][..], &[2; 16], &[2, 0]].concat();
+    let with_permit = [&[1][..], &[2; 16], &[2, 0]].concat();
     let named = read(
         true,
         true,
@@ -78,7 +78,7 @@ fn a_record_names_its_schema_in_front_or_in_a_header() {
             (None, Some(SEVEN), &[(b"__value_schema_id", Some(&guid))]),
             (Some(TEXT), Some(b""), &[]),
             (None, Some(TEXT), &[(b"__value_schema_id", None)]),
-            (None, Some(TEXT), &[(b"__value_schema_id", Some(&with_place))]),
+            (None, Some(TEXT), &[(b"__value_schema_id", Some(&with_permit))]),
         ],
     );
     let schemas: Vec<_> = named.by_schema.into_iter().collect();

@@ -7,7 +7,7 @@ use chronik_config::{CompressionType, NodeConfig, Settings, TimestampType, Topic
 use chronik_log::{CleanupPolicy, PartitionOptions};
 use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, ProduceRules};
 
-use crate::schemas::{SchemaReferences, SchemaRule};
+use crate::schemas::{SchemaReferences, SchemaRequirement};
 use crate::util::random;
 
 /// The settings of one topic, built once and shared by its partitions.
@@ -17,7 +17,7 @@ pub(crate) struct TopicSettings {
     pub(crate) log_options: Arc<PartitionOptions>,
     pub(crate) min_insync_replicas: usize,
     /// The schema validation rule.
-    pub(crate) schema_rule: Option<SchemaRule>,
+    pub(crate) schema_rule: Option<SchemaRequirement>,
     /// Whether the settings include random jitter, so that each new partition needs its own copy.
     pub(crate) has_jitter: bool,
 }
@@ -77,7 +77,7 @@ impl TopicSettings {
             rules,
             log_options: Arc::new(log_options),
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(1).max(min_in_sync),
-            schema_rule: SchemaRule::of(&topic),
+            schema_rule: SchemaRequirement::of(&topic),
             has_jitter: topic.segment_jitter_ms > 0,
         })
     }

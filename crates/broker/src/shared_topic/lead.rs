@@ -20,13 +20,13 @@ const PRODUCE_VERSION: i16 = 13;
 /// Handles another node's [`READ_SHARED`](crate::node_calls::READ_SHARED) call.
 pub(crate) async fn read_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (from, _) = wire::bookmark(payload)?;
-    Ok(wire::answer_read(read(replicas, from).await))
+    Ok(wire::encode_read_response(read(replicas, from).await))
 }
 
 /// Handles another node's [`APPEND_SHARED`](crate::node_calls::APPEND_SHARED) call.
 pub(crate) async fn append_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (at, batch) = wire::bookmark(payload)?;
-    Ok(wire::answer_append(append(&replicas, at, batch).await))
+    Ok(wire::encode_append_response(append(&replicas, at, batch).await))
 }
 
 /// Reads from a partition that this node leads, starting at the bookmark.

@@ -112,8 +112,8 @@ impl SharedTopic {
             return lead::read(self.replicas.clone(), from).await;
         }
         let payload = wire::with_bookmark(from, &[]);
-        let answer = self.call(leader, READ_SHARED, payload).await;
-        wire::read_answer(answer.map_err(|error| self.unavailable(error))?)
+        let response = self.call(leader, READ_SHARED, payload).await;
+        wire::decode_read_response(response.map_err(|error| self.unavailable(error))?)
             .map_err(|error| self.unavailable(error))?
     }
 
@@ -129,14 +129,14 @@ impl SharedTopic {
         if leader == self.node.id {
             return lead::append(&self.replicas, at, batch).await;
         }
-        let answer = self.call(leader, APPEND_SHARED, wire::with_bookmark(at, &batch)).await;
-        let answer = answer.map_err(|error| match error {
+        let response = self.call(leader, APPEND_SHARED, wire::with_bookmark(at, &batch)).await;
+        let response = response.map_err(|error| match error {
             CallError::UnknownNode(_) | CallError::Refused { .. } => self.unavailable(error),
             CallError::Disconnected { .. } | CallError::TimedOut { .. } => {
                 SharedTopicError::Undecided(error.to_string())
             }
         })?;
-        wire::append_answer(answer).map_err(SharedTopicError::Undecided)?
+        wire::decode_append_response(response).map_err(SharedTopicError::Undecided)?
     }
 
     /// Creates the topic, compacted, if it does not exist.

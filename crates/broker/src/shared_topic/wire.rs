@@ -44,8 +44,8 @@ fn get_bookmark(bytes: &mut Bytes) -> Result<Bookmark, TryGetError> {
     Ok(Bookmark { topic: Uuid(topic), epoch: bytes.try_get_i32()?, offset: bytes.try_get_i64()? })
 }
 
-pub(super) fn answer_read(answer: Result<SharedRead, SharedTopicError>) -> Bytes {
-    match answer {
+pub(super) fn encode_read_response(response: Result<SharedRead, SharedTopicError>) -> Bytes {
+    match response {
         Ok(SharedRead::Missing) => Bytes::from_static(&[MISSING]),
         Ok(SharedRead::Changed) => Bytes::from_static(&[CHANGED]),
         Ok(SharedRead::Batches { bytes: batches, next, at_end }) => {
@@ -56,15 +56,15 @@ pub(super) fn answer_read(answer: Result<SharedRead, SharedTopicError>) -> Bytes
             bytes.put_slice(&batches);
             bytes.freeze()
         }
-        Err(error) => answer_error(&error),
+        Err(error) => encode_error(&error),
     }
 }
 
-pub(super) fn answer_append(answer: Result<(), SharedTopicError>) -> Bytes {
-    answer.map_or_else(|error| answer_error(&error), |()| Bytes::from_static(&[DONE]))
+pub(super) fn encode_append_response(response: Result<(), SharedTopicError>) -> Bytes {
+    response.map_or_else(|error| encode_error(&error), |()| Bytes::from_static(&[DONE]))
 }
 
-fn answer_error(error: &SharedTopicError) -> Bytes {
+fn encode_error(error: &SharedTopicError) -> Bytes {
     let (kind, text) = match error {
         SharedTopicError::Overtaken => (OVERTAKEN, ""),
         SharedTopicError::Refused(text) => (REFUSED, text.as_str()),
@@ -75,7 +75,7 @@ fn answer_error(error: &SharedTopicError) -> Bytes {
 }
 
 /// Decodes a read response. The outer error is a decoding failure.
-pub(super) fn read_answer(mut bytes: Bytes) -> Result<Result<SharedRead, SharedTopicError>, String> {
+pub(super) fn decode_read_response(mut bytes: Bytes) -> Result<Result<SharedRead, SharedTopicError>, String> {
     let read = |bytes: &mut Bytes| {
         let at_end = bytes.try_get_u8()? != 0;
         Ok((at_end, get_bookmark(bytes)?))
@@ -92,7 +92,7 @@ pub(super) fn read_answer(mut bytes: Bytes) -> Result<Result<SharedRead, SharedT
 }
 
 /// Decodes an append response. The outer error is a decoding failure.
-pub(super) fn append_answer(mut bytes: Bytes) -> Result<Result<(), SharedTopicError>, String> {
+pub(super) fn decode_append_response(mut bytes: Bytes) -> Result<Result<(), SharedTopicError>, String> {
     match first(&mut bytes)? {
         DONE => Ok(Ok(())),
         kind => error(kind, &bytes).map(Err),
@@ -129,17 +129,20 @@ mod tests {
             SharedTopicError::Unavailable(text()),
             SharedTopicError::Undecided(text()),
         ];
-        for answer in [Ok(SharedRead::Missing), Ok(SharedRead::Changed), Ok(batches)]
+        for response in [Ok(SharedRead::Missing), Ok(SharedRead::Changed), Ok(batches)]
             .into_iter()
             .chain(errors.iter().cloned().map(Err))
         {
-            assert_eq!(read_answer(answer_read(answer.clone())), Ok(answer));
+            assert_eq!(decode_read_response(encode_read_response(response.clone())), Ok(response));
         }
-        for answer in [Ok(())].into_iter().chain(errors.into_iter().map(Err)) {
-            assert_eq!(append_answer(answer_append(answer.clone())), Ok(answer));
+        for response in [Ok(())].into_iter().chain(errors.into_iter().map(Err)) {
+            assert_eq!(decode_append_response(encode_append_response(response.clone())), Ok(response));
         }
         assert_eq!(bookmark(with_bookmark(next, b"batch")), Ok((next, Bytes::from_static(b"batch"))));
-        assert!(read_answer(Bytes::new()).is_err() && append_answer(Bytes::from_static(&[99])).is_err());
+        assert!(
+            decode_read_response(Bytes::new()).is_err()
+                && decode_append_response(Bytes::from_static(&[99])).is_err()
+        );
         assert!(bookmark(Bytes::from_static(&[0; 27])).is_err());
     }
 }

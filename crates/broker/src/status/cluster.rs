@@ -35,7 +35,7 @@ struct Survey {
     replication_factor_max: BTreeMap<NodeId, u64>,
     /// Unhealthy partitions, worst first.
     bad: Vec<PartitionStatus>,
-    left_out: u64,
+    omitted: u64,
 }
 
 /// Examines every partition.
@@ -63,7 +63,7 @@ fn survey(image: &Image) -> Survey {
     }
     // The sort is stable, so topics and partitions keep their order within each rank.
     bad.sort_by_key(rank);
-    survey.left_out = bad.len().saturating_sub(PARTITIONS_MAX) as u64;
+    survey.omitted = bad.len().saturating_sub(PARTITIONS_MAX) as u64;
     bad.truncate(PARTITIONS_MAX);
     survey.bad = bad;
     survey
@@ -158,7 +158,7 @@ impl StatusReporter {
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
             totals: survey.totals,
             partitions: survey.bad,
-            partitions_left_out: survey.left_out,
+            partitions_left_out: survey.omitted,
             followers: self.lag(None, false, 0).followers,
             problems: Vec::new(),
         };

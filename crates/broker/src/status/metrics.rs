@@ -93,7 +93,7 @@ fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut 
         let state = image.partition(&partition.topic, partition.index)?;
         (state.replicas.len() > 1).then_some(state.isr.len() as f64)
     });
-    page.value(&families::PARTITION_LEFT_OUT, led.len().saturating_sub(most));
+    page.value(&families::PARTITION_OMITTED, led.len().saturating_sub(most));
 }
 
 fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize, page: &mut Page) {
@@ -110,8 +110,8 @@ fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize
     for partition in led {
         all.extend(followers(partition, now_ms).into_iter().map(|lag| (&***partition, lag)));
     }
-    let left_out = all.len().saturating_sub(most);
-    if left_out > 0 {
+    let omitted = all.len().saturating_sub(most);
+    if omitted > 0 {
         all.sort_by_key(|(_, lag)| std::cmp::Reverse((lag.lag_ms, lag.lag_records)));
         all.truncate(most);
     }
@@ -124,7 +124,7 @@ fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize
     page.lines(&families::LAG_RECORDS, of_each(|lag| lag.lag_records as f64));
     page.lines(&families::LAG_BYTES, of_each(|lag| lag.lag_bytes as f64));
     page.lines(&families::LAG_SECONDS, of_each(|lag| lag.lag_ms as f64 / 1000.0));
-    page.value(&families::LAG_LEFT_OUT, left_out);
+    page.value(&families::LAG_OMITTED, omitted);
 }
 
 fn write_peers(status: &StatusReporter, page: &mut Page) {
@@ -161,7 +161,7 @@ fn write_quorum(status: &StatusReporter, page: &mut Page) {
     };
     page.value(&families::METADATA_TERM, state.term);
     page.value(&families::METADATA_LEADER, state.leader.unwrap_or(-1));
-    page.value(&families::METADATA_LEADS, u8::from(state.leader == Some(state.node)));
+    page.value(&families::METADATA_IS_LEADER, u8::from(state.leader == Some(state.node)));
     page.value(&families::METADATA_LAST, last);
     page.value(&families::METADATA_COMMIT, committed);
     page.value(&families::METADATA_APPLIED, applied);

@@ -59,9 +59,9 @@ impl TransactionCompletion {
             && self.shard.partition.led_epoch() == Some(self.shard.epoch)
             && !strong.node.is_closing()
         {
-            self.ask_leaders(&strong, left, &mut calls);
+            self.call_leaders(&strong, left, &mut calls);
             drop(strong);
-            left = self.take_answers(&transactions, &mut calls, pause).await;
+            left = self.collect_results(&transactions, &mut calls, pause).await;
             pause = (pause * 2).min(RETRY_MOST);
         }
         // A marker write that this node has started must still be delivered to its group coordinators.
@@ -70,7 +70,7 @@ impl TransactionCompletion {
 
     /// Collects the leaders' results until every partition has the marker, or until `pause` after the first failure.
     /// Returns the partitions to retry.
-    async fn take_answers(
+    async fn collect_results(
         &self,
         transactions: &Weak<Transactions>,
         calls: &mut JoinSet<MarkerResults>,
@@ -108,7 +108,7 @@ impl TransactionCompletion {
     }
 
     /// Sends the marker to each partition's leader.
-    fn ask_leaders(
+    fn call_leaders(
         &self,
         transactions: &Arc<Transactions>,
         partitions: Vec<TopicPartition>,

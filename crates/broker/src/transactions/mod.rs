@@ -44,7 +44,7 @@ pub(crate) struct TransactionalIds {
     peers: Peers,
     producers: Arc<ProducerIdAllocator>,
     groups: Arc<Groups>,
-    openings: PendingVerifications,
+    appends: PendingVerifications,
     timed_out: Counter,
 }
 
@@ -67,7 +67,7 @@ impl TransactionalIds {
             peers,
             producers,
             groups,
-            openings: PendingVerifications::default(),
+            appends: PendingVerifications::default(),
             timed_out: Counter::default(),
         }
     }
@@ -117,7 +117,7 @@ impl CoordinatorKind for TransactionalIds {
     type Other = TransactionAction;
 
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
-    const KEEPS: &'static str = "transactions";
+    const STATE_NAME: &'static str = "transactions";
 
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic {
         let replicas = settings.now().settings.transactions_replication_factor(nodes);
@@ -174,7 +174,7 @@ impl CoordinatorKind for TransactionalIds {
         }
     }
 
-    fn is_proof_of_office(records: &[TransactionRecord]) -> bool {
+    fn is_epoch_check(records: &[TransactionRecord]) -> bool {
         records.iter().all(TransactionRecord::changes_nothing)
     }
 

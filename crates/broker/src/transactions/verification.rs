@@ -103,28 +103,28 @@ fn append_and_store(
 
 impl Transactions {
     /// Appends a transactional batch, immediately or after verification.
-    pub(crate) fn open(self: &Arc<Self>, opening: TransactionalAppend) {
+    pub(crate) fn open(self: &Arc<Self>, pending: TransactionalAppend) {
         // Do not wait for an unreachable coordinator.
-        if opening.time.is_cut_off && opening.partition.is_stalled(opening.time.now_ms) {
-            return opening.append(self, None);
+        if pending.time.is_cut_off && pending.partition.is_stalled(pending.time.now_ms) {
+            return pending.append(self, None);
         }
-        let sequence = chronik_records::BatchHeader::parse(&opening.batch).map_or(-1, |h| h.base_sequence);
-        let producer = opening.producer;
-        let version = if opening.joins { 2 } else { 0 };
+        let sequence = chronik_records::BatchHeader::parse(&pending.batch).map_or(-1, |h| h.base_sequence);
+        let producer = pending.producer;
+        let version = if pending.joins { 2 } else { 0 };
         let (id, partition, joins) =
-            (opening.transactional_id.clone(), opening.partition.clone(), opening.joins);
+            (pending.transactional_id.clone(), pending.partition.clone(), pending.joins);
         let verification = {
-            let mut waiting = self.kind.openings.waiting.hold();
+            let mut waiting = self.kind.appends.waiting.hold();
             let guard = partition.log.begin_verification(producer.id, producer.epoch, sequence, version);
             let Some(guard) = guard else {
                 drop(waiting);
-                return opening.append(self, None);
+                return pending.append(self, None);
             };
             let verification = (guard, id.clone());
             if let Some(before) = waiting.get_mut(&verification) {
-                return before.push(opening);
+                return before.push(pending);
             }
-            waiting.insert(verification.clone(), vec![opening]);
+            waiting.insert(verification.clone(), vec![pending]);
             verification
         };
         let transactions = self.clone();
@@ -133,9 +133,9 @@ impl Transactions {
             let partitions = vec![partition];
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };
             loop {
-                let asked = transactions.kind.openings.waiting.hold().get(&verification).map_or(0, Vec::len);
+                let covered = transactions.kind.appends.waiting.hold().get(&verification).map_or(0, Vec::len);
                 let joined = transactions.join(request.clone(), joins).await;
-                if transactions.end_question(&verification, asked, joined) {
+                if transactions.finish_verification(&verification, covered, joined) {
                     break;
                 }
             }
@@ -144,28 +144,28 @@ impl Transactions {
         });
     }
 
-    /// Appends or rejects the batches that wait for a verification. The first `asked` of them were queued when it
+    /// Appends or rejects the batches that wait for a verification. The first `covered` of them were queued when it
     /// started. Returns false if the others need another verification.
-    fn end_question(
+    fn finish_verification(
         &self,
         verification: &VerificationKey,
-        asked: usize,
+        covered: usize,
         joined: Result<(), ErrorCode>,
     ) -> bool {
         // Batches that arrive meanwhile must come after these.
-        let mut waiting = self.kind.openings.waiting.hold();
-        let mut openings = waiting.remove(verification).unwrap_or_default();
+        let mut waiting = self.kind.appends.waiting.hold();
+        let mut appends = waiting.remove(verification).unwrap_or_default();
         // The verification may have been for a late batch of the previous transaction, and the partition may have
         // joined the next one since.
-        let is_over = joined != Err(ErrorCode::TransactionAbortable) || openings.len() <= asked;
+        let is_over = joined != Err(ErrorCode::TransactionAbortable) || appends.len() <= covered;
         if !is_over {
-            waiting.insert(verification.clone(), openings.split_off(asked));
+            waiting.insert(verification.clone(), appends.split_off(covered));
         }
         let (guard, _) = *verification;
-        for opening in openings {
+        for pending in appends {
             match joined {
-                Ok(()) => opening.append(self, Some(guard)),
-                Err(error) => opening.refuse(guard, error),
+                Ok(()) => pending.append(self, Some(guard)),
+                Err(error) => pending.refuse(guard, error),
             }
         }
         is_over
@@ -180,7 +180,7 @@ impl Transactions {
     ) -> Result<(), ErrorCode> {
         let (began, mut pauses) = (Instant::now(), MOVING_MS.into_iter());
         let joined = loop {
-            let joined = self.ask_coordinator(&request, joins).await;
+            let joined = self.call_coordinator(&request, joins).await;
             // The producer would also retry after this error, but with a much longer backoff.
             let is_moving =
                 matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
@@ -207,7 +207,7 @@ impl Transactions {
     }
 
     /// Sends one request to the coordinator that the metadata names.
-    async fn ask_coordinator(
+    async fn call_coordinator(
         self: &Arc<Self>,
         request: &AddPartitionsRequest,
         joins: bool,
@@ -238,7 +238,7 @@ impl Transactions {
             true => TransactionRequest::AddPartitions(request),
             false => TransactionRequest::Verify(request),
         };
-        match self.ask_one(id, request).await {
+        match self.submit_one(id, request).await {
             Some(TransactionResponse::AddPartitions(result)) => result,
             Some(TransactionResponse::Verify(result)) => {
                 let failed = result?.into_iter().map(|(_, error)| error).find(|error| !error.is_ok());
@@ -301,7 +301,7 @@ mod tests {
             })
         });
         assert!(is_appended);
-        let told = answer.join().unwrap().unwrap().unwrap();
-        assert_eq!(told.base_offset, 7);
+        let stored = answer.join().unwrap().unwrap().unwrap();
+        assert_eq!(stored.base_offset, 7);
     }
 }

@@ -68,8 +68,8 @@ impl World {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: names.iter().map(topic).collect(), ..Default::default() };
-        let answer = self.broker.ask_by(by, 7, &request).await;
-        answer.topics.iter().map(|topic| ErrorCode::from_code(topic.error_code).unwrap()).collect()
+        let response = self.broker.send_on(by, 7, &request).await;
+        response.topics.iter().map(|topic| ErrorCode::from_code(topic.error_code).unwrap()).collect()
     }
 
     async fn allow(&self, name: &str, pattern: i8, operation: i8) {
@@ -87,8 +87,8 @@ impl World {
             permission_type: ALLOW,
         };
         let request = CreateAclsRequest { creations: vec![creation] };
-        let answer = self.broker.ask_by(&self.admin, 3, &request).await;
-        assert_eq!(answer.results[0].error_code, 0, "{:?}", answer.results);
+        let response = self.broker.send_on(&self.admin, 3, &request).await;
+        assert_eq!(response.results[0].error_code, 0, "{:?}", response.results);
     }
 
     /// What Metadata says of topics to Alice; of all topics if none is named.
@@ -99,8 +99,8 @@ impl World {
             allow_auto_topic_creation: true,
             ..MetadataRequest::default()
         };
-        let answer = self.broker.ask_by(&self.alice, 12, &request).await;
-        let topics = answer.topics.into_iter();
+        let response = self.broker.send_on(&self.alice, 12, &request).await;
+        let topics = response.topics.into_iter();
         let seen = topics.map(|t| (t.name.unwrap().to_string(), ErrorCode::from_code(t.error_code).unwrap()));
         seen.collect()
     }
@@ -113,8 +113,8 @@ impl World {
             TopicProduceData { name: Str::from(name), partition_data: vec![data], ..Default::default() };
         let request =
             ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
-        let answer = self.broker.ask_by(&self.alice, 9, &request).await;
-        ErrorCode::from_code(answer.responses[0].partition_responses[0].error_code).unwrap()
+        let response = self.broker.send_on(&self.alice, 9, &request).await;
+        ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
     }
 }
 
@@ -154,7 +154,7 @@ async fn topics_that_are_not_created_on_the_way_use_up_no_quota() {
     let limit = QuotaChange { key: Str::from("controller_mutation_rate"), value: 0.1, remove: false };
     let entries = vec![QuotaChanges { entity: vec![alice], ops: vec![limit] }];
     let limits = AlterClientQuotasRequest { entries, validate_only: false };
-    assert_eq!(world.broker.ask_by(&world.admin, 1, &limits).await.entries[0].error_code, 0);
+    assert_eq!(world.broker.send_on(&world.admin, 1, &limits).await.entries[0].error_code, 0);
 
     let (denied, invalid) = (ErrorCode::TopicAuthorizationFailed, ErrorCode::InvalidTopicException);
     for _ in 0..5 {
@@ -172,27 +172,27 @@ async fn groups_producers_and_the_cluster_are_guarded() {
     let code = |code: i16| ErrorCode::from_code(code).unwrap();
     let heartbeat = HeartbeatRequest { group_id: Str::from("g"), ..Default::default() };
     assert_eq!(
-        code(broker.ask_by(alice, 4, &heartbeat).await.error_code),
+        code(broker.send_on(alice, 4, &heartbeat).await.error_code),
         ErrorCode::GroupAuthorizationFailed
     );
     assert_ne!(
-        code(broker.ask_by(admin, 4, &heartbeat).await.error_code),
+        code(broker.send_on(admin, 4, &heartbeat).await.error_code),
         ErrorCode::GroupAuthorizationFailed
     );
-    assert!(broker.ask_by(alice, 5, &ListGroupsRequest::default()).await.groups.is_empty());
+    assert!(broker.send_on(alice, 5, &ListGroupsRequest::default()).await.groups.is_empty());
 
     let producer = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let refused = ErrorCode::ClusterAuthorizationFailed;
-    assert_eq!(code(broker.ask_by(alice, 4, &producer).await.error_code), refused);
+    assert_eq!(code(broker.send_on(alice, 4, &producer).await.error_code), refused);
     world.allow("a", LITERAL, WRITE).await;
-    assert_eq!(code(broker.ask_by(alice, 4, &producer).await.error_code), ErrorCode::None);
+    assert_eq!(code(broker.send_on(alice, 4, &producer).await.error_code), ErrorCode::None);
 
     let cluster =
         DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-    assert_eq!(broker.ask_by(alice, 1, &cluster).await.cluster_authorized_operations, 0);
-    assert_ne!(broker.ask_by(admin, 1, &cluster).await.cluster_authorized_operations, 0);
+    assert_eq!(broker.send_on(alice, 1, &cluster).await.cluster_authorized_operations, 0);
+    assert_ne!(broker.send_on(admin, 1, &cluster).await.cluster_authorized_operations, 0);
     let delete = DeleteTopicsRequest { topic_names: vec![Str::from("a")], ..Default::default() };
-    let deleted = broker.ask_by(alice, 5, &delete).await;
+    let deleted = broker.send_on(alice, 5, &delete).await;
     assert_eq!(code(deleted.responses[0].error_code), ErrorCode::TopicAuthorizationFailed);
     world.broker.stop().await;
 }
@@ -207,7 +207,7 @@ async fn details_are_as_in_kafka() {
     let delete = async |name: &'static str| {
         let topics = vec![DeleteTopicState { name: Some(Str::from(name)), ..Default::default() }];
         let request = DeleteTopicsRequest { topics, ..Default::default() };
-        broker.ask_by(alice, 6, &request).await.responses[0].error_code
+        broker.send_on(alice, 6, &request).await.responses[0].error_code
     };
 
     // Who may see a topic may hear that it is missing, and what they could do with it.
@@ -222,19 +222,19 @@ async fn details_are_as_in_kafka() {
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let topics = broker.ask_by(alice, 12, &request).await.topics;
+    let topics = broker.send_on(alice, 12, &request).await.topics;
     let operations = topics.iter().map(|topic| (topic.error_code, topic.topic_authorized_operations));
     assert_eq!(operations.collect::<Vec<_>>(), [(missing, 1 << READ | 1 << DESCRIBE), (denied, i32::MIN)]);
 
     // A piece of a list of topics does not end with the name of one that is hidden.
     let piece = DescribeTopicPartitionsRequest { response_partition_limit: 1, ..Default::default() };
-    let piece = broker.ask_by(alice, 0, &piece).await;
+    let piece = broker.send_on(alice, 0, &piece).await;
     assert_eq!((piece.topics.len(), piece.next_cursor), (1, None));
 
     // Who is refused for the cluster hears it of each partition.
     let partitions = TopicPartitions { topic: Str::from("a"), partitions: vec![0] };
     let elect = ElectLeadersRequest { topic_partitions: Some(vec![partitions]), ..Default::default() };
-    let elected = broker.ask_by(alice, 2, &elect).await;
+    let elected = broker.send_on(alice, 2, &elect).await;
     let refused = ErrorCode::ClusterAuthorizationFailed.code();
     let of_partition = elected.replica_election_results[0].partition_result[0].error_code;
     assert_eq!((elected.error_code, of_partition), (refused, refused));
@@ -242,7 +242,7 @@ async fn details_are_as_in_kafka() {
     // Some rights to the cluster are rights to every topic.
     let wanted = OffsetForLeaderTopic { topic: Str::from("b"), partitions: vec![Default::default()] };
     let epochs = OffsetForLeaderEpochRequest { topics: vec![wanted], ..Default::default() };
-    let of_epoch = async || broker.ask_by(alice, 4, &epochs).await.topics[0].partitions[0].error_code;
+    let of_epoch = async || broker.send_on(alice, 4, &epochs).await.topics[0].partitions[0].error_code;
     assert_eq!(of_epoch().await, denied);
     world.allow_of(CLUSTER, CLUSTER_NAME, LITERAL, CLUSTER_ACTION).await;
     assert_ne!(of_epoch().await, denied);
@@ -257,9 +257,9 @@ async fn a_refusal_over_http_names_no_topic_that_is_hidden() {
     world.allow("a", LITERAL, READ).await;
     let refusal = async |wanted: Wanted| {
         let certified = Some(world.alice.principal());
-        let asker =
+        let requester =
             HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified, proof: None };
-        match world.broker.broker.admit_http(asker, wanted).await {
+        match world.broker.broker.admit_http(requester, wanted).await {
             Err(Unwelcome::Forbidden(reason)) => reason,
             other => panic!("{other:?}"),
         }
@@ -285,14 +285,14 @@ async fn acls_are_listed_and_removed_and_survive_a_restart() {
         principal_filter: None,
         host_filter: None,
     };
-    let refused = world.broker.ask_by(&world.alice, 3, &all).await;
+    let refused = world.broker.send_on(&world.alice, 3, &all).await;
     assert_eq!(refused.error_code, ErrorCode::ClusterAuthorizationFailed.code());
     let World { broker, admin, alice, _folder } = world;
     broker.stop().await;
     let settings = [("authorizer.class.name", "acl"), ("super.users", "User:admin")];
     let broker = TestBroker::start(_folder.path(), &settings).await;
     let world = World { broker, admin, alice, _folder };
-    let listed = world.broker.ask_by(&world.admin, 3, &all).await;
+    let listed = world.broker.send_on(&world.admin, 3, &all).await;
     let listed = listed.resources.iter().map(|r| (r.pattern_type, r.acls[0].operation));
     assert_eq!(listed.collect::<Vec<_>>(), [(LITERAL, READ), (PREFIXED, WRITE)]);
     let filter = DeleteAclsFilter {
@@ -304,9 +304,9 @@ async fn acls_are_listed_and_removed_and_survive_a_restart() {
         principal_filter: None,
         host_filter: None,
     };
-    let removed = world.broker.ask_by(&world.admin, 3, &DeleteAclsRequest { filters: vec![filter] }).await;
+    let removed = world.broker.send_on(&world.admin, 3, &DeleteAclsRequest { filters: vec![filter] }).await;
     assert_eq!(removed.filter_results[0].matching_acls[0].operation, WRITE);
-    assert_eq!(world.broker.ask_by(&world.admin, 3, &all).await.resources.len(), 1);
+    assert_eq!(world.broker.send_on(&world.admin, 3, &all).await.resources.len(), 1);
     world.broker.stop().await;
 }
 
@@ -314,8 +314,8 @@ async fn acls_are_listed_and_removed_and_survive_a_restart() {
 async fn without_an_authorizer_there_are_no_acls() {
     let folder = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(folder.path(), &[]).await;
-    let answer = broker.ask(3, &DescribeAclsRequest::default()).await;
-    assert_eq!(answer.error_code, ErrorCode::SecurityDisabled.code());
+    let response = broker.send(3, &DescribeAclsRequest::default()).await;
+    assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code());
     broker.stop().await;
 }
 
@@ -335,7 +335,7 @@ async fn cidr_hosts_are_validated_and_enforced() {
             permission_type,
         };
         let request = CreateAclsRequest { creations: vec![creation] };
-        ErrorCode::from_code(world.broker.ask_by(&world.admin, 3, &request).await.results[0].error_code)
+        ErrorCode::from_code(world.broker.send_on(&world.admin, 3, &request).await.results[0].error_code)
             .unwrap()
     };
     for invalid in ["10.0.0.0/33", ""] {
@@ -383,7 +383,7 @@ async fn a_stored_acl_with_an_invalid_host_loads_and_can_be_deleted() {
             permission_type: ANY,
         };
         let deleted =
-            world.broker.ask_by(&world.admin, 3, &DeleteAclsRequest { filters: vec![filter] }).await;
+            world.broker.send_on(&world.admin, 3, &DeleteAclsRequest { filters: vec![filter] }).await;
         assert_eq!(deleted.filter_results[0].matching_acls.len(), 1);
     }
     world.broker.stop().await;

@@ -68,7 +68,7 @@ async fn create(
     validate_only: bool,
 ) -> Vec<CreatableTopicResult> {
     let request = CreateTopicsRequest { topics, validate_only, ..Default::default() };
-    broker.ask(7, &request).await.topics
+    broker.send(7, &request).await.topics
 }
 
 async fn describe(broker: &TestBroker, kind: i8, name: &str) -> DescribeConfigsResult {
@@ -79,7 +79,7 @@ async fn describe(broker: &TestBroker, kind: i8, name: &str) -> DescribeConfigsR
     };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
-    broker.ask(4, &request).await.results.remove(0)
+    broker.send(4, &request).await.results.remove(0)
 }
 
 fn value(result: &DescribeConfigsResult, name: &str) -> (String, i8) {
@@ -107,14 +107,14 @@ async fn alter(
         }],
         validate_only: false,
     };
-    let response = broker.ask(1, &request).await.responses.remove(0);
+    let response = broker.send(1, &request).await.responses.remove(0);
     (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 
 async fn names(broker: &TestBroker) -> Vec<String> {
     let request =
         chronik_protocol::messages::metadata::MetadataRequest { topics: None, ..Default::default() };
-    let topics = broker.ask(12, &request).await.topics;
+    let topics = broker.send(12, &request).await.topics;
     topics.into_iter().map(|topic| topic.name.unwrap().to_string()).collect()
 }
 
@@ -164,7 +164,7 @@ async fn topics_are_made_described_and_deleted() {
     assert_eq!(again[0].error_message.as_deref(), Some("Topic 'one' already exists."));
 
     let twice = DeleteTopicsRequest { topic_names: vec![Str::from("one"); 2], ..Default::default() };
-    let refused = broker.ask(5, &twice).await.responses;
+    let refused = broker.send(5, &twice).await.responses;
     assert_eq!((refused.len(), refused[0].error_code), (1, ErrorCode::InvalidRequest.code()));
 
     let request = DeleteTopicsRequest {
@@ -175,7 +175,7 @@ async fn topics_are_made_described_and_deleted() {
         ],
         ..Default::default()
     };
-    let deleted = broker.ask(6, &request).await.responses;
+    let deleted = broker.send(6, &request).await.responses;
     assert_eq!(deleted.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), [0, 0, 3]);
     assert_eq!(deleted[1].name.as_deref(), Some("two"));
     assert!(names(&broker).await.is_empty());
@@ -195,14 +195,14 @@ async fn who_looks_whether_a_deleted_topic_is_gone_finds_no_partitions() {
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        let found = broker.ask(6, &request).await.topics.remove(0);
+        let found = broker.send(6, &request).await.topics.remove(0);
         (found.error_code, found.partitions.len())
     };
     assert_eq!(look("created-on-the-way").await, (0, 1));
     create(&broker, vec![topic("t", 2)], false).await;
     assert_eq!(look("t").await, (0, 2));
     let request = DeleteTopicsRequest { topic_names: vec![Str::from("t")], ..Default::default() };
-    assert_eq!(broker.ask(5, &request).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(5, &request).await.responses[0].error_code, 0);
     assert_eq!(look("t").await, (ErrorCode::LeaderNotAvailable.code(), 0));
     assert_eq!(look("t").await, (0, 1), "by asking it was created again");
     broker.stop().await;
@@ -219,7 +219,7 @@ async fn topics_that_are_created_on_the_way_keep_to_the_limit() {
         allow_auto_topic_creation: true,
         ..Default::default()
     };
-    let found = broker.ask(6, &request).await.topics;
+    let found = broker.send(6, &request).await.topics;
     let counts: Vec<_> = found.iter().map(|topic| topic.partitions.len()).collect();
     assert_eq!(counts, [2, 2, 0, 0]);
     broker.stop().await;
@@ -232,15 +232,15 @@ async fn what_was_made_is_there_after_a_restart() {
     let made =
         create(&broker, vec![with_config("kept", "retention.ms", "5000"), topic("gone", 2)], false).await;
     let request = DeleteTopicsRequest { topic_names: vec![Str::from("gone")], ..Default::default() };
-    assert_eq!(broker.ask(5, &request).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(5, &request).await.responses[0].error_code, 0);
     let (code, _) = alter(&broker, BROKER, "", "num.partitions", 0, Some("9")).await;
     assert_eq!(code, 0);
-    let cluster = broker.ask(0, &DescribeClusterRequest::default()).await;
+    let cluster = broker.send(0, &DescribeClusterRequest::default()).await;
     broker.stop().await;
 
     let broker = TestBroker::start(directory.path(), &[]).await;
     assert_eq!(names(&broker).await, ["kept"]);
-    assert_eq!(broker.ask(0, &DescribeClusterRequest::default()).await.cluster_id, cluster.cluster_id);
+    assert_eq!(broker.send(0, &DescribeClusterRequest::default()).await.cluster_id, cluster.cluster_id);
     assert_eq!(value(&describe(&broker, TOPIC, "kept").await, "retention.ms"), ("5000".to_owned(), 1));
     let more = create(&broker, vec![topic("later", -1)], false).await;
     assert_eq!(more[0].num_partitions, 9);
@@ -300,10 +300,10 @@ async fn assignments_are_checked() {
         (grow(5, None), ErrorCode::None),
         (grow(21, None), ErrorCode::PolicyViolation),
     ] {
-        let result = broker.ask(3, &request).await.results.remove(0);
+        let result = broker.send(3, &request).await.results.remove(0);
         assert_eq!(result.error_code, code.code(), "{request:?}: {:?}", result.error_message);
     }
-    let logs = broker.ask(4, &DescribeLogDirsRequest { topics: None }).await.results.remove(0);
+    let logs = broker.send(4, &DescribeLogDirsRequest { topics: None }).await.results.remove(0);
     assert_eq!(logs.topics[0].partitions.len(), 5);
     assert_eq!(&*logs.log_dir, directory.path().to_str().unwrap());
     assert!(logs.total_bytes > 0 && logs.usable_bytes > 0);
@@ -325,7 +325,7 @@ async fn replicas_stay_in_the_only_directory() {
         let topics = vec![AlterReplicaLogDirTopic { name: Str::from(name), partitions: vec![index] }];
         let request =
             AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: Str::from(path), topics }] };
-        let result = broker.ask(2, &request).await.results.remove(0);
+        let result = broker.send(2, &request).await.results.remove(0);
         assert_eq!((&*result.topic_name, result.partitions[0].error_code), (name, code.code()), "{path}");
     }
     broker.stop().await;
@@ -343,10 +343,10 @@ async fn what_has_settings_is_listed() {
         (1, vec![32], ErrorCode::None, vec![]),
         (1, vec![TOPIC, 0], ErrorCode::UnsupportedVersion, vec![]),
     ] {
-        let answer = broker.ask(version, &ListConfigResourcesRequest { resource_types }).await;
-        assert_eq!(answer.error_code, error.code());
+        let response = broker.send(version, &ListConfigResourcesRequest { resource_types }).await;
+        assert_eq!(response.error_code, error.code());
         let listed: Vec<_> =
-            answer.config_resources.iter().map(|one| (&*one.resource_name, one.resource_type)).collect();
+            response.config_resources.iter().map(|one| (&*one.resource_name, one.resource_type)).collect();
         assert_eq!(listed, found);
     }
     broker.stop().await;
@@ -410,7 +410,7 @@ async fn settings_are_altered() {
         }],
         validate_only: false,
     };
-    assert_eq!(broker.ask(2, &request).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(2, &request).await.responses[0].error_code, 0);
     let described = describe(&broker, TOPIC, "t").await;
     assert_eq!(value(&described, "cleanup.policy"), ("delete".to_owned(), 5));
     assert_eq!(value(&described, "segment.bytes"), ("1048576".to_owned(), 1));
@@ -489,10 +489,10 @@ async fn what_nobody_knows_can_be_deleted_and_not_set() {
         resources: vec![resource.clone(), resource.clone()],
         validate_only: false,
     };
-    let codes: Vec<i16> = broker.ask(1, &twice).await.responses.iter().map(|one| one.error_code).collect();
+    let codes: Vec<i16> = broker.send(1, &twice).await.responses.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [request, request]);
     let once = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    assert_eq!(broker.ask(1, &once).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(1, &once).await.responses[0].error_code, 0);
     assert_eq!(value(&describe(&broker, TOPIC, "t").await, "retention.ms"), ("7".to_owned(), 1));
     broker.stop().await;
 }
@@ -524,12 +524,12 @@ async fn nobody_makes_a_topic_where_kafka_keeps_its_own() {
         let made = create(&broker, vec![topic(name, 1)], false).await.remove(0);
         assert_eq!(made.error_code, ErrorCode::InvalidRequest.code(), "{name}");
         let wanted = MetadataRequestTopic { name: Some(Str::from(name)), ..Default::default() };
-        let asked = MetadataRequest {
+        let requested = MetadataRequest {
             topics: Some(vec![wanted]),
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        assert_eq!(broker.ask(12, &asked).await.topics[0].error_code, 3, "{name}");
+        assert_eq!(broker.send(12, &requested).await.topics[0].error_code, 3, "{name}");
     }
     // One of an earlier version can go.
     let command = Command::CreateTopic {
@@ -543,7 +543,7 @@ async fn nobody_makes_a_topic_where_kafka_keeps_its_own() {
     assert_eq!(names(&broker).await, ["__share_group_state"]);
     let topic = DeleteTopicState { name: Some(Str::from("__share_group_state")), ..Default::default() };
     let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-    assert_eq!(broker.ask(6, &delete).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(6, &delete).await.responses[0].error_code, 0);
     assert_eq!(names(&broker).await, [""; 0]);
     // The topic of committed offsets keeps the last one of each, whoever makes it.
     create(&broker, vec![self::topic("__consumer_offsets", 3)], false).await;
@@ -558,14 +558,14 @@ async fn acls_are_answered_as_without_an_authorizer() {
     let broker = TestBroker::start(directory.path(), &[]).await;
     let disabled = ErrorCode::SecurityDisabled.code();
     for version in 1..=3 {
-        let described = broker.ask(version, &DescribeAclsRequest::default()).await;
+        let described = broker.send(version, &DescribeAclsRequest::default()).await;
         assert_eq!(described.error_code, disabled);
         assert_eq!(described.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
         let creations = vec![AclCreation::default(); 2];
-        let created = broker.ask(version, &CreateAclsRequest { creations }).await;
+        let created = broker.send(version, &CreateAclsRequest { creations }).await;
         assert_eq!(created.results.iter().map(|one| one.error_code).collect::<Vec<_>>(), [disabled; 2]);
         let filters = vec![DeleteAclsFilter::default(); 2];
-        let deleted = broker.ask(version, &DeleteAclsRequest { filters }).await;
+        let deleted = broker.send(version, &DeleteAclsRequest { filters }).await;
         assert_eq!(
             deleted.filter_results.iter().map(|one| one.error_code).collect::<Vec<_>>(),
             [disabled; 2]
@@ -582,13 +582,13 @@ async fn producers_get_ids_that_nobody_had() {
     for _ in 0..2 {
         let broker = TestBroker::start(directory.path(), &[]).await;
         for _ in 0..1100 {
-            let response = broker.ask(4, &idempotent).await;
+            let response = broker.send(4, &idempotent).await;
             assert_eq!((response.error_code, response.producer_epoch), (0, 0));
             assert!(seen.insert(response.producer_id));
         }
         let transactional =
             InitProducerIdRequest { transactional_id: Some(Str::from("tx")), ..Default::default() };
-        assert_ne!(broker.ask(4, &transactional).await.error_code, 0);
+        assert_ne!(broker.send(4, &transactional).await.error_code, 0);
         broker.stop().await;
     }
 }
@@ -612,7 +612,7 @@ async fn offsets_of_an_empty_partition() {
         ("compacted", -1, ErrorCode::PolicyViolation.code(), -1),
         ("nowhere", -1, 3, -1),
     ] {
-        let partition = broker.ask(2, &delete(name, offset)).await.topics.remove(0).partitions.remove(0);
+        let partition = broker.send(2, &delete(name, offset)).await.topics.remove(0).partitions.remove(0);
         assert_eq!((partition.error_code, partition.low_watermark), (code, low), "{name} {offset}");
     }
     let epoch = |leader_epoch| OffsetForLeaderEpochRequest {
@@ -626,9 +626,9 @@ async fn offsets_of_an_empty_partition() {
         }],
         ..Default::default()
     };
-    for (asked, answered) in [(0, (0, 0)), (1, (-1, -1)), (-1, (-1, -1))] {
-        let partition = broker.ask(4, &epoch(asked)).await.topics.remove(0).partitions.remove(0);
-        assert_eq!((partition.leader_epoch, partition.end_offset), answered, "{asked}");
+    for (requested, result) in [(0, (0, 0)), (1, (-1, -1)), (-1, (-1, -1))] {
+        let partition = broker.send(4, &epoch(requested)).await.topics.remove(0).partitions.remove(0);
+        assert_eq!((partition.leader_epoch, partition.end_offset), result, "{requested}");
     }
     broker.stop().await;
 }
@@ -637,12 +637,12 @@ async fn offsets_of_an_empty_partition() {
 async fn the_cluster_describes_itself() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[("broker-rack", "west")]).await;
-    let response = broker.ask(2, &DescribeClusterRequest::default()).await;
+    let response = broker.send(2, &DescribeClusterRequest::default()).await;
     assert_eq!((response.error_code, response.controller_id, response.cluster_id.len()), (0, 1, 22));
     assert_eq!((&*response.brokers[0].host, response.brokers[0].port), ("127.0.0.1", 9092));
     assert_eq!(response.brokers[0].rack.as_deref(), Some("west"));
     let controllers = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-    assert_eq!(broker.ask(2, &controllers).await.error_code, ErrorCode::MismatchedEndpointType.code());
+    assert_eq!(broker.send(2, &controllers).await.error_code, ErrorCode::MismatchedEndpointType.code());
     broker.stop().await;
 }
 
@@ -665,9 +665,9 @@ async fn nothing_moves_on_a_lone_node() {
         partitions.map(|partition| partition.error_code).collect::<Vec<_>>()
     };
     let not_needed = ErrorCode::ElectionNotNeeded.code();
-    assert_eq!(codes(broker.ask(2, &elect(0, &[0, 1, 2])).await), [not_needed, not_needed, 3]);
-    assert_eq!(codes(broker.ask(1, &elect(1, &[0])).await), [not_needed]);
-    assert_eq!(broker.ask(2, &elect(7, &[0])).await.error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(codes(broker.send(2, &elect(0, &[0, 1, 2])).await), [not_needed, not_needed, 3]);
+    assert_eq!(codes(broker.send(1, &elect(1, &[0])).await), [not_needed]);
+    assert_eq!(broker.send(2, &elect(7, &[0])).await.error_code, ErrorCode::InvalidRequest.code());
 
     let moved = |replicas: Option<Vec<i32>>| AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
@@ -682,11 +682,11 @@ async fn nothing_moves_on_a_lone_node() {
         (Some(vec![]), ErrorCode::InvalidReplicaAssignment),
         (None, ErrorCode::NoReassignmentInProgress),
     ] {
-        let response = broker.ask(0, &moved(replicas)).await;
+        let response = broker.send(0, &moved(replicas)).await;
         assert_eq!(response.responses[0].partitions[0].error_code, code.code());
     }
     let all = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
-    assert!(broker.ask(0, &all).await.topics.is_empty());
+    assert!(broker.send(0, &all).await.topics.is_empty());
     broker.stop().await;
 }
 
@@ -699,19 +699,19 @@ async fn far_more_partitions_than_there_are_are_refused_at_once() {
     let topic = TopicPartitions { topic: name.clone(), partitions: many.clone().collect() };
     let elect =
         ElectLeadersRequest { election_type: 0, topic_partitions: Some(vec![topic]), timeout_ms: 1000 };
-    let answer = broker.ask(2, &elect).await;
-    assert_eq!((answer.error_code, answer.replica_election_results.len()), (refused, 0));
+    let response = broker.send(2, &elect).await;
+    assert_eq!((response.error_code, response.replica_election_results.len()), (refused, 0));
 
     let stays = |partition_index| ReassignablePartition { partition_index, replicas: None };
     let topic = ReassignableTopic { name: name.clone(), partitions: many.clone().map(stays).collect() };
     let reassign = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    let answer = broker.ask(1, &reassign).await;
-    assert_eq!((answer.error_code, answer.responses.len()), (refused, 0));
+    let response = broker.send(1, &reassign).await;
+    assert_eq!((response.error_code, response.responses.len()), (refused, 0));
 
     let partitions = many.map(|_| PartitionData { partition_index: 0 }).collect();
     let topic = TopicData { topic_name: Str::from("__cluster_metadata"), partitions };
-    let answer = broker.ask(2, &DescribeQuorumRequest { topics: vec![topic] }).await;
-    assert_eq!((answer.error_code, answer.topics.len()), (refused, 0));
+    let response = broker.send(2, &DescribeQuorumRequest { topics: vec![topic] }).await;
+    assert_eq!((response.error_code, response.topics.len()), (refused, 0));
     broker.stop().await;
 }
 
@@ -726,7 +726,7 @@ async fn a_broker_is_not_described_without_end_however_its_number_is_written() {
     };
     let names = ["1", "01", "+1"].into_iter().cycle().take(60).chain(["", "x"]);
     let resources = names.map(resource).collect();
-    let results = broker.ask(4, &DescribeConfigsRequest { resources, ..Default::default() }).await.results;
+    let results = broker.send(4, &DescribeConfigsRequest { resources, ..Default::default() }).await.results;
     let names: Vec<_> = results.iter().map(|result| &*result.resource_name).collect();
     // Once, and for ten repeats, as Kafka would for all.
     assert_eq!((names.len(), &names[..4]), (13, &["1", "01", "+1", "1"][..]));
@@ -767,7 +767,7 @@ async fn a_check_of_new_partitions_refuses_what_would_be_refused() {
             validate_only,
             ..Default::default()
         };
-        let result = broker.ask(3, &request).await.results.remove(0);
+        let result = broker.send(3, &request).await.results.remove(0);
         assert_eq!(result.error_code, ErrorCode::InvalidReplicaAssignment.code(), "{validate_only}");
     }
     broker.stop().await;

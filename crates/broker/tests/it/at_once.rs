@@ -27,7 +27,7 @@ async fn alter(broker: Arc<TestBroker>, operation: i8, value: String) {
     let resource_name = Str::from("t");
     let resource = AlterConfigsResource { resource_type: TOPIC, resource_name, configs: vec![config] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let altered = broker.ask(1, &request).await.responses.remove(0);
+    let altered = broker.send(1, &request).await.responses.remove(0);
     assert_eq!(altered.error_code, 0, "{value}: {:?}", altered.error_message);
 }
 

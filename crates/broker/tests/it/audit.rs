@@ -111,20 +111,20 @@ impl World {
 
     /// What is recorded of a request of the administrator.
     async fn by_admin<R: Request>(&mut self, version: i16, request: &R) -> Vec<String> {
-        self.broker.ask_by(&self.admin, version, request).await;
+        self.broker.send_on(&self.admin, version, request).await;
         self.news().await
     }
 
     /// The same of somebody who may do nothing.
     async fn by_alice<R: Request>(&mut self, version: i16, request: &R) -> Vec<String> {
-        self.broker.ask_by(&self.alice, version, request).await;
+        self.broker.send_on(&self.alice, version, request).await;
         self.news().await
     }
 
     /// What was recorded since somebody last asked, in short.
     async fn news(&mut self) -> Vec<String> {
         // Something that is recorded at once, and last.
-        self.broker.ask_by(&self.admin, 6, &delete_topic("end-of-news")).await;
+        self.broker.send_on(&self.admin, 6, &delete_topic("end-of-news")).await;
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
             let records = records(&self.broker, &self.admin).await;
@@ -151,8 +151,8 @@ async fn records(broker: &TestBroker, by: &Arc<ConnectionContext>) -> Vec<Value>
     let partition = FetchPartition { partition_max_bytes: 64 << 20, ..FetchPartition::default() };
     let topic = FetchTopic { topic: s(AUDIT), partitions: vec![partition], ..FetchTopic::default() };
     let request = FetchRequest { max_bytes: 64 << 20, topics: vec![topic], ..FetchRequest::default() };
-    let mut answer = broker.ask_by(by, 10, &request).await;
-    let bytes = answer.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
+    let mut response = broker.send_on(by, 10, &request).await;
+    let bytes = response.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
     let mut values = Vec::new();
     for batch in Batches::new(&crate::common::joined(&bytes)) {
         for record in &batch.unwrap().records(64 << 20).unwrap() {
@@ -227,18 +227,18 @@ async fn topics_and_their_settings() {
         [format!("User:alice DeleteTopics: Delete Topic t {denied}")]
     );
 
-    let asked = MetadataRequestTopic { name: Some(s("auto")), ..MetadataRequestTopic::default() };
-    let asked = MetadataRequest {
-        topics: Some(vec![asked]),
+    let requested = MetadataRequestTopic { name: Some(s("auto")), ..MetadataRequestTopic::default() };
+    let requested = MetadataRequest {
+        topics: Some(vec![requested]),
         allow_auto_topic_creation: true,
         ..MetadataRequest::default()
     };
     let on_the_way = "with the defaults, because a client asked for it";
     assert_eq!(
-        world.by_admin(12, &asked).await,
+        world.by_admin(12, &requested).await,
         [format!("User:admin Metadata: Create Topic auto done, {on_the_way}")]
     );
-    assert_eq!(world.by_admin(12, &asked).await, [""; 0]);
+    assert_eq!(world.by_admin(12, &requested).await, [""; 0]);
     world.broker.stop().await;
 }
 
@@ -474,7 +474,7 @@ async fn groups_as_administrators_change_them() {
         ["User:alice OffsetFetch: Describe Topic t denied, TOPIC_AUTHORIZATION_FAILED"]
     );
     for _ in 0..10 {
-        world.broker.ask_by(&world.admin, 8, &commit("", -1)).await;
+        world.broker.send_on(&world.admin, 8, &commit("", -1)).await;
     }
     // Four of them, after the one above.
     assert_eq!(world.news().await.len(), 4, "a consumer that assigns partitions itself looks the same");
@@ -488,7 +488,7 @@ async fn groups_as_administrators_change_them() {
         world.by_admin(0, &request).await,
         ["User:admin OffsetDelete: Delete Group g done, offset of t-0"]
     );
-    world.broker.ask_by(&world.admin, 8, &commit("", -1)).await;
+    world.broker.send_on(&world.admin, 8, &commit("", -1)).await;
     let request = DeleteGroupsRequest { groups_names: vec![s("g")] };
     assert_eq!(world.by_admin(2, &request).await, ["User:admin DeleteGroups: Delete Group g done"]);
     assert_eq!(
@@ -509,7 +509,7 @@ async fn purges_of_repartition_topics_only_the_first_times() {
         let topic = DeleteRecordsTopic { name: s(name), partitions: vec![partition] };
         let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000 };
         for _ in 0..10 {
-            world.broker.ask_by(&world.admin, 2, &request).await;
+            world.broker.send_on(&world.admin, 2, &request).await;
         }
         assert_eq!(world.news().await.len(), recorded, "{name}");
     }
@@ -578,8 +578,8 @@ async fn what_can_not_be_written_is_counted() {
     let mut request = topics(&[AUDIT]);
     request.topics[0].assignments = vec![there];
     (request.topics[0].num_partitions, request.topics[0].replication_factor) = (-1, -1);
-    assert_eq!(broker.ask(7, &request).await.topics[0].error_code, 0);
-    assert_eq!(broker.ask(7, &topics(&["t"])).await.topics[0].error_code, 0);
+    assert_eq!(broker.send(7, &request).await.topics[0].error_code, 0);
+    assert_eq!(broker.send(7, &topics(&["t"])).await.topics[0].error_code, 0);
 
     let ended = broker.broker.clone();
     broker.stop().await;
@@ -595,7 +595,7 @@ async fn the_topic_is_made_when_there_is_something_to_record() {
     let broker = TestBroker::start(folder.path(), &[("audit.topic", AUDIT)]).await;
     let admin = connection("admin");
     assert!(broker.broker.quorum().image().topic(AUDIT).is_none());
-    broker.ask(7, &topics(&["t"])).await;
+    broker.send(7, &topics(&["t"])).await;
     // The last records are written while the node ends.
     broker.stop().await;
     let broker = TestBroker::start(folder.path(), &[]).await;

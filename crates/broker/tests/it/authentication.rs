@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::{TestBroker, answer_of, joined};
+use crate::common::{TestBroker, decode_response, joined};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -65,7 +65,7 @@ impl World {
     }
 
     /// The last answer, and what the client makes of it.
-    async fn sign_in(
+    async fn authenticate(
         &self,
         by: &Arc<ConnectionContext>,
         mechanism: Mechanism,
@@ -78,7 +78,7 @@ impl World {
 
     async fn choose(&self, by: &Arc<ConnectionContext>, mechanism: Mechanism) -> Result<(), ErrorCode> {
         let handshake = SaslHandshakeRequest { mechanism: Str::from(mechanism.name()) };
-        match self.broker.ask_by(by, 1, &handshake).await.error_code {
+        match self.broker.send_on(by, 1, &handshake).await.error_code {
             0 => Ok(()),
             error => Err(ErrorCode::from_code(error).unwrap()),
         }
@@ -91,20 +91,20 @@ impl World {
     ) -> Result<SaslAuthenticateResponse, ErrorCode> {
         loop {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };
-            let answer = self.broker.ask_by(by, 2, &request).await;
-            if answer.error_code != 0 {
-                return Err(ErrorCode::from_code(answer.error_code).unwrap());
+            let response = self.broker.send_on(by, 2, &request).await;
+            if response.error_code != 0 {
+                return Err(ErrorCode::from_code(response.error_code).unwrap());
             }
-            match client.step(&answer.auth_bytes).unwrap() {
+            match client.step(&response.auth_bytes).unwrap() {
                 Some(next) => message = next,
-                None => return Ok(answer),
+                None => return Ok(response),
             }
         }
     }
 
     async fn admin(&self) -> Arc<ConnectionContext> {
         let admin = connection();
-        self.sign_in(&admin, SHA_512, "admin", "admin-secret").await.unwrap();
+        self.authenticate(&admin, SHA_512, "admin", "admin-secret").await.unwrap();
         admin
     }
 
@@ -119,8 +119,8 @@ impl World {
             salted_password: Bytes::copy_from_slice(salted.expose()),
         };
         let request = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() };
-        let answer = self.broker.ask_by(&self.admin().await, 0, &request).await;
-        ErrorCode::from_code(answer.results[0].error_code).unwrap()
+        let response = self.broker.send_on(&self.admin().await, 0, &request).await;
+        ErrorCode::from_code(response.results[0].error_code).unwrap()
     }
 
     /// Why the connection ends if it asks for metadata; `None` if it is answered.
@@ -138,22 +138,22 @@ async fn nobody_is_served_before_signing_in() {
     let world = World::new(&[("security", "required")]).await;
     let client = connection();
     assert_eq!(world.closed(&client), Some("the client did not sign in"));
-    assert_eq!(world.broker.ask_by(&client, 0, &ApiVersionsRequest::default()).await.error_code, 0);
+    assert_eq!(world.broker.send_on(&client, 0, &ApiVersionsRequest::default()).await.error_code, 0);
     for mechanism in [SHA_256, SHA_512, Mechanism::Plain] {
         let client = connection();
-        world.sign_in(&client, mechanism, "admin", "admin-secret").await.unwrap();
+        world.authenticate(&client, mechanism, "admin", "admin-secret").await.unwrap();
         assert_eq!(world.closed(&client), None, "{mechanism}");
         assert_eq!(client.principal().to_string(), "User:admin");
     }
     for (user, password) in [("admin", "wrong"), ("nobody", "admin-secret")] {
         for mechanism in [SHA_256, Mechanism::Plain] {
             let client = connection();
-            let refused = world.sign_in(&client, mechanism, user, password).await;
+            let refused = world.authenticate(&client, mechanism, user, password).await;
             assert_eq!(refused, Err(ErrorCode::SaslAuthenticationFailed));
             assert_eq!(world.closed(&client), Some("the client did not sign in"));
         }
     }
-    let unknown = world.sign_in(&connection(), Mechanism::OauthBearer, "a", "b").await;
+    let unknown = world.authenticate(&connection(), Mechanism::OauthBearer, "a", "b").await;
     assert_eq!(unknown, Err(ErrorCode::UnsupportedSaslMechanism));
     world.broker.stop().await;
 }
@@ -163,28 +163,31 @@ async fn users_are_created_changed_and_removed() {
     let world = World::new(&[("security", "required")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha256, "one").await, ErrorCode::None);
     let alice = connection();
-    world.sign_in(&alice, SHA_256, "alice", "one").await.unwrap();
-    assert!(world.sign_in(&connection(), SHA_512, "alice", "one").await.is_err(), "only set for SHA-256");
+    world.authenticate(&alice, SHA_256, "alice", "one").await.unwrap();
+    assert!(
+        world.authenticate(&connection(), SHA_512, "alice", "one").await.is_err(),
+        "only set for SHA-256"
+    );
     assert_eq!(world.set_password("alice", ScramMechanism::Sha256, "two").await, ErrorCode::None);
-    assert!(world.sign_in(&connection(), SHA_256, "alice", "one").await.is_err());
-    world.sign_in(&connection(), Mechanism::Plain, "alice", "two").await.unwrap();
+    assert!(world.authenticate(&connection(), SHA_256, "alice", "one").await.is_err());
+    world.authenticate(&connection(), Mechanism::Plain, "alice", "two").await.unwrap();
 
     let admin = world.admin().await;
     let named = |name| ScramUserName { name: Str::from_static(name) };
     let wanted = DescribeUserScramCredentialsRequest { users: Some(vec![named("alice"), named("bob")]) };
-    let described = world.broker.ask_by(&admin, 0, &wanted).await.results;
+    let described = world.broker.send_on(&admin, 0, &wanted).await.results;
     assert_eq!(described[0].credential_infos[0].iterations, 4096);
     assert_eq!(described[1].error_code, ErrorCode::ResourceNotFound.code());
     let all = DescribeUserScramCredentialsRequest { users: None };
-    assert_eq!(world.broker.ask_by(&admin, 0, &all).await.results.len(), 1);
+    assert_eq!(world.broker.send_on(&admin, 0, &all).await.results.len(), 1);
 
     let deletion = ScramCredentialDeletion { name: Str::from_static("alice"), mechanism: 1 };
     let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], upsertions: Vec::new() };
-    let refused = world.broker.ask_by(&alice, 0, &request).await.results;
+    let refused = world.broker.send_on(&alice, 0, &request).await.results;
     assert_eq!(refused[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
-    assert_eq!(world.broker.ask_by(&admin, 0, &request).await.results[0].error_code, 0);
-    assert!(world.sign_in(&connection(), SHA_256, "alice", "two").await.is_err());
-    let again = world.broker.ask_by(&admin, 0, &request).await.results;
+    assert_eq!(world.broker.send_on(&admin, 0, &request).await.results[0].error_code, 0);
+    assert!(world.authenticate(&connection(), SHA_256, "alice", "two").await.is_err());
+    let again = world.broker.send_on(&admin, 0, &request).await.results;
     assert_eq!(again[0].error_code, ErrorCode::ResourceNotFound.code());
     world.broker.stop().await;
 }
@@ -196,12 +199,12 @@ async fn a_session_ends_unless_the_same_user_signs_in_again() {
     let client = world.admin().await;
     let other = world.admin().await;
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let answer = world.sign_in(&client, SHA_512, "admin", "admin-secret").await.unwrap();
-    assert!((1..=300).contains(&answer.session_lifetime_ms), "{}", answer.session_lifetime_ms);
+    let response = world.authenticate(&client, SHA_512, "admin", "admin-secret").await.unwrap();
+    assert!((1..=300).contains(&response.session_lifetime_ms), "{}", response.session_lifetime_ms);
     tokio::time::sleep(Duration::from_millis(150)).await;
     assert_eq!(world.closed(&client), None);
     assert_eq!(world.closed(&other), Some("the session is over"));
-    assert!(world.sign_in(&client, SHA_512, "alice", "one").await.is_err(), "another user");
+    assert!(world.authenticate(&client, SHA_512, "alice", "one").await.is_err(), "another user");
     assert_eq!(client.principal().to_string(), "User:admin");
     world.broker.stop().await;
 }
@@ -212,11 +215,11 @@ async fn who_signs_in_may_not_do_what_the_certificate_allowed() {
     assert_eq!(world.set_password("alice", ScramMechanism::Sha256, "one").await, ErrorCode::None);
     let client = crate::common::connection("admin");
     let all = DescribeUserScramCredentialsRequest { users: None };
-    assert_eq!(world.broker.ask_by(&client, 0, &all).await.error_code, 0);
-    world.sign_in(&client, SHA_256, "alice", "one").await.unwrap();
+    assert_eq!(world.broker.send_on(&client, 0, &all).await.error_code, 0);
+    world.authenticate(&client, SHA_256, "alice", "one").await.unwrap();
     assert_eq!(client.principal().to_string(), "User:alice");
     let refused = ErrorCode::ClusterAuthorizationFailed.code();
-    assert_eq!(world.broker.ask_by(&client, 0, &all).await.error_code, refused);
+    assert_eq!(world.broker.send_on(&client, 0, &all).await.error_code, refused);
     world.broker.stop().await;
 }
 
@@ -225,11 +228,11 @@ async fn old_clients_send_bare_messages() {
     let world = World::new(&[("security", "required")]).await;
     let client = connection();
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static("PLAIN") };
-    assert_eq!(world.broker.ask_by(&client, 0, &handshake).await.error_code, 0);
+    assert_eq!(world.broker.send_on(&client, 0, &handshake).await.error_code, 0);
     let message = Bytes::from_static(b"\0admin\0admin-secret");
-    let Outcome::Later(answer) = world.broker.broker.handle(&client, message) else { panic!("no answer") };
-    let Outcome::Ready(answer) = answer.await else { panic!("no answer") };
-    assert_eq!(joined(&answer.chunks), [0, 0, 0, 0][..]);
+    let Outcome::Later(response) = world.broker.broker.handle(&client, message) else { panic!("no answer") };
+    let Outcome::Ready(response) = response.await else { panic!("no answer") };
+    assert_eq!(joined(&response.chunks), [0, 0, 0, 0][..]);
     assert_eq!(world.closed(&client), None);
     world.broker.stop().await;
 }
@@ -242,11 +245,11 @@ async fn nothing_else_is_taken_while_a_client_signs_in() {
     let client = connection();
     world.choose(&client, Mechanism::Plain).await.unwrap();
     let request = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0admin\0admin-secret") };
-    let Outcome::Later(answer) = world.broker.handle(&client, None, 2, &request) else {
+    let Outcome::Later(response) = world.broker.handle(&client, None, 2, &request) else {
         panic!("the next request is taken at once")
     };
-    let Outcome::Ready(answer) = answer.await else { panic!("no answer") };
-    assert_eq!(answer_of::<SaslAuthenticateRequest>(2, &answer).error_code, 0);
+    let Outcome::Ready(response) = response.await else { panic!("no answer") };
+    assert_eq!(decode_response::<SaslAuthenticateRequest>(2, &response).error_code, 0);
     assert_eq!(world.closed(&client), None);
     world.broker.stop().await;
 }
@@ -263,11 +266,11 @@ async fn a_token_is_not_refused_before_there_are_keys_to_check_it_with() {
     world.choose(&client, Mechanism::OauthBearer).await.unwrap();
     let (_, message) = SaslClient::with_bearer_token(&Secret::from("not.a.token")).unwrap();
     let request = SaslAuthenticateRequest { auth_bytes: message.into() };
-    let mut answer = Box::pin(world.broker.ask_by(&client, 2, &request));
-    assert!(tokio::time::timeout(Duration::from_millis(200), answer.as_mut()).await.is_err());
+    let mut response = Box::pin(world.broker.send_on(&client, 2, &request));
+    assert!(tokio::time::timeout(Duration::from_millis(200), response.as_mut()).await.is_err());
     let modulus = "_".repeat(344);
     bearers.set_keys(&format!(r#"{{"keys":[{{"kty":"RSA","n":"{modulus}","e":"AQAB"}}]}}"#), 0).unwrap();
-    assert_eq!(answer.await.auth_bytes, br#"{"status":"invalid_token"}"#[..]);
+    assert_eq!(response.await.auth_bytes, br#"{"status":"invalid_token"}"#[..]);
     world.broker.stop().await;
 }
 
@@ -284,9 +287,9 @@ async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
     .await;
     let enter = |user: &str, password: &str, seconds: u64| {
         let proof = Some(HttpProof::Password(user.to_owned(), Secret::from(password)));
-        let asker =
+        let requester =
             HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
-        tokio::time::timeout(Duration::from_secs(seconds), broker.broker.admit_http(asker, Wanted::Entry))
+        tokio::time::timeout(Duration::from_secs(seconds), broker.broker.admit_http(requester, Wanted::Entry))
     };
     assert!(enter("alice", "one", 1).await.is_err(), "it is answered before anybody can know");
     assert!(enter("admin", "admin-secret", 30).await.unwrap().is_ok());
@@ -296,20 +299,20 @@ async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
 #[tokio::test]
 async fn while_a_cluster_is_moved_both_kinds_are_served() {
     let world = World::new(&[("security", "mixed")]).await;
-    let (stranger, alice) = (connection(), connection());
-    assert_eq!(world.closed(&stranger), None);
+    let (anonymous, alice) = (connection(), connection());
+    assert_eq!(world.closed(&anonymous), None);
     assert_eq!(world.set_password("alice", ScramMechanism::Sha256, "one").await, ErrorCode::None);
-    world.sign_in(&alice, SHA_256, "alice", "one").await.unwrap();
+    world.authenticate(&alice, SHA_256, "alice", "one").await.unwrap();
     let all = DescribeUserScramCredentialsRequest { users: None };
     let refused = ErrorCode::ClusterAuthorizationFailed.code();
-    assert_eq!(world.broker.ask_by(&alice, 0, &all).await.error_code, refused);
-    assert_eq!(world.broker.ask_by(&stranger, 0, &all).await.error_code, 0);
+    assert_eq!(world.broker.send_on(&alice, 0, &all).await.error_code, refused);
+    assert_eq!(world.broker.send_on(&anonymous, 0, &all).await.error_code, 0);
     world.broker.stop().await;
 
     let folder = tempfile::tempdir().unwrap();
     let open = TestBroker::start(folder.path(), &[]).await;
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static("PLAIN") };
-    assert_eq!(open.ask(1, &handshake).await.error_code, ErrorCode::IllegalSaslState.code());
+    assert_eq!(open.send(1, &handshake).await.error_code, ErrorCode::IllegalSaslState.code());
     open.stop().await;
 }
 
@@ -327,7 +330,7 @@ async fn make_token(
         renewers: vec![renewer],
         max_lifetime_ms,
     };
-    world.broker.ask_by(by, 3, &request).await
+    world.broker.send_on(by, 3, &request).await
 }
 
 #[tokio::test]
@@ -336,26 +339,26 @@ async fn a_token_signs_in_for_its_owner_until_it_ends() {
     assert_eq!(world.set_password("alice", ScramMechanism::Sha512, "one").await, ErrorCode::None);
     assert_eq!(world.set_password("bob", ScramMechanism::Sha512, "two").await, ErrorCode::None);
     let (alice, bob) = (connection(), connection());
-    world.sign_in(&alice, SHA_512, "alice", "one").await.unwrap();
-    world.sign_in(&bob, SHA_512, "bob", "two").await.unwrap();
+    world.authenticate(&alice, SHA_512, "alice", "one").await.unwrap();
+    world.authenticate(&bob, SHA_512, "bob", "two").await.unwrap();
     let token = make_token(&world, &alice, None, 60_000).await;
     assert_eq!((token.error_code, &*token.principal_name, token.hmac.len()), (0, "alice", 64));
     assert_eq!(token.max_timestamp_ms - token.issue_timestamp_ms, 60_000);
 
     let by_token = connection();
     let password = Secret::from(BASE64_STANDARD.encode(&token.hmac));
-    let sign_in = async |by: &Arc<ConnectionContext>, mechanism: ScramMechanism| {
+    let authenticate = async |by: &Arc<ConnectionContext>, mechanism: ScramMechanism| {
         let client = SaslClient::with_delegation_token(mechanism, &token.token_id, &password).unwrap();
         world.choose(by, Mechanism::Scram(mechanism)).await?;
         world.talk(by, client).await
     };
-    let answer = sign_in(&by_token, ScramMechanism::Sha256).await.unwrap();
-    assert!((1..=60_000).contains(&answer.session_lifetime_ms), "{}", answer.session_lifetime_ms);
+    let response = authenticate(&by_token, ScramMechanism::Sha256).await.unwrap();
+    assert!((1..=60_000).contains(&response.session_lifetime_ms), "{}", response.session_lifetime_ms);
     assert_eq!(by_token.principal().to_string(), "User:alice");
     let code = |error: ErrorCode| error.code();
     let refused = make_token(&world, &by_token, None, -1).await.error_code;
     assert_eq!(refused, code(ErrorCode::DelegationTokenRequestNotAllowed));
-    assert!(world.sign_in(&connection(), SHA_512, &token.token_id, password.expose()).await.is_err());
+    assert!(world.authenticate(&connection(), SHA_512, &token.token_id, password.expose()).await.is_err());
 
     // Bob may renew it and see it, and can't make one for Alice.
     let refused = make_token(&world, &bob, Some("alice"), -1).await.error_code;
@@ -363,7 +366,7 @@ async fn a_token_signs_in_for_its_owner_until_it_ends() {
     assert_eq!(make_token(&world, &world.admin().await, Some("alice"), -1).await.error_code, 0);
     let all = DescribeDelegationTokenRequest { owners: None };
     for (who, seen) in [(&alice, 2), (&bob, 2), (&world.admin().await, 2)] {
-        let listed = world.broker.ask_by(who, 3, &all).await;
+        let listed = world.broker.send_on(who, 3, &all).await;
         assert_eq!((listed.error_code, listed.tokens.len()), (0, seen));
         assert!(listed.tokens.iter().any(|one| one.hmac == token.hmac));
     }
@@ -371,17 +374,17 @@ async fn a_token_signs_in_for_its_owner_until_it_ends() {
     for (name, found) in [("alice", 2), ("bob", 2), ("carol", 0)] {
         let owner = DelegationTokenOwner { principal_type: "User".into(), principal_name: name.into() };
         let named = DescribeDelegationTokenRequest { owners: Some(vec![owner]) };
-        assert_eq!(world.broker.ask_by(&bob, 3, &named).await.tokens.len(), found, "{name}");
+        assert_eq!(world.broker.send_on(&bob, 3, &named).await.tokens.len(), found, "{name}");
     }
     let renew = RenewDelegationTokenRequest { hmac: token.hmac.clone(), renew_period_ms: 1_000_000 };
-    let renewed = world.broker.ask_by(&bob, 2, &renew).await;
+    let renewed = world.broker.send_on(&bob, 2, &renew).await;
     assert_eq!((renewed.error_code, renewed.expiry_timestamp_ms), (0, token.max_timestamp_ms));
     let expire = ExpireDelegationTokenRequest { hmac: token.hmac.clone(), expiry_time_period_ms: -1 };
-    let refused = world.broker.ask_by(&world.admin().await, 2, &expire).await.error_code;
+    let refused = world.broker.send_on(&world.admin().await, 2, &expire).await.error_code;
     assert_eq!(refused, code(ErrorCode::DelegationTokenOwnerMismatch));
-    assert_eq!(world.broker.ask_by(&alice, 2, &expire).await.error_code, 0);
-    assert!(sign_in(&connection(), ScramMechanism::Sha256).await.is_err(), "it has ended");
-    let gone = world.broker.ask_by(&bob, 2, &renew).await.error_code;
+    assert_eq!(world.broker.send_on(&alice, 2, &expire).await.error_code, 0);
+    assert!(authenticate(&connection(), ScramMechanism::Sha256).await.is_err(), "it has ended");
+    let gone = world.broker.send_on(&bob, 2, &renew).await.error_code;
     assert_eq!(gone, code(ErrorCode::DelegationTokenNotFound));
     world.broker.stop().await;
 }
@@ -392,7 +395,7 @@ async fn tokens_of_many_owners_are_looked_up() {
     let world = World::new(&[("security", "required"), ("delegation.token.secret.key", "key")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha512, "one").await, ErrorCode::None);
     let alice = connection();
-    world.sign_in(&alice, SHA_512, "alice", "one").await.unwrap();
+    world.authenticate(&alice, SHA_512, "alice", "one").await.unwrap();
     let renewer = |number: usize| CreatableRenewer {
         principal_type: "User".into(),
         principal_name: format!("renewer-{number}").into(),
@@ -403,7 +406,7 @@ async fn tokens_of_many_owners_are_looked_up() {
         ..Default::default()
     };
     for _ in 0..50 {
-        assert_eq!(world.broker.ask_by(&alice, 3, &make).await.error_code, 0);
+        assert_eq!(world.broker.send_on(&alice, 3, &make).await.error_code, 0);
     }
     let owner =
         |name: String| DelegationTokenOwner { principal_type: "User".into(), principal_name: name.into() };
@@ -411,7 +414,7 @@ async fn tokens_of_many_owners_are_looked_up() {
     let began = Instant::now();
     for found in [0, 50] {
         let named = DescribeDelegationTokenRequest { owners: Some(owners.clone()) };
-        assert_eq!(world.broker.ask_by(&alice, 3, &named).await.tokens.len(), found);
+        assert_eq!(world.broker.send_on(&alice, 3, &named).await.tokens.len(), found);
         owners.push(owner("renewer-999".to_owned()));
     }
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
@@ -424,13 +427,13 @@ async fn the_names_in_tokens_have_a_limit() {
     let world = World::new(&[("security", "required"), ("delegation.token.secret.key", "key")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha512, "one").await, ErrorCode::None);
     let alice = connection();
-    world.sign_in(&alice, SHA_512, "alice", "one").await.unwrap();
+    world.authenticate(&alice, SHA_512, "alice", "one").await.unwrap();
     let name = Str::from("x".repeat(30_000));
     let make = async |renewers: usize| {
         let renewer = CreatableRenewer { principal_type: "User".into(), principal_name: name.clone() };
         let renewers = vec![renewer; renewers];
         let request = CreateDelegationTokenRequest { renewers, max_lifetime_ms: -1, ..Default::default() };
-        world.broker.ask_by(&alice, 3, &request).await.error_code
+        world.broker.send_on(&alice, 3, &request).await.error_code
     };
     let refused = ErrorCode::PolicyViolation.code();
     assert_eq!([make(600).await, make(300).await, make(300).await, make(1).await], [refused, 0, refused, 0]);
@@ -453,7 +456,7 @@ async fn a_password_that_the_password_file_would_override_is_rejected() {
     let error = world.set_password("admin", ScramMechanism::Sha512, "new").await;
     assert_eq!(error, ErrorCode::UnacceptableCredential);
     let all = DescribeUserScramCredentialsRequest { users: None };
-    assert!(world.broker.ask_by(&world.admin().await, 0, &all).await.results.is_empty());
+    assert!(world.broker.send_on(&world.admin().await, 0, &all).await.results.is_empty());
     world.broker.stop().await;
 }
 
@@ -486,9 +489,9 @@ async fn a_jwt_does_not_authenticate_a_built_in_principal() {
             world.choose(&client, Mechanism::OauthBearer).await.unwrap();
             let sasl = world.talk(&client, SaslClient::with_bearer_token(&token).unwrap()).await;
             let proof = Some(HttpProof::Token(token));
-            let asker =
+            let requester =
                 HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
-            let http = world.broker.broker.admit_http(asker, Wanted::Entry).await;
+            let http = world.broker.broker.admit_http(requester, Wanted::Entry).await;
             assert_eq!(
                 [sasl.is_ok(), world.closed(&client).is_none(), http.is_ok()],
                 [accepted.contains(&subject); 3],

@@ -122,7 +122,7 @@ pub(crate) async fn create(broker: &TestBroker, name: &str, replicas: &[i32]) ->
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-    broker.ask(7, &request).await.topics[0].error_code
+    broker.send(7, &request).await.topics[0].error_code
 }
 
 /// Sets one setting of a topic or a node, and gives the error code.
@@ -137,13 +137,13 @@ async fn alter(
     let resource_name = Str::from(resource_name);
     let resource = AlterConfigsResource { resource_type, resource_name, configs: vec![config] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    broker.ask(1, &request).await.responses[0].error_code
+    broker.send(1, &request).await.responses[0].error_code
 }
 
 async fn metadata(broker: &TestBroker, version: i16) -> MetadataResponse {
     // All topics: in version 0 an empty list says so.
     let topics = if version > 0 { None } else { Some(Vec::new()) };
-    broker.ask(version, &MetadataRequest { topics, ..MetadataRequest::default() }).await
+    broker.send(version, &MetadataRequest { topics, ..MetadataRequest::default() }).await
 }
 
 async fn produce(broker: &TestBroker, version: i16, topic: &str, acks: i16) -> ProduceResponse {
@@ -166,7 +166,7 @@ async fn produce_as(
     let topic_data = TopicProduceData { name: Str::from(topic), topic_id: known, partition_data };
     let request =
         ProduceRequest { acks, timeout_ms: 500, topic_data: vec![topic_data], ..ProduceRequest::default() };
-    broker.ask(version, &request).await
+    broker.send(version, &request).await
 }
 
 pub(crate) async fn fetch(
@@ -187,7 +187,7 @@ pub(crate) async fn fetch(
     let topic = FetchTopic { topic: Str::from(topic), topic_id, partitions: vec![partition] };
     let request =
         FetchRequest { min_bytes: 1, max_wait_ms: 0, topics: vec![topic], ..FetchRequest::default() };
-    broker.ask(version, &request).await
+    broker.send(version, &request).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,10 +217,10 @@ async fn brokers_and_replicas_are_shown_as_they_are() {
     let old = metadata(&broker, 0).await.topics.remove(0).partitions.remove(0);
     assert_eq!((old.error_code, &*old.replica_nodes), (ErrorCode::ReplicaNotAvailable.code(), &[1][..]));
 
-    let cluster = broker.ask(2, &DescribeClusterRequest::default()).await;
+    let cluster = broker.send(2, &DescribeClusterRequest::default()).await;
     assert_eq!(cluster.brokers.len(), 1);
     let fenced = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-    let cluster = broker.ask(2, &fenced).await;
+    let cluster = broker.send(2, &fenced).await;
     let brokers: Vec<_> = cluster.brokers.iter().map(|other| (other.broker_id, other.is_fenced)).collect();
     assert_eq!(brokers, [(1, false), (2, true)]);
     broker.stop().await;
@@ -253,14 +253,14 @@ async fn nodes_without_the_listener_of_a_client_are_left_out() {
     let client = Arc::new(ConnectionContext::new(peer, local).by(Some(Arc::new(outer))));
     let every = MetadataRequest { topics: None, ..MetadataRequest::default() };
     for (version, error) in [(12, ErrorCode::ListenerNotFound), (5, ErrorCode::LeaderNotAvailable)] {
-        let shown = broker.ask_by(&client, version, &every).await;
+        let shown = broker.send_on(&client, version, &every).await;
         let brokers: Vec<_> = shown.brokers.iter().map(|other| (other.node_id, &*other.host)).collect();
         assert_eq!((brokers, shown.controller_id), (vec![(1, "one.example")], 1));
         let partition = &shown.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.leader_id), (error.code(), -1));
         assert_eq!((&*partition.replica_nodes, &*partition.offline_replicas), (&[2, 1][..], &[2][..]));
     }
-    assert_eq!(broker.ask_by(&client, 2, &DescribeClusterRequest::default()).await.brokers.len(), 1);
+    assert_eq!(broker.send_on(&client, 2, &DescribeClusterRequest::default()).await.brokers.len(), 1);
     assert_eq!(metadata(&broker, 12).await.brokers.len(), 2, "others see both");
     broker.stop().await;
 }
@@ -273,11 +273,11 @@ async fn clients_are_sent_to_the_leader() {
     let not_leader = ErrorCode::NotLeaderOrFollower.code();
 
     for version in [9, 10, 13] {
-        let mut answer = produce(&broker, version, "t", -1).await;
-        let partition = answer.responses.remove(0).partition_responses.remove(0);
+        let mut response = produce(&broker, version, "t", -1).await;
+        let partition = response.responses.remove(0).partition_responses.remove(0);
         assert_eq!(partition.error_code, not_leader);
         let named: Vec<_> =
-            answer.node_endpoints.iter().map(|node| (node.node_id, &*node.host, node.port)).collect();
+            response.node_endpoints.iter().map(|node| (node.node_id, &*node.host, node.port)).collect();
         if version == 9 {
             assert!(named.is_empty());
         } else {
@@ -287,7 +287,7 @@ async fn clients_are_sent_to_the_leader() {
     }
 
     // A follower may be read, but only by those who know that they may.
-    let partition = |mut answer: FetchResponse| answer.responses.remove(0).partitions.remove(0);
+    let partition = |mut response: FetchResponse| response.responses.remove(0).partitions.remove(0);
     assert_eq!(partition(fetch(&broker, 10, "t", 0, -1).await).error_code, not_leader);
     let read = partition(fetch(&broker, 11, "t", 0, -1).await);
     assert_eq!((read.error_code, read.high_watermark, read.preferred_read_replica), (0, 0, -1));
@@ -305,7 +305,7 @@ async fn clients_are_sent_to_the_leader() {
         }],
         ..ListOffsetsRequest::default()
     };
-    assert_eq!(broker.ask(7, &latest).await.topics[0].partitions[0].error_code, not_leader);
+    assert_eq!(broker.send(7, &latest).await.topics[0].partitions[0].error_code, not_leader);
     let delete = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: Str::from("t"),
@@ -313,13 +313,13 @@ async fn clients_are_sent_to_the_leader() {
         }],
         timeout_ms: 1_000,
     };
-    assert_eq!(broker.ask(2, &delete).await.topics[0].partitions[0].error_code, not_leader);
+    assert_eq!(broker.send(2, &delete).await.topics[0].partitions[0].error_code, not_leader);
 
     // It leads from now on; who still believes otherwise is told.
     fence(&broker).await;
-    let answer = fetch(&broker, 16, "t", 0, 0).await;
-    assert_eq!((answer.node_endpoints[0].node_id, &*answer.node_endpoints[0].host), (1, "127.0.0.1"));
-    let fenced = partition(answer);
+    let response = fetch(&broker, 16, "t", 0, 0).await;
+    assert_eq!((response.node_endpoints[0].node_id, &*response.node_endpoints[0].host), (1, "127.0.0.1"));
+    let fenced = partition(response);
     assert_eq!(fenced.error_code, ErrorCode::FencedLeaderEpoch.code());
     assert_eq!((fenced.current_leader.leader_id, fenced.current_leader.leader_epoch), (1, 1));
     let unknown = fetch(&broker, 16, "t", 0, 9).await;
@@ -340,7 +340,7 @@ async fn a_follower_tells_of_producers() {
     assert_eq!(create(&broker, "elsewhere", &[OTHER]).await, 0);
     let of = |name| TopicRequest { name: Str::from(name), partition_indexes: vec![0] };
     let request = DescribeProducersRequest { topics: vec![of("here"), of("elsewhere")] };
-    let topics = broker.ask(0, &request).await.topics;
+    let topics = broker.send(0, &request).await.topics;
     let codes: Vec<_> = topics.iter().map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [0, ErrorCode::NotLeaderOrFollower.code()]);
     broker.stop().await;
@@ -366,7 +366,7 @@ async fn a_follower_is_in_the_epoch_of_its_leader_before_it_has_a_record_of_it()
     };
     let topic = FetchTopic { topic_id, partitions: vec![partition], ..FetchTopic::default() };
     let request = FetchRequest { topics: vec![topic], ..FetchRequest::default() };
-    let read = broker.ask(16, &request).await.responses.remove(0).partitions.remove(0);
+    let read = broker.send(16, &request).await.responses.remove(0).partitions.remove(0);
     assert_eq!((read.error_code, read.diverging_epoch.epoch), (0, -1));
     broker.stop().await;
 }
@@ -387,7 +387,7 @@ async fn a_waiting_fetch_hears_that_the_leader_is_another_one() {
             topics: vec![topic],
             ..FetchRequest::default()
         };
-        tokio::spawn(async move { broker.ask(10, &request).await })
+        tokio::spawn(async move { broker.send(10, &request).await })
     };
     // Whether it waits already or comes later, the answer is the same.
     hand_over(&broker, "t").await;
@@ -425,9 +425,10 @@ async fn a_reader_whose_answer_is_full_does_not_wait_for_min_bytes() {
             topics: vec![topic],
             ..FetchRequest::default()
         };
-        let answer = tokio::time::timeout(std::time::Duration::from_secs(30), broker.ask(10, &request)).await;
-        let Ok(mut answer) = answer else { panic!("waited: {why}") };
-        let partition = answer.responses.remove(0).partitions.remove(0);
+        let response =
+            tokio::time::timeout(std::time::Duration::from_secs(30), broker.send(10, &request)).await;
+        let Ok(mut response) = response else { panic!("waited: {why}") };
+        let partition = response.responses.remove(0).partitions.remove(0);
         assert_eq!((partition.error_code, partition.high_watermark), (0, 6), "{why}");
         assert!(partition.records.is_some_and(|records| !records.is_empty()), "{why}");
     }
@@ -448,9 +449,9 @@ async fn a_batch_that_is_too_large_for_an_answer_is_not_held_up_by_min_bytes() {
     }
     let request =
         FetchRequest { min_bytes: 1 << 20, max_wait_ms: 600_000, topics, ..FetchRequest::default() };
-    let answer = tokio::time::timeout(std::time::Duration::from_secs(30), broker.ask(10, &request)).await;
-    let Ok(answer) = answer else { panic!("waited") };
-    let records = answer.responses.iter().map(|topic| topic.partitions[0].records.iter().flatten());
+    let response = tokio::time::timeout(std::time::Duration::from_secs(30), broker.send(10, &request)).await;
+    let Ok(response) = response else { panic!("waited") };
+    let records = response.responses.iter().map(|topic| topic.partitions[0].records.iter().flatten());
     let sizes: Vec<usize> = records.map(|records| records.map(Chunk::len).sum::<usize>()).collect();
     assert!(sizes[0] > 0 && sizes[1] == 0, "{sizes:?}");
     broker.stop().await;
@@ -466,13 +467,13 @@ async fn groups_are_sent_to_their_coordinator() {
             coordinator_keys: vec![Str::from("g")],
             ..FindCoordinatorRequest::default()
         };
-        broker.ask(4, &request).await.coordinators.remove(0)
+        broker.send(4, &request).await.coordinators.remove(0)
     };
     let found = find().await;
     assert_eq!((found.error_code, found.node_id, &*found.host, found.port), (0, 2, "two.example", 9092));
     let heartbeat = HeartbeatRequest { group_id: Str::from("g"), ..HeartbeatRequest::default() };
-    assert_eq!(broker.ask(4, &heartbeat).await.error_code, ErrorCode::NotCoordinator.code());
-    let listed = broker.ask(4, &ListGroupsRequest::default()).await;
+    assert_eq!(broker.send(4, &heartbeat).await.error_code, ErrorCode::NotCoordinator.code());
+    let listed = broker.send(4, &ListGroupsRequest::default()).await;
     assert_eq!((listed.error_code, listed.groups.len()), (0, 0));
     fence(&broker).await;
     let found = find().await;
@@ -502,10 +503,10 @@ async fn a_heartbeat_is_answered_while_the_groups_load() {
     };
     let committing = {
         let (broker, commit) = (broker.clone(), commit.clone());
-        tokio::spawn(async move { broker.ask(8, &commit).await })
+        tokio::spawn(async move { broker.send(8, &commit).await })
     };
     let is_appended = async || {
-        let directories = broker.ask(1, &DescribeLogDirsRequest { topics: None }).await;
+        let directories = broker.send(1, &DescribeLogDirsRequest { topics: None }).await;
         let mut topics = directories.results[0].topics.iter();
         topics.any(|topic| &*topic.name == "__consumer_offsets" && topic.partitions[0].partition_size > 0)
     };
@@ -523,10 +524,10 @@ async fn a_heartbeat_is_answered_while_the_groups_load() {
     }
     let began = std::time::Instant::now();
     let heartbeat = HeartbeatRequest { group_id: Str::from("g"), ..HeartbeatRequest::default() };
-    assert_eq!(broker.ask(4, &heartbeat).await.error_code, 0);
+    assert_eq!(broker.send(4, &heartbeat).await.error_code, 0);
     assert!(began.elapsed() < std::time::Duration::from_secs(2), "it waited for the groups");
-    let answer = broker.ask(8, &commit).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::CoordinatorLoadInProgress.code());
+    let response = broker.send(8, &commit).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::CoordinatorLoadInProgress.code());
     committing.await.unwrap();
     std::sync::Arc::into_inner(broker).unwrap().stop().await;
 }
@@ -545,11 +546,11 @@ async fn partitions_move_and_leaders_are_elected() {
             }],
             ..AlterPartitionReassignmentsRequest::default()
         };
-        broker.ask(1, &request).await.responses[0].partitions[0].error_code
+        broker.send(1, &request).await.responses[0].partitions[0].error_code
     };
     let listed = async || {
         let all = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
-        let mut topics = broker.ask(0, &all).await.topics;
+        let mut topics = broker.send(0, &all).await.topics;
         let topic = topics.pop()?;
         let partition = topic.partitions.into_iter().next()?;
         Some((partition.replicas, partition.adding_replicas, partition.removing_replicas))
@@ -565,7 +566,7 @@ async fn partitions_move_and_leaders_are_elected() {
     let elect = async |election_type| {
         let topic_partitions = Some(vec![TopicPartitions { topic: Str::from("e"), partitions: vec![0] }]);
         let request = ElectLeadersRequest { election_type, topic_partitions, timeout_ms: 60_000 };
-        let mut results = broker.ask(2, &request).await.replica_election_results;
+        let mut results = broker.send(2, &request).await.replica_election_results;
         results.remove(0).partition_result.remove(0).error_code
     };
     assert_eq!(elect(0).await, ErrorCode::ElectionNotNeeded.code());
@@ -577,7 +578,7 @@ async fn partitions_move_and_leaders_are_elected() {
     assert_eq!(elect(1).await, ErrorCode::ElectionNotNeeded.code());
     // Without a list: what needs no election is left out.
     let all = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 60_000 };
-    assert!(broker.ask(2, &all).await.replica_election_results.is_empty());
+    assert!(broker.send(2, &all).await.replica_election_results.is_empty());
     broker.stop().await;
 }
 
@@ -603,7 +604,7 @@ async fn moves_are_looked_up_where_they_are_asked_for() {
     topics.push(wanted(&[10_000, 7, -1, 7]));
     let request = ListPartitionReassignmentsRequest { topics: Some(topics), ..Default::default() };
     let began = std::time::Instant::now();
-    let found = broker.ask(0, &request).await.topics;
+    let found = broker.send(0, &request).await.topics;
     assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
     let partitions: Vec<i32> = found[0].partitions.iter().map(|found| found.partition_index).collect();
     assert_eq!((found.len(), partitions), (1, vec![7]));
@@ -614,13 +615,14 @@ async fn moves_are_looked_up_where_they_are_asked_for() {
 async fn a_broker_that_is_gone_is_forgotten_once_it_holds_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    let unregister = async |broker_id| broker.ask(0, &UnregisterBrokerRequest { broker_id }).await.error_code;
+    let unregister =
+        async |broker_id| broker.send(0, &UnregisterBrokerRequest { broker_id }).await.error_code;
     assert_eq!(unregister(9).await, ErrorCode::BrokerIdNotRegistered.code());
     assert_eq!(create(&broker, "t", &[OTHER]).await, 0);
     assert_eq!(unregister(OTHER).await, ErrorCode::InvalidRequest.code());
     let topics = vec![DeleteTopicState { name: Some(Str::from("t")), topic_id: Uuid::ZERO }];
     let delete = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
-    assert_eq!(broker.ask(6, &delete).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(6, &delete).await.responses[0].error_code, 0);
     assert_eq!(unregister(OTHER).await, 0);
     assert!(image(&broker).broker(OTHER).is_none());
     broker.stop().await;
@@ -643,7 +645,7 @@ async fn settings_of_another_node_are_altered_here_and_told_there() {
         configuration_keys: None,
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    assert_eq!(broker.ask(4, &request).await.results[0].error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(broker.send(4, &request).await.results[0].error_code, ErrorCode::InvalidRequest.code());
     broker.stop().await;
 }
 
@@ -659,17 +661,17 @@ async fn the_quorum_is_described_and_stays_what_it_is() {
             topic("t", vec![partition(0)]),
         ],
     };
-    let answer = broker.ask(2, &request).await;
-    let quorum = &answer.topics[0].partitions[0];
-    assert_eq!((answer.error_code, quorum.error_code, quorum.leader_id), (0, 0, 1));
+    let response = broker.send(2, &request).await;
+    let quorum = &response.topics[0].partitions[0];
+    assert_eq!((response.error_code, quorum.error_code, quorum.leader_id), (0, 0, 1));
     let voter = &quorum.current_voters[0];
     let offset = i64::try_from(image(&broker).offset()).unwrap();
     assert_eq!((voter.replica_id, voter.replica_directory_id), (1, Uuid([7; 16])));
     assert_eq!((voter.log_end_offset, quorum.high_watermark), (offset, offset));
     assert!(voter.last_caught_up_timestamp > 0);
     assert_eq!((quorum.current_voters.len(), quorum.observers.len()), (1, 0));
-    assert_eq!((answer.nodes[0].node_id, &*answer.nodes[0].listeners[0].name), (1, "INTERNAL"));
-    for unknown in [&answer.topics[0].partitions[1], &answer.topics[1].partitions[0]] {
+    assert_eq!((response.nodes[0].node_id, &*response.nodes[0].listeners[0].name), (1, "INTERNAL"));
+    for unknown in [&response.topics[0].partitions[1], &response.topics[1].partitions[0]] {
         assert_eq!(unknown.error_code, ErrorCode::UnknownTopicOrPartition.code());
     }
 
@@ -682,7 +684,7 @@ async fn the_quorum_is_described_and_stays_what_it_is() {
             timeout_ms: 1_000,
             ..AddRaftVoterRequest::default()
         };
-        broker.ask(1, &request).await
+        broker.send(1, &request).await
     };
     assert_eq!(add(2, Some("another")).await.error_code, ErrorCode::InconsistentClusterId.code());
     assert_eq!(add(1, None).await.error_code, ErrorCode::DuplicateVoter.code());
@@ -692,7 +694,7 @@ async fn the_quorum_is_described_and_stays_what_it_is() {
     assert!(message.contains("raft-cluster"), "{message}");
     let remove = async |voter_id, voter_directory_id| {
         let request = RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };
-        broker.ask(0, &request).await.error_code
+        broker.send(0, &request).await.error_code
     };
     assert_eq!(remove(2, Uuid::ZERO).await, ErrorCode::VoterNotFound.code());
     assert_eq!(remove(1, Uuid([9; 16])).await, ErrorCode::VoterNotFound.code());
@@ -704,8 +706,8 @@ async fn the_quorum_is_described_and_stays_what_it_is() {
 async fn send(broker: &TestBroker, base_sequence: i32) -> (ErrorCode, i64) {
     let options =
         BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
-    let answer = produce_as(broker, 9, "a", -1, options).await;
-    let partition = &answer.responses[0].partition_responses[0];
+    let response = produce_as(broker, 9, "a", -1, options).await;
+    let partition = &response.responses[0].partition_responses[0];
     (ErrorCode::from_code(partition.error_code).unwrap(), partition.base_offset)
 }
 

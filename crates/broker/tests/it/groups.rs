@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{TestBroker, answer_of, connection};
+use crate::common::{TestBroker, connection, decode_response};
 use bytes::Bytes;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_broker::Outcome;
@@ -61,7 +61,7 @@ async fn create_topic(broker: &TestBroker, name: &str) {
     };
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreateTopicsRequest::default() };
-    broker.ask(7, &request).await;
+    broker.send(7, &request).await;
 }
 
 fn join_request(group: &str, member: &Str) -> JoinGroupRequest {
@@ -81,11 +81,11 @@ fn join_request(group: &str, member: &Str) -> JoinGroupRequest {
 
 /// Joins by KIP-394, as the only member.
 async fn join(broker: &TestBroker, group: &str) -> JoinGroupResponse {
-    let told = broker.ask(9, &join_request(group, &Str::default())).await;
-    assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
-    let joined = broker.ask(9, &join_request(group, &told.member_id)).await;
+    let reported = broker.send(9, &join_request(group, &Str::default())).await;
+    assert_eq!(reported.error_code, ErrorCode::MemberIdRequired.code());
+    let joined = broker.send(9, &join_request(group, &reported.member_id)).await;
     assert_eq!(joined.error_code, 0);
-    assert_eq!(joined.leader, told.member_id);
+    assert_eq!(joined.leader, reported.member_id);
     joined
 }
 
@@ -102,7 +102,7 @@ async fn sync(broker: &TestBroker, group: &str, joined: &JoinGroupResponse) -> S
         }],
         ..SyncGroupRequest::default()
     };
-    broker.ask(5, &request).await
+    broker.send(5, &request).await
 }
 
 fn commit_request(group: &str, partition: i32, offset: i64) -> OffsetCommitRequest {
@@ -131,7 +131,7 @@ async fn fetch(broker: &TestBroker, group: &str) -> i64 {
     let topics = vec![OffsetFetchRequestTopic { name: s("t"), partition_indexes: vec![0] }];
     let request =
         OffsetFetchRequest { group_id: s(group), topics: Some(topics), ..OffsetFetchRequest::default() };
-    let response = broker.ask(7, &request).await;
+    let response = broker.send(7, &request).await;
     assert_eq!(response.error_code, 0);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
     response.topics[0].partitions[0].committed_offset
@@ -139,13 +139,13 @@ async fn fetch(broker: &TestBroker, group: &str) -> i64 {
 
 async fn describe(broker: &TestBroker, group: &str) -> DescribedGroup {
     let request = DescribeGroupsRequest { groups: vec![s(group)], ..DescribeGroupsRequest::default() };
-    broker.ask(6, &request).await.groups.remove(0)
+    broker.send(6, &request).await.groups.remove(0)
 }
 
 async fn topic_id(broker: &TestBroker, name: &str) -> Uuid {
     let topic = MetadataRequestTopic { name: Some(s(name)), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    broker.ask(12, &request).await.topics[0].topic_id
+    broker.send(12, &request).await.topics[0].topic_id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,13 +155,13 @@ async fn a_member_s_life() {
     let begun = Instant::now();
 
     let request = FindCoordinatorRequest { key: s("g"), ..FindCoordinatorRequest::default() };
-    let found = broker.ask(3, &request).await;
+    let found = broker.send(3, &request).await;
     assert_eq!((found.error_code, found.node_id, found.port), (0, 1, 9092));
     let request = FindCoordinatorRequest {
         coordinator_keys: vec![s("g"), s("h")],
         ..FindCoordinatorRequest::default()
     };
-    let found = broker.ask(4, &request).await;
+    let found = broker.send(4, &request).await;
     assert_eq!(found.coordinators.iter().map(|c| (c.error_code, c.node_id)).collect::<Vec<_>>(), [(0, 1); 2]);
 
     let joined = join(&broker, "g").await;
@@ -177,16 +177,16 @@ async fn a_member_s_life() {
         member_id: joined.member_id.clone(),
         ..HeartbeatRequest::default()
     };
-    assert_eq!(broker.ask(4, &heartbeat).await.error_code, 0);
+    assert_eq!(broker.send(4, &heartbeat).await.error_code, 0);
     let commit = OffsetCommitRequest {
         generation_id_or_member_epoch: 1,
         member_id: joined.member_id.clone(),
         ..commit_request("g", 0, 5)
     };
-    assert_eq!(commit_error(&broker.ask(8, &commit).await), 0);
+    assert_eq!(commit_error(&broker.send(8, &commit).await), 0);
     assert_eq!(fetch(&broker, "g").await, 5);
     let stale = OffsetCommitRequest { generation_id_or_member_epoch: 0, ..commit };
-    assert_eq!(commit_error(&broker.ask(8, &stale).await), ErrorCode::IllegalGeneration.code());
+    assert_eq!(commit_error(&broker.send(8, &stale).await), ErrorCode::IllegalGeneration.code());
 
     let described = describe(&broker, "g").await;
     assert_eq!(
@@ -195,7 +195,7 @@ async fn a_member_s_life() {
     );
     assert_eq!(described.members.len(), 1);
     assert_eq!(&*described.members[0].client_host, "/127.0.0.1");
-    let listed = broker.ask(5, &ListGroupsRequest::default()).await;
+    let listed = broker.send(5, &ListGroupsRequest::default()).await;
     assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
     assert_eq!((&*listed.groups[0].group_state, &*listed.groups[0].group_type), ("Stable", "classic"));
 
@@ -204,16 +204,16 @@ async fn a_member_s_life() {
         response.results.iter().map(|result| result.error_code).collect::<Vec<_>>()
     };
     let expected = [ErrorCode::NonEmptyGroup.code(), ErrorCode::GroupIdNotFound.code()];
-    assert_eq!(errors(broker.ask(2, &delete).await), expected);
+    assert_eq!(errors(broker.send(2, &delete).await), expected);
     let leave = LeaveGroupRequest {
         group_id: s("g"),
         members: vec![MemberIdentity { member_id: joined.member_id.clone(), ..MemberIdentity::default() }],
         ..LeaveGroupRequest::default()
     };
-    let left = broker.ask(5, &leave).await;
+    let left = broker.send(5, &leave).await;
     assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
     assert_eq!(&*describe(&broker, "g").await.group_state, "Empty");
-    assert_eq!(errors(broker.ask(2, &delete).await), [0, ErrorCode::GroupIdNotFound.code()]);
+    assert_eq!(errors(broker.send(2, &delete).await), [0, ErrorCode::GroupIdNotFound.code()]);
     assert_eq!(describe(&broker, "g").await.error_code, ErrorCode::GroupIdNotFound.code());
     assert_eq!(fetch(&broker, "g").await, -1);
     broker.stop().await;
@@ -224,12 +224,12 @@ async fn members_come_and_go() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     let id = async || {
-        let told = broker.ask(9, &join_request("g", &Str::default())).await;
-        assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
-        join_request("g", &told.member_id)
+        let reported = broker.send(9, &join_request("g", &Str::default())).await;
+        assert_eq!(reported.error_code, ErrorCode::MemberIdRequired.code());
+        join_request("g", &reported.member_id)
     };
     let (a, b, c) = (id().await, id().await, id().await);
-    let (one, two, three) = tokio::join!(broker.ask(9, &a), broker.ask(9, &b), broker.ask(9, &c));
+    let (one, two, three) = tokio::join!(broker.send(9, &a), broker.send(9, &b), broker.send(9, &c));
     let first = [one, two, three];
     assert!(first.iter().all(|joined| (joined.error_code, joined.generation_id) == (0, 1)));
     let mut seen: Vec<_> = first.iter().map(|joined| joined.members.len()).collect();
@@ -245,15 +245,15 @@ async fn members_come_and_go() {
     let member_id = first[2].member_id.clone();
     let members = vec![MemberIdentity { member_id, ..MemberIdentity::default() }];
     let leave = LeaveGroupRequest { group_id: s("g"), members, ..LeaveGroupRequest::default() };
-    assert_eq!(broker.ask(5, &leave).await.members[0].error_code, 0);
+    assert_eq!(broker.send(5, &leave).await.members[0].error_code, 0);
     let heartbeat = HeartbeatRequest {
         group_id: s("g"),
         generation_id: 1,
         member_id: first[0].member_id.clone(),
         ..HeartbeatRequest::default()
     };
-    assert_eq!(broker.ask(4, &heartbeat).await.error_code, ErrorCode::RebalanceInProgress.code());
-    let (one, two) = tokio::join!(broker.ask(9, &a), broker.ask(9, &b));
+    assert_eq!(broker.send(4, &heartbeat).await.error_code, ErrorCode::RebalanceInProgress.code());
+    let (one, two) = tokio::join!(broker.send(9, &a), broker.send(9, &b));
     assert_eq!([one.generation_id, two.generation_id], [2; 2]);
     broker.stop().await;
 }
@@ -262,10 +262,10 @@ async fn members_come_and_go() {
 async fn a_fetch_finds_the_commit_that_was_sent_just_before() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    broker.ask(3, &FindCoordinatorRequest { key: s("g"), ..FindCoordinatorRequest::default() }).await;
+    broker.send(3, &FindCoordinatorRequest { key: s("g"), ..FindCoordinatorRequest::default() }).await;
     for offset in 0..50 {
         let commit = commit_request("g", 0, offset);
-        let (committed, fetched) = tokio::join!(biased; broker.ask(8, &commit), fetch(&broker, "g"));
+        let (committed, fetched) = tokio::join!(biased; broker.send(8, &commit), fetch(&broker, "g"));
         assert_eq!((commit_error(&committed), fetched), (0, offset));
     }
     broker.stop().await;
@@ -278,7 +278,7 @@ async fn groups_and_offsets_survive_a_restart() {
     let joined = join(&broker, "g").await;
     assert_eq!(sync(&broker, "g", &joined).await.error_code, 0);
     for offset in 0..200 {
-        assert_eq!(commit_error(&broker.ask(8, &commit_request("simple", 0, offset)).await), 0);
+        assert_eq!(commit_error(&broker.send(8, &commit_request("simple", 0, offset)).await), 0);
     }
     broker.stop().await;
 
@@ -290,7 +290,7 @@ async fn groups_and_offsets_survive_a_restart() {
         member_id: joined.member_id.clone(),
         ..HeartbeatRequest::default()
     };
-    assert_eq!(broker.ask(4, &heartbeat).await.error_code, 0);
+    assert_eq!(broker.send(4, &heartbeat).await.error_code, 0);
     let synced = sync(&broker, "g", &joined).await;
     assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"everything"[..]));
     broker.stop().await;
@@ -304,7 +304,7 @@ async fn names_of_groups_have_a_limit_in_every_version() {
     let long = commit_request(&"g".repeat(32_768), 0, 5);
     assert!(matches!(broker.handle(&client, None, 8, &long), Outcome::Close(_)));
     let allowed = "g".repeat(32_767);
-    assert_eq!(commit_error(&broker.ask(8, &commit_request(&allowed, 0, 5)).await), 0);
+    assert_eq!(commit_error(&broker.send(8, &commit_request(&allowed, 0, 5)).await), 0);
     assert_eq!(fetch(&broker, &allowed).await, 5);
     broker.stop().await;
 }
@@ -316,8 +316,8 @@ async fn a_group_whose_members_bring_too_much_gets_no_assignment() {
     let broker = start(directory.path()).await;
     let mut request = join_request("g", &Str::default());
     request.protocols[0].metadata = Bytes::from(vec![0; 17 << 20]);
-    request.member_id = broker.ask(9, &request).await.member_id;
-    let joined = broker.ask(9, &request).await;
+    request.member_id = broker.send(9, &request).await.member_id;
+    let joined = broker.send(9, &request).await;
     assert_eq!(joined.error_code, 0);
     assert_eq!(sync(&broker, "g", &joined).await.error_code, ErrorCode::UnknownServerError.code());
     broker.stop().await;
@@ -331,18 +331,18 @@ async fn commits_that_come_while_the_groups_load_keep_their_order() {
     // So many that it takes a while to load them.
     let mut many = commit_request("g", 0, 0);
     many.topics = vec![many.topics[0].clone(); 20_000];
-    assert_eq!(commit_error(&broker.ask(8, &many).await), 0);
+    assert_eq!(commit_error(&broker.send(8, &many).await), 0);
     broker.stop().await;
 
     let broker = TestBroker::start(directory.path(), &[]).await;
     let (client, groups) = (connection("alice"), ["a", "b", "c", "d", "e", "f", "g", "h"]);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for group in groups {
         let commits = (1..=50).map(|offset| commit_request(group, 0, offset));
-        answers.extend(commits.map(|commit| broker.handle(&client, None, 8, &commit)));
+        responses.extend(commits.map(|commit| broker.handle(&client, None, 8, &commit)));
     }
     broker.broker.end_of_read();
-    for answer in answers {
+    for answer in responses {
         match answer {
             Outcome::Ready(_) => {}
             Outcome::Pending(answer) => drop(answer.await),
@@ -360,15 +360,15 @@ async fn commits_name_partitions_that_there_are() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(
-        commit_error(&broker.ask(8, &commit_request("g", 2, 5)).await),
+        commit_error(&broker.send(8, &commit_request("g", 2, 5)).await),
         ErrorCode::UnknownTopicOrPartition.code()
     );
     let mut by_id = commit_request("g", 0, 5);
     by_id.topics[0].topic_id = Uuid::from_random([9; 16]);
-    assert_eq!(commit_error(&broker.ask(10, &by_id).await), ErrorCode::UnknownTopicId.code());
+    assert_eq!(commit_error(&broker.send(10, &by_id).await), ErrorCode::UnknownTopicId.code());
     let id = topic_id(&broker, "t").await;
     by_id.topics[0].topic_id = id;
-    assert_eq!(commit_error(&broker.ask(10, &by_id).await), 0);
+    assert_eq!(commit_error(&broker.send(10, &by_id).await), 0);
 
     let named = |topic_id| OffsetFetchRequestTopics {
         topic_id,
@@ -389,7 +389,7 @@ async fn commits_name_partitions_that_there_are() {
         ],
         ..OffsetFetchRequest::default()
     };
-    let response = broker.ask(10, &request).await;
+    let response = broker.send(10, &request).await;
     let offsets = |group: usize| {
         let topics = response.groups[group].topics.iter();
         let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |p| (topic.topic_id, p)));
@@ -427,8 +427,8 @@ async fn each_topic_has_its_own_offsets_even_if_another_one_goes_meanwhile() {
     let topic = DeleteTopicState { name: Some(s("short-lived")), ..DeleteTopicState::default() };
     let request =
         DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..DeleteTopicsRequest::default() };
-    assert_eq!(broker.ask(6, &request).await.responses[0].error_code, 0);
-    let response = answer_of::<OffsetFetchRequest>(10, &answer.await);
+    assert_eq!(broker.send(6, &request).await.responses[0].error_code, 0);
+    let response = decode_response::<OffsetFetchRequest>(10, &answer.await);
     let topics = response.groups[0].topics.iter();
     let partitions: Vec<_> =
         topics.map(|topic| (topic.topic_id, topic.partitions[0].partition_index)).collect();
@@ -440,36 +440,36 @@ async fn each_topic_has_its_own_offsets_even_if_another_one_goes_meanwhile() {
 async fn offsets_go_with_their_topic_and_on_request() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    broker.ask(8, &commit_request("g", 0, 5)).await;
-    broker.ask(8, &commit_request("g", 1, 6)).await;
+    broker.send(8, &commit_request("g", 0, 5)).await;
+    broker.send(8, &commit_request("g", 1, 6)).await;
     let partition = |partition_index| OffsetDeleteRequestPartition { partition_index };
     let request = OffsetDeleteRequest {
         group_id: s("g"),
         topics: vec![OffsetDeleteRequestTopic { name: s("t"), partitions: vec![partition(7), partition(0)] }],
     };
-    let response = broker.ask(0, &request).await;
+    let response = broker.send(0, &request).await;
     let errors: Vec<_> =
         response.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code)).collect();
     assert_eq!(errors, [(7, ErrorCode::UnknownTopicOrPartition.code()), (0, 0)]);
     assert_eq!(fetch(&broker, "g").await, -1);
     // Without its last offset it is an empty group that can be deleted, also after a start.
-    broker.ask(8, &commit_request("lone", 0, 5)).await;
+    broker.send(8, &commit_request("lone", 0, 5)).await;
     let topics = vec![OffsetDeleteRequestTopic { name: s("t"), partitions: vec![partition(0)] }];
-    broker.ask(0, &OffsetDeleteRequest { group_id: s("lone"), topics }).await;
+    broker.send(0, &OffsetDeleteRequest { group_id: s("lone"), topics }).await;
     assert_eq!(&*describe(&broker, "lone").await.group_state, "Empty");
     broker.stop().await;
     let broker = TestBroker::start(directory.path(), &[]).await;
     assert_eq!(&*describe(&broker, "lone").await.group_state, "Empty");
     let request = DeleteGroupsRequest { groups_names: vec![s("lone"), s("lone")] };
-    let deleted = broker.ask(2, &request).await.results;
+    let deleted = broker.send(2, &request).await.results;
     assert_eq!((deleted.len(), deleted[0].error_code), (1, 0));
     assert_eq!(&*describe(&broker, "lone").await.group_state, "Dead");
 
-    broker.ask(8, &commit_request("g", 0, 7)).await;
+    broker.send(8, &commit_request("g", 0, 7)).await;
     let topic = DeleteTopicState { name: Some(s("t")), ..DeleteTopicState::default() };
     let request =
         DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..DeleteTopicsRequest::default() };
-    assert_eq!(broker.ask(6, &request).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(6, &request).await.responses[0].error_code, 0);
     assert_eq!(fetch(&broker, "g").await, -1);
     create_topic(&broker, "t").await;
     assert_eq!(fetch(&broker, "g").await, -1);
@@ -480,23 +480,23 @@ async fn offsets_go_with_their_topic_and_on_request() {
 async fn a_group_is_described_as_often_as_it_is_named_and_so_are_all_its_offsets() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    broker.ask(8, &commit_request("g", 0, 5)).await;
+    broker.send(8, &commit_request("g", 0, 5)).await;
     let groups = vec![s("g"), s("other"), s("g")];
-    let described = broker.ask(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
+    let described = broker.send(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(described.iter().map(|group| &*group.group_id).collect::<Vec<_>>(), ["g", "other", "g"]);
 
     let all = |group| OffsetFetchRequestGroup { group_id: s(group), topics: None, ..Default::default() };
     let groups = vec![all("g"), all("other"), all("g")];
-    let fetched = broker.ask(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
+    let fetched = broker.send(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
     let counts: Vec<_> = fetched.iter().map(|group| (&*group.group_id, group.topics.len())).collect();
     assert_eq!(counts, [("g", 1), ("other", 0), ("g", 1)]);
 
     // An answer can be far larger than the id that asks for it.
     let groups = vec![s("g"); 1_000];
-    let described = broker.ask(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
+    let described = broker.send(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(described.len(), 11);
     let groups = vec![all("g"); 1_000];
-    let fetched = broker.ask(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
+    let fetched = broker.send(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(fetched.len(), 11);
     broker.stop().await;
 }
@@ -505,7 +505,7 @@ async fn a_group_is_described_as_often_as_it_is_named_and_so_are_all_its_offsets
 async fn an_offset_is_fetched_as_often_as_it_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    broker.ask(8, &commit_request("g", 0, 5)).await;
+    broker.send(8, &commit_request("g", 0, 5)).await;
     let named = |partition_indexes: &[i32]| OffsetFetchRequestTopics {
         name: s("t"),
         partition_indexes: partition_indexes.to_vec(),
@@ -521,7 +521,7 @@ async fn an_offset_is_fetched_as_often_as_it_is_named() {
         group("other", vec![named(&[0])]),
         group("g", vec![named(&[0, 7])]),
     ];
-    let fetched = broker.ask(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
+    let fetched = broker.send(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
     let topics = fetched.iter().flat_map(|group| &group.topics);
     let offsets = topics.map(|topic| {
         let partitions = topic.partitions.iter();
@@ -534,7 +534,7 @@ async fn an_offset_is_fetched_as_often_as_it_is_named() {
 
     // The text that goes with an offset can be a thousand times as long as the number that asks for it.
     let groups = vec![group("g", vec![named(&[0; 1_000])])];
-    let fetched = broker.ask(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
+    let fetched = broker.send(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(fetched[0].topics[0].partitions.len(), 11);
     broker.stop().await;
 }
@@ -543,7 +543,7 @@ async fn an_offset_is_fetched_as_often_as_it_is_named() {
 async fn lag_is_a_metric() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
-    broker.ask(8, &commit_request("g\"1", 0, 0)).await;
+    broker.send(8, &commit_request("g\"1", 0, 0)).await;
     let mut page = chronik_metrics::Page::new();
     broker.broker.write_metrics(&mut page);
     let page = page.finish();
@@ -559,13 +559,13 @@ async fn lag_is_a_metric() {
 async fn a_member_that_waits_is_answered_when_the_node_ends() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[("group.initial.rebalance.delay.ms", "60000")]).await;
-    let told = broker.ask(9, &join_request("g", &Str::default())).await;
+    let reported = broker.send(9, &join_request("g", &Str::default())).await;
     let ending = broker.broker.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(100)).await;
         ending.begin_shutdown();
     });
-    let answer = broker.ask(9, &join_request("g", &told.member_id)).await;
+    let answer = broker.send(9, &join_request("g", &reported.member_id)).await;
     assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
     broker.stop().await;
 }
@@ -583,7 +583,7 @@ async fn an_offset_in_an_open_transaction_does_not_outlive_its_topic() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(fetch(&broker, "g").await, -1);
-    let producer = broker.ask(5, &init_request("tx")).await;
+    let producer = broker.send(5, &init_request("tx")).await;
     let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
     let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 5, ..Default::default() }];
     let commit = TxnOffsetCommitRequest {
@@ -594,21 +594,21 @@ async fn an_offset_in_an_open_transaction_does_not_outlive_its_topic() {
         topics: vec![TxnOffsetCommitRequestTopic { name: s("t"), partitions, ..Default::default() }],
         ..TxnOffsetCommitRequest::default()
     };
-    assert_eq!(broker.ask(5, &commit).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(broker.send(5, &commit).await.topics[0].partitions[0].error_code, 0);
     assert_eq!(&*describe(&broker, "g").await.group_state, "Empty");
     let topic = DeleteTopicState { name: Some(s("t")), ..DeleteTopicState::default() };
     let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
-    assert_eq!(broker.ask(6, &request).await.responses[0].error_code, 0);
+    assert_eq!(broker.send(6, &request).await.responses[0].error_code, 0);
     create_topic(&broker, "t").await;
     broker.stop().await;
 
     let broker = TestBroker::start(directory.path(), &[]).await;
     let topics = Some(vec![OffsetFetchRequestTopic { name: s("t"), partition_indexes: vec![0] }]);
     let stable = OffsetFetchRequest { group_id: s("g"), topics, require_stable: true, ..Default::default() };
-    assert_eq!(broker.ask(7, &stable).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(broker.send(7, &stable).await.topics[0].partitions[0].error_code, 0);
     let end = EndTxnRequest { transactional_id: s("tx"), producer_id, producer_epoch, committed: true };
-    assert_eq!(broker.ask(5, &end).await.error_code, 0);
-    let all = broker.ask(7, &OffsetFetchRequest { topics: None, ..stable }).await;
+    assert_eq!(broker.send(5, &end).await.error_code, 0);
+    let all = broker.send(7, &OffsetFetchRequest { topics: None, ..stable }).await;
     assert_eq!((all.error_code, all.topics.len()), (0, 0));
     broker.stop().await;
 }
@@ -619,7 +619,7 @@ async fn coordinator_limits_follow_their_settings_and_have_metrics() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     for group in ["a", "b"] {
-        assert_eq!(commit_error(&broker.ask(8, &commit_request(group, 0, 5)).await), 0);
+        assert_eq!(commit_error(&broker.send(8, &commit_request(group, 0, 5)).await), 0);
     }
     broker.stop().await;
 
@@ -627,11 +627,11 @@ async fn coordinator_limits_follow_their_settings_and_have_metrics() {
     let broker = TestBroker::start(directory.path(), &settings).await;
     for group in ["a", "b"] {
         assert_eq!(fetch(&broker, group).await, 5);
-        assert_eq!(commit_error(&broker.ask(8, &commit_request(group, 0, 6)).await), 0);
+        assert_eq!(commit_error(&broker.send(8, &commit_request(group, 0, 6)).await), 0);
     }
-    assert_eq!(commit_error(&broker.ask(8, &commit_request("c", 0, 5)).await), rejected);
-    assert_eq!(broker.ask(5, &init_request("first")).await.error_code, 0);
-    assert_eq!(broker.ask(5, &init_request("second")).await.error_code, rejected);
+    assert_eq!(commit_error(&broker.send(8, &commit_request("c", 0, 5)).await), rejected);
+    assert_eq!(broker.send(5, &init_request("first")).await.error_code, 0);
+    assert_eq!(broker.send(5, &init_request("second")).await.error_code, rejected);
     let mut page = chronik_metrics::Page::new();
     broker.broker.write_metrics(&mut page);
     let page = page.finish();
@@ -646,7 +646,7 @@ async fn coordinator_limits_follow_their_settings_and_have_metrics() {
     let raised = AlterableConfig { name: s("max.groups.per.node"), config_operation: 0, value: Some(s("3")) };
     let resource = AlterConfigsResource { resource_type: 4, resource_name: s(""), configs: vec![raised] };
     let alter = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    assert_eq!(broker.ask(1, &alter).await.responses[0].error_code, 0);
-    assert_eq!(commit_error(&broker.ask(8, &commit_request("c", 0, 5)).await), 0);
+    assert_eq!(broker.send(1, &alter).await.responses[0].error_code, 0);
+    assert_eq!(commit_error(&broker.send(8, &commit_request("c", 0, 5)).await), 0);
     broker.stop().await;
 }

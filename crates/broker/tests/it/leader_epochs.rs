@@ -26,13 +26,13 @@ async fn a_follower_tells_of_another_epoch_before_it_sends_clients_to_the_leader
             ListOffsetsPartition { timestamp: -2, current_leader_epoch, ..ListOffsetsPartition::default() };
         let topics = vec![ListOffsetsTopic { name: Str::from("t"), partitions: vec![partition] }];
         let request = ListOffsetsRequest { topics, ..ListOffsetsRequest::default() };
-        let listed = broker.ask(7, &request).await.topics.remove(0).partitions.remove(0);
+        let listed = broker.send(7, &request).await.topics.remove(0).partitions.remove(0);
 
         let partition = OffsetForLeaderPartition { partition: 0, current_leader_epoch, leader_epoch: 0 };
         let topics = vec![OffsetForLeaderTopic { topic: Str::from("t"), partitions: vec![partition] }];
         let request = OffsetForLeaderEpochRequest { topics, ..OffsetForLeaderEpochRequest::default() };
-        let told = broker.ask(4, &request).await.topics.remove(0).partitions.remove(0);
-        assert_eq!([listed.error_code, told.error_code], [error.code(); 2], "{current_leader_epoch}");
+        let reported = broker.send(4, &request).await.topics.remove(0).partitions.remove(0);
+        assert_eq!([listed.error_code, reported.error_code], [error.code(); 2], "{current_leader_epoch}");
     }
     broker.stop().await;
 }

@@ -30,7 +30,7 @@ async fn start(settings: &[(&str, &str)]) -> (TestBroker, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), settings).await;
     let request = CreateTopicsRequest { topics: vec![topic("t")], ..Default::default() };
-    assert_eq!(broker.ask(7, &request).await.topics[0].error_code, 0);
+    assert_eq!(broker.send(7, &request).await.topics[0].error_code, 0);
     (broker, directory)
 }
 
@@ -38,7 +38,7 @@ async fn start(settings: &[(&str, &str)]) -> (TestBroker, TempDir) {
 async fn a_request_with_too_many_elements_names_the_setting() {
     let (broker, _directory) = start(&[("request.max.elements", "1000")]).await;
     let request = |count| DescribeGroupsRequest { groups: vec![Str::from("g"); count], ..Default::default() };
-    assert!(!broker.ask(5, &request(1000)).await.groups.is_empty());
+    assert!(!broker.send(5, &request(1000)).await.groups.is_empty());
     let Outcome::Close(reason) = broker.handle(&connection("alice"), None, 5, &request(1001)) else {
         panic!("the request was accepted");
     };
@@ -51,7 +51,7 @@ async fn a_request_with_too_many_elements_names_the_setting() {
 async fn one_request_creates_at_most_ten_thousand_topics() {
     let (broker, _directory) = start(&[]).await;
     let topics = (0..10_001).map(|at| topic(&format!("t{at}"))).collect();
-    let response = broker.ask(7, &CreateTopicsRequest { topics, validate_only: true, timeout_ms: 0 }).await;
+    let response = broker.send(7, &CreateTopicsRequest { topics, validate_only: true, timeout_ms: 0 }).await;
     let rejected =
         response.topics.iter().filter(|topic| topic.error_code == ErrorCode::PolicyViolation.code());
     assert_eq!(rejected.count(), 10_001);
@@ -71,7 +71,7 @@ async fn the_batches_of_a_request_share_a_decompression_limit() {
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.clone()) }; 7];
         let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
         let request = ProduceRequest { acks: 1, timeout_ms: 60_000, topic_data, ..Default::default() };
-        let response = broker.ask(9, &request).await;
+        let response = broker.send(9, &request).await;
         let partitions = response.responses[0].partition_responses.iter();
         partitions.map(|one| ErrorCode::from_code(one.error_code).unwrap()).collect::<Vec<_>>()
     };
@@ -92,9 +92,9 @@ async fn a_fetch_session_that_outgrows_the_cache_is_evicted() {
         let topics = vec![FetchTopic { topic: "x".repeat(32_000).into(), partitions, ..Default::default() }];
         FetchRequest { session_id, session_epoch, topics, ..Default::default() }
     };
-    let id = broker.ask(12, &request(0, 0)).await.session_id;
-    assert_eq!(broker.ask(12, &request(id, 1)).await.error_code, 0);
-    assert_eq!(broker.ask(12, &request(id, 2)).await.error_code, ErrorCode::FetchSessionIdNotFound.code());
+    let id = broker.send(12, &request(0, 0)).await.session_id;
+    assert_eq!(broker.send(12, &request(id, 1)).await.error_code, 0);
+    assert_eq!(broker.send(12, &request(id, 2)).await.error_code, ErrorCode::FetchSessionIdNotFound.code());
     broker.stop().await;
 }
 
@@ -110,7 +110,7 @@ async fn append_does_not_grow_a_setting_without_limit() {
         let resource =
             AlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs: vec![config] };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        broker.ask(1, &request).await.responses.remove(0)
+        broker.send(1, &request).await.responses.remove(0)
     };
     assert_eq!(append(3 << 20).await.error_code, 0);
     let rejected = append(2 << 20).await;
@@ -132,9 +132,9 @@ async fn requests_that_create_or_delete_acls_are_bounded() {
         operation: 3,
         permission_type: 3,
     };
-    let too_many = broker.ask(3, &CreateAclsRequest { creations: (0..10_001).map(acl).collect() }).await;
+    let too_many = broker.send(3, &CreateAclsRequest { creations: (0..10_001).map(acl).collect() }).await;
     assert_eq!(too_many.results[0].error_code, ErrorCode::PolicyViolation.code());
-    broker.ask(3, &CreateAclsRequest { creations: (0..5_000).map(acl).collect() }).await;
+    broker.send(3, &CreateAclsRequest { creations: (0..5_000).map(acl).collect() }).await;
     let filter = |name: Option<String>, principal: &str| DeleteAclsFilter {
         resource_type_filter: 1,
         resource_name_filter: name.map(Str::from),
@@ -145,7 +145,7 @@ async fn requests_that_create_or_delete_acls_are_bounded() {
         permission_type: 1,
     };
     let delete = async |filters| {
-        let results = broker.ask(3, &DeleteAclsRequest { filters }).await.filter_results;
+        let results = broker.send(3, &DeleteAclsRequest { filters }).await.filter_results;
         (results[0].error_code, results.iter().map(|result| result.matching_acls.len()).sum::<usize>())
     };
     let rejected = (ErrorCode::InvalidRequest.code(), 0);
@@ -169,7 +169,7 @@ async fn a_salt_has_at_most_1024_bytes() {
             salted_password: vec![1; 32].into(),
         }];
         let request = AlterUserScramCredentialsRequest { upsertions, ..Default::default() };
-        assert_eq!(broker.ask(0, &request).await.results[0].error_code, error.code());
+        assert_eq!(broker.send(0, &request).await.results[0].error_code, error.code());
     }
     broker.stop().await;
 }

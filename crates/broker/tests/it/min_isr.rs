@@ -21,7 +21,7 @@ async fn a_single_replica_accepts_acks_all_also_while_a_second_one_is_added() {
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.finish().unwrap()) }];
         let topic_data = vec![TopicProduceData { name: Str::from("t"), topic_id: topic, partition_data }];
         let request = ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data, ..Default::default() };
-        broker.ask(9, &request).await.responses[0].partition_responses[0].error_code
+        broker.send(9, &request).await.responses[0].partition_responses[0].error_code
     };
     assert_eq!(produce().await, 0);
     decide(&broker, Command::Reassign { topic, partition: 0, target: Some(vec![1, OTHER]) }).await;

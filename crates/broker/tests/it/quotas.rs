@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::{TestBroker, answer_of, connection, joined};
+use crate::common::{TestBroker, connection, decode_response, joined};
 use chronik_base::{ErrorCode, KafkaApi};
 use chronik_broker::{AdmittedClient, ConnectionContext, Outcome, Response};
 use chronik_protocol::messages::alter_client_quotas::{
@@ -101,7 +101,7 @@ impl World {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.broker.respond(by, None, version, &request).await;
-        let answer = answer_of::<CreateTopicsRequest>(version, &response);
+        let answer = decode_response::<CreateTopicsRequest>(version, &response);
         (answer.topics[0].error_code, answer.throttle_time_ms, response.hold_back_ms)
     }
 
@@ -119,10 +119,10 @@ fn produce(acks: i16, bytes: usize) -> ProduceRequest {
 }
 
 /// What the client is told, which must be what the connection is told.
-fn told<R: Request>(version: i16, response: &Response, time: fn(&R::Response) -> i32) -> u32 {
-    let told = time(&answer_of::<R>(version, response)).unsigned_abs();
-    assert_eq!(told, response.hold_back_ms);
-    told
+fn reported<R: Request>(version: i16, response: &Response, time: fn(&R::Response) -> i32) -> u32 {
+    let reported = time(&decode_response::<R>(version, response)).unsigned_abs();
+    assert_eq!(reported, response.hold_back_ms);
+    reported
 }
 
 #[tokio::test]
@@ -203,22 +203,26 @@ async fn quotas_that_make_no_sense_are_refused() {
 async fn producers_are_answered_and_held_back() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
-    let told = |response: &Response| told::<ProduceRequest>(9, response, |answer| answer.throttle_time_ms);
-    assert_eq!(told(&world.produce(&world.alice, "app", 10_000).await), 0);
+    let reported =
+        |response: &Response| reported::<ProduceRequest>(9, response, |answer| answer.throttle_time_ms);
+    assert_eq!(reported(&world.produce(&world.alice, "app", 10_000).await), 0);
     world.limit(&[("user", Some("alice")), ("client-id", Some("app"))], "producer_byte_rate", 1_000.0).await;
     let response = world.produce(&world.alice, "app", 10_000).await;
-    assert_eq!(answer_of::<ProduceRequest>(9, &response).responses[0].partition_responses[0].error_code, 0);
-    assert!((9_000..10_000).contains(&told(&response)), "{}", response.hold_back_ms);
-    assert_eq!(told(&world.produce(&world.alice, "other", 10_000).await), 0);
-    assert_eq!(told(&world.produce(&world.bob, "app", 10_000).await), 0);
+    assert_eq!(
+        decode_response::<ProduceRequest>(9, &response).responses[0].partition_responses[0].error_code,
+        0
+    );
+    assert!((9_000..10_000).contains(&reported(&response)), "{}", response.hold_back_ms);
+    assert_eq!(reported(&world.produce(&world.alice, "other", 10_000).await), 0);
+    assert_eq!(reported(&world.produce(&world.bob, "app", 10_000).await), 0);
     // Nothing is sent to who wants no acknowledgement.
-    let unanswered = world.broker.respond(&world.alice, Some("app"), 9, &produce(0, 10_000)).await;
-    assert!(unanswered.is_empty() && unanswered.hold_back_ms > 18_000);
+    let without_response = world.broker.respond(&world.alice, Some("app"), 9, &produce(0, 10_000)).await;
+    assert!(without_response.is_empty() && without_response.hold_back_ms > 18_000);
 
     let removed =
         changes(&[("user", Some("alice")), ("client-id", Some("app"))], &[("producer_byte_rate", None)]);
     assert_eq!(world.alter(vec![removed], false).await, [""; 0]);
-    assert_eq!(told(&world.produce(&world.alice, "app", 10_000).await), 0);
+    assert_eq!(reported(&world.produce(&world.alice, "app", 10_000).await), 0);
     world.broker.stop().await;
 }
 
@@ -255,8 +259,9 @@ async fn who_owes_is_answered_over_http_too() {
         is_checked: false,
     };
     let request = joined(&request_frame(9, 7, None, &produce(-1, 110_000))).split_off(4);
-    let asked = world.broker.broker.on_behalf_of(admitted).ask(None, request, Duration::from_secs(5)).await;
-    assert!(asked.is_ok_and(|answer| !answer.is_empty()));
+    let requested =
+        world.broker.broker.on_behalf_of(admitted).ask(None, request, Duration::from_secs(5)).await;
+    assert!(requested.is_ok_and(|answer| !answer.is_empty()));
     world.broker.stop().await;
 }
 
@@ -277,15 +282,16 @@ async fn consumers_get_a_window_at_most_and_are_held_back() {
         ..FetchRequest::default()
     };
     let fetch = async |by| world.broker.respond(by, None, 11, &request).await;
-    let told = |response: &Response| told::<FetchRequest>(11, response, |answer| answer.throttle_time_ms);
+    let reported =
+        |response: &Response| reported::<FetchRequest>(11, response, |answer| answer.throttle_time_ms);
     world.limit(&[("user", None)], "consumer_byte_rate", 25_000.0).await;
     let first = fetch(&world.alice).await;
     assert!((10_000..=30_500).contains(&first.len()), "{}", first.len());
-    assert!(told(&first) < 500);
-    assert!((1..1_500).contains(&told(&fetch(&world.alice).await)));
+    assert!(reported(&first) < 500);
+    assert!((1..1_500).contains(&reported(&fetch(&world.alice).await)));
     world.limit(&[("user", Some("bob"))], "consumer_byte_rate", 1e9).await;
     let all = fetch(&world.bob).await;
-    assert!(all.len() > 100_000 && told(&all) == 0);
+    assert!(all.len() > 100_000 && reported(&all) == 0);
     world.broker.stop().await;
 }
 
@@ -294,11 +300,11 @@ async fn changes_of_topics_are_refused_while_the_client_owes() {
     let world = World::new().await;
     world.limit(&[("user", Some("alice"))], "controller_mutation_rate", 0.1).await;
     assert_eq!(world.create(&world.alice, 7, "a", 5).await, (0, 0, 0));
-    let (error, told_ms, held_back_ms) = world.create(&world.alice, 7, "b", 1).await;
-    assert_eq!((error, told_ms.unsigned_abs()), (REFUSED, held_back_ms));
-    assert!(told_ms > 40_000, "{told_ms}");
+    let (error, reported_ms, throttled_ms) = world.create(&world.alice, 7, "b", 1).await;
+    assert_eq!((error, reported_ms.unsigned_abs()), (REFUSED, throttled_ms));
+    assert!(reported_ms > 40_000, "{reported_ms}");
     let delete = DeleteTopicsRequest { topic_names: vec![Str::from("a")], ..Default::default() };
-    let deleted = world.broker.ask_by(&world.alice, 5, &delete).await;
+    let deleted = world.broker.send_on(&world.alice, 5, &delete).await;
     assert_eq!(deleted.responses[0].error_code, REFUSED);
     // Topics are not created on the way either.
     let topic = MetadataRequestTopic { name: Some(Str::from("c")), ..Default::default() };
@@ -309,13 +315,13 @@ async fn changes_of_topics_are_refused_while_the_client_owes() {
     };
     let missing = ErrorCode::UnknownTopicOrPartition.code();
     let response = world.broker.respond(&world.alice, None, 12, &request).await;
-    assert_eq!(answer_of::<MetadataRequest>(12, &response).topics[0].error_code, missing);
-    let told_ms = told::<MetadataRequest>(12, &response, |answer| answer.throttle_time_ms);
-    assert_eq!(told_ms, 0, "who writes to other topics by the same connection goes on");
-    assert_eq!(world.broker.ask_by(&world.bob, 12, &request).await.topics[0].error_code, 0);
+    assert_eq!(decode_response::<MetadataRequest>(12, &response).topics[0].error_code, missing);
+    let reported_ms = reported::<MetadataRequest>(12, &response, |answer| answer.throttle_time_ms);
+    assert_eq!(reported_ms, 0, "who writes to other topics by the same connection goes on");
+    assert_eq!(world.broker.send_on(&world.bob, 12, &request).await.topics[0].error_code, 0);
     // A client that does not know the error is held back instead.
-    let (error, told_ms, _) = world.create(&world.alice, 5, "b", 1).await;
-    assert!(error == 0 && told_ms > 50_000, "{error} {told_ms}");
+    let (error, reported_ms, _) = world.create(&world.alice, 5, "b", 1).await;
+    assert!(error == 0 && reported_ms > 50_000, "{error} {reported_ms}");
     world.broker.stop().await;
 }
 
@@ -325,7 +331,7 @@ async fn time_of_processors_and_connections_are_limited() {
     let heartbeat = HeartbeatRequest { group_id: Str::from("g"), ..HeartbeatRequest::default() };
     world.limit(&[("client-id", None)], "request_percentage", 1e-6).await;
     let response = world.broker.respond(&world.alice, Some("app"), 4, &heartbeat).await;
-    let wait_ms = told::<HeartbeatRequest>(4, &response, |answer| answer.throttle_time_ms);
+    let wait_ms = reported::<HeartbeatRequest>(4, &response, |answer| answer.throttle_time_ms);
     assert_eq!(wait_ms, 1_000, "one window at most, so that members of groups stay in them");
 
     let (here, there) = ("10.0.0.7".parse().unwrap(), "10.0.0.8".parse().unwrap());

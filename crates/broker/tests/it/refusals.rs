@@ -31,7 +31,7 @@ fn with(topic: CreatableTopic, name: &str, value: Option<&str>) -> CreatableTopi
 
 async fn create(broker: &TestBroker, topic: CreatableTopic, validate_only: bool) -> CreatableTopicResult {
     let request = CreateTopicsRequest { topics: vec![topic], validate_only, ..Default::default() };
-    broker.ask(7, &request).await.topics.remove(0)
+    broker.send(7, &request).await.topics.remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,14 +77,14 @@ async fn a_topic_that_is_only_checked_is_answered_like_a_new_one() {
         let made = create(&broker, wanted, validate_only).await;
         assert!(made.error_code == 0 && !made.topic_id.is_zero(), "{made:?}");
         let configs = made.configs.unwrap();
-        let told = |name: &str| {
+        let reported = |name: &str| {
             let config = configs.iter().find(|config| *config.name == *name).unwrap();
             (config.value.as_deref().unwrap(), config.config_source)
         };
         // As it was written, from the node's file, and by default.
-        assert_eq!(told("cleanup.policy"), (" delete , compact ", 1));
-        assert_eq!(told("retention.ms"), ("86400000", 4));
-        assert_eq!(told("segment.bytes"), ("1073741824", 5));
+        assert_eq!(reported("cleanup.policy"), (" delete , compact ", 1));
+        assert_eq!(reported("retention.ms"), ("86400000", 4));
+        assert_eq!(reported("segment.bytes"), ("1073741824", 5));
     }
     broker.stop().await;
 }
@@ -98,8 +98,8 @@ async fn produce(broker: &TestBroker) {
     let topic = TopicProduceData { name: Str::from("t"), partition_data, ..Default::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
-    let answer = broker.ask(9, &request).await;
-    assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
+    let response = broker.send(9, &request).await;
+    assert!(response.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,17 +111,17 @@ async fn an_error_of_a_fetch_comes_without_offsets() {
     let fetch = async |isolation_level: i8, partitions: Vec<FetchPartition>| {
         let topic = FetchTopic { topic: Str::from("t"), partitions, ..Default::default() };
         let request = FetchRequest { isolation_level, topics: vec![topic], ..Default::default() };
-        broker.ask(12, &request).await.responses.remove(0).partitions
+        broker.send(12, &request).await.responses.remove(0).partitions
     };
     let wanted = FetchPartition { partition_max_bytes: 1 << 20, ..FetchPartition::default() };
-    let told = |found: &PartitionData| {
+    let reported = |found: &PartitionData| {
         let offsets = (found.high_watermark, found.last_stable_offset, found.log_start_offset);
         let aborted = found.aborted_transactions.as_ref().map(Vec::len);
         (ErrorCode::from_code(found.error_code).unwrap(), offsets, aborted)
     };
     let nothing = (-1, -1, -1);
     for (isolation_level, aborted) in [(0, None), (1, Some(0))] {
-        for (asked, answer) in [
+        for (requested, response) in [
             (wanted.clone(), (ErrorCode::None, (1, 1, 0), aborted)),
             (
                 FetchPartition { fetch_offset: -1, ..wanted.clone() },
@@ -140,14 +140,14 @@ async fn an_error_of_a_fetch_comes_without_offsets() {
                 (ErrorCode::UnknownTopicOrPartition, nothing, Some(0)),
             ),
         ] {
-            let found = fetch(isolation_level, vec![asked.clone()]).await;
-            assert_eq!(told(&found[0]), answer, "{asked:?}");
+            let found = fetch(isolation_level, vec![requested.clone()]).await;
+            assert_eq!(reported(&found[0]), response, "{requested:?}");
         }
     }
     // What does not fit any more is no error, and has offsets.
     let small = FetchPartition { partition: 1, partition_max_bytes: 1, ..wanted.clone() };
     let found = fetch(1, vec![wanted, small]).await;
-    assert_eq!(told(&found[1]), (ErrorCode::None, (1, 1, 0), None));
+    assert_eq!(reported(&found[1]), (ErrorCode::None, (1, 1, 0), None));
     broker.stop().await;
 }
 
@@ -160,8 +160,8 @@ async fn an_error_of_the_quotas_comes_without_a_list() {
     {
         let component = QuotaComponent { entity_type: Str::from(kind), match_type: 2, match_name: None };
         let request = DescribeClientQuotasRequest { components: vec![component], strict: false };
-        let answer = broker.ask(1, &request).await;
-        assert_eq!((answer.error_code, answer.entries), (error.code(), entries));
+        let response = broker.send(1, &request).await;
+        assert_eq!((response.error_code, response.entries), (error.code(), entries));
     }
     broker.stop().await;
 }
@@ -174,14 +174,14 @@ async fn producers_of_what_is_no_topic() {
         [("none", ErrorCode::UnknownTopicOrPartition), ("bad name", ErrorCode::InvalidTopicException)]
     {
         let topics = vec![TopicRequest { name: Str::from(name), partition_indexes: vec![0] }];
-        let answer = broker.ask(0, &DescribeProducersRequest { topics }).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, error.code(), "{name}");
+        let response = broker.send(0, &DescribeProducersRequest { topics }).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, error.code(), "{name}");
     }
     // A message with the name would come with each partition.
     let (name, partition_indexes) = (Str::from("ü".repeat(10_000)), (0..1_000).collect());
     let topics = vec![TopicRequest { name, partition_indexes }];
-    let answer = broker.ask(0, &DescribeProducersRequest { topics }).await;
-    let partitions = &answer.topics[0].partitions;
+    let response = broker.send(0, &DescribeProducersRequest { topics }).await;
+    let partitions = &response.topics[0].partitions;
     assert_eq!(partitions.len(), 1_000);
     assert!(partitions.iter().all(|partition| partition.error_message.is_none()));
     broker.stop().await;

@@ -28,7 +28,7 @@ async fn start() -> (TestBroker, Uuid, TempDir) {
     let broker = TestBroker::start(directory.path(), &[]).await;
     let topic = CreatableTopic { name: T, num_partitions: 1, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let id = broker.ask(7, &request).await.topics[0].topic_id;
+    let id = broker.send(7, &request).await.topics[0].topic_id;
     (broker, id, directory)
 }
 
@@ -39,7 +39,7 @@ async fn a_topic_that_is_named_twice_stays() {
     let by_id = DeleteTopicState { name: None, topic_id: id };
     let by_both = DeleteTopicState { name: Some(T), topic_id: id };
     let by_none = DeleteTopicState::default();
-    for (topics, answers) in [
+    for (topics, responses) in [
         (vec![&by_name, &by_name], vec![(Some(T), INVALID)]),
         (vec![&by_id, &by_id], vec![(None, INVALID)]),
         (vec![&by_id, &by_name], vec![(Some(T), INVALID)]),
@@ -51,9 +51,9 @@ async fn a_topic_that_is_named_twice_stays() {
     ] {
         let topics: Vec<_> = topics.into_iter().cloned().collect();
         let request = DeleteTopicsRequest { topics: topics.clone(), ..Default::default() };
-        let answered = broker.ask(6, &request).await.responses.into_iter();
-        let answered: Vec<_> = answered.map(|topic| (topic.name, topic.error_code)).collect();
-        assert_eq!(answered, answers, "{topics:?}");
+        let result = broker.send(6, &request).await.responses.into_iter();
+        let result: Vec<_> = result.map(|topic| (topic.name, topic.error_code)).collect();
+        assert_eq!(result, responses, "{topics:?}");
     }
     broker.stop().await;
 }
@@ -67,14 +67,14 @@ async fn records_are_deleted_up_to_the_offset_that_is_named_last() {
     let topic = TopicProduceData { name: T, partition_data, ..Default::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
-    assert_eq!(broker.ask(9, &request).await.responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(broker.send(9, &request).await.responses[0].partition_responses[0].error_code, 0);
 
     let topic = |offsets: &[i64]| {
         let partition = |offset: &i64| DeleteRecordsPartition { partition_index: 0, offset: *offset };
         DeleteRecordsTopic { name: T, partitions: offsets.iter().map(partition).collect() }
     };
     let request = DeleteRecordsRequest { topics: vec![topic(&[4, 3]), topic(&[2])], timeout_ms: 5_000 };
-    let topics = broker.ask(2, &request).await.topics;
+    let topics = broker.send(2, &request).await.topics;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let deleted: Vec<_> = partitions.map(|one| (one.error_code, one.low_watermark)).collect();
     assert_eq!((topics.len(), deleted), (1, vec![(0, 2)]));
@@ -87,7 +87,7 @@ async fn offsets_of_a_partition_are_refused_once() {
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic { name: T, partitions: vec![partition] };
     let request = ListOffsetsRequest { topics: vec![topic.clone(), topic], ..Default::default() };
-    let topics = broker.ask(7, &request).await.topics;
+    let topics = broker.send(7, &request).await.topics;
     let errors: Vec<Vec<i16>> =
         topics.iter().map(|topic| topic.partitions.iter().map(|one| one.error_code).collect()).collect();
     assert_eq!(errors, [[INVALID]]);
@@ -103,14 +103,14 @@ async fn partitions_that_join_no_transaction_are_answered_once() {
         v3_and_below_topics: vec![topic(T), topic(Str::from_static("none")), topic(T)],
         ..Default::default()
     };
-    let topics = broker.ask(3, &request).await.results_by_topic_v3_and_below;
-    let answered = topics.iter().flat_map(|topic| {
+    let topics = broker.send(3, &request).await.results_by_topic_v3_and_below;
+    let result = topics.iter().flat_map(|topic| {
         let partitions = topic.results_by_partition.iter();
         partitions.map(move |one| (&*topic.name, one.partition_index, one.partition_error_code))
     });
-    let answered: Vec<_> = answered.collect();
+    let result: Vec<_> = result.collect();
     let (unknown, spared) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::OperationNotAttempted);
-    assert_eq!(answered, [("none", 0, unknown.code()), ("t", 0, spared.code())]);
+    assert_eq!(result, [("none", 0, unknown.code()), ("t", 0, spared.code())]);
     broker.stop().await;
 }
 
@@ -119,7 +119,7 @@ async fn the_first_error_of_a_user_is_told() {
     let (broker, _, _directory) = start().await;
     let deletion = ScramCredentialDeletion { name: Str::from_static("nobody"), mechanism: 1 };
     let request = AlterUserScramCredentialsRequest { deletions: vec![deletion; 2], upsertions: Vec::new() };
-    let results = broker.ask(0, &request).await.results;
+    let results = broker.send(0, &request).await.results;
     let missing = ErrorCode::ResourceNotFound.code();
     assert_eq!(results.iter().map(|user| user.error_code).collect::<Vec<_>>(), [missing]);
     broker.stop().await;
@@ -140,7 +140,7 @@ async fn settings_that_are_named_twice_are_refused_for_a_missing_topic_as_well()
             configs: settings.iter().map(setting).collect(),
         };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        broker.ask(2, &request).await.responses[0].error_code
+        broker.send(2, &request).await.responses[0].error_code
     };
     let good = ("retention.ms", Some("7"));
     let (config, unknown) = (ErrorCode::InvalidConfig, ErrorCode::UnknownTopicOrPartition);

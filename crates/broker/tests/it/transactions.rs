@@ -41,20 +41,20 @@ const TRANSACTIONAL_ID: Str = Str::from_static("payments");
 const SOON: Duration = Duration::from_secs(20);
 
 /// What the broker asks another node, which waits for the test's answer.
-struct Question {
+struct PeerCall {
     payload: Bytes,
-    answer: oneshot::Sender<Bytes>,
+    response: oneshot::Sender<Bytes>,
 }
 
-impl Question {
+impl PeerCall {
     /// Answers as a coordinator whether partitions join a transaction.
     fn joined(self, code: ErrorCode) {
-        let (version, asked) = decode_payload::<AddPartitionsToTxnRequest>(self.payload).unwrap();
+        let (version, requested) = decode_payload::<AddPartitionsToTxnRequest>(self.payload).unwrap();
         let of_partition = |index: &i32| AddPartitionsToTxnPartitionResult {
             partition_index: *index,
             partition_error_code: code.code(),
         };
-        let results = asked.transactions.iter().map(|transaction| AddPartitionsToTxnResult {
+        let results = requested.transactions.iter().map(|transaction| AddPartitionsToTxnResult {
             transactional_id: transaction.transactional_id.clone(),
             topic_results: (transaction.topics.iter())
                 .map(|topic| AddPartitionsToTxnTopicResult {
@@ -63,16 +63,16 @@ impl Question {
                 })
                 .collect(),
         });
-        let answer =
+        let response =
             AddPartitionsToTxnResponse { results_by_transaction: results.collect(), ..Default::default() };
-        self.answer.send(encode_payload(&answer, version)).unwrap();
+        self.response.send(encode_payload(&response, version)).unwrap();
     }
 
     /// Answers as a leader whether a marker is written. Returns the partitions that it is for.
     fn marked(self, code: ErrorCode) -> Vec<i32> {
-        let (version, asked) = decode_payload::<WriteTxnMarkersRequest>(self.payload).unwrap();
-        let [marker] = &asked.markers[..] else { panic!("one marker at a time: {asked:?}") };
-        let [topic] = &marker.topics[..] else { panic!("there is one topic: {asked:?}") };
+        let (version, requested) = decode_payload::<WriteTxnMarkersRequest>(self.payload).unwrap();
+        let [marker] = &requested.markers[..] else { panic!("one marker at a time: {requested:?}") };
+        let [topic] = &marker.topics[..] else { panic!("there is one topic: {requested:?}") };
         let of_partition = |index: &i32| WritableTxnMarkerPartitionResult {
             partition_index: *index,
             error_code: code.code(),
@@ -80,23 +80,23 @@ impl Question {
         let partitions = topic.partition_indexes.iter().map(of_partition).collect();
         let topics = vec![WritableTxnMarkerTopicResult { name: topic.name.clone(), partitions }];
         let markers = vec![WritableTxnMarkerResult { producer_id: marker.producer_id, topics }];
-        self.answer.send(encode_payload(&WriteTxnMarkersResponse { markers }, version)).unwrap();
+        self.response.send(encode_payload(&WriteTxnMarkersResponse { markers }, version)).unwrap();
         topic.partition_indexes.clone()
     }
 }
 
 /// Hands what a node is asked to the test.
-struct Asked(mpsc::UnboundedSender<Question>);
+struct CallRecorder(mpsc::UnboundedSender<PeerCall>);
 
-impl Handler for Asked {
+impl Handler for CallRecorder {
     fn call(&self, _from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
-        let (answer, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         if !matches!(kind, JOIN_TRANSACTION | WRITE_MARKERS)
-            || self.0.send(Question { payload, answer }).is_err()
+            || self.0.send(PeerCall { payload, response }).is_err()
         {
             return Box::pin(async move { Err(format!("calls of kind {kind} have no answer here")) });
         }
-        Box::pin(async move { answered.await.map_err(|_| "the test is over".to_owned()) })
+        Box::pin(async move { receiver.await.map_err(|_| "the test is over".to_owned()) })
     }
 }
 
@@ -104,12 +104,12 @@ impl Handler for Asked {
 struct OtherNode {
     id: NodeId,
     port: u16,
-    questions: mpsc::UnboundedReceiver<Question>,
+    calls: mpsc::UnboundedReceiver<PeerCall>,
 }
 
 impl OtherNode {
     async fn start(id: NodeId) -> Self {
-        let (sender, questions) = mpsc::unbounded_channel();
+        let (sender, calls) = mpsc::unbounded_channel();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let me = Hello {
@@ -123,7 +123,7 @@ impl OtherNode {
         };
         let peers = Peers::start(PeersOptions {
             me,
-            handler: Arc::new(Asked(sender)),
+            handler: Arc::new(CallRecorder(sender)),
             runtime: tokio::runtime::Handle::current(),
             settings: PeerSettings::default(),
             secret: ClusterSecret::default(),
@@ -134,11 +134,11 @@ impl OtherNode {
                 tokio::spawn(async move { peers.serve(socket, Bytes::new()).await });
             }
         });
-        Self { id, port, questions }
+        Self { id, port, calls }
     }
 
-    async fn question(&mut self, about: &str) -> Question {
-        soon(about, self.questions.recv()).await.unwrap()
+    async fn next_call(&mut self, about: &str) -> PeerCall {
+        soon(about, self.calls.recv()).await.unwrap()
     }
 }
 
@@ -240,8 +240,8 @@ fn write_in_epoch(
     let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data };
     let broker = broker.clone();
     tokio::spawn(async move {
-        let answer = broker.ask(11, &request).await;
-        ErrorCode::from_code(answer.responses[0].partition_responses[0].error_code).unwrap()
+        let response = broker.send(11, &request).await;
+        ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
     })
 }
 
@@ -249,8 +249,8 @@ fn write_in_epoch(
 async fn end(broker: &TestBroker) {
     let topics = vec![WritableTxnMarkerTopic { name: Str::from("t"), partition_indexes: vec![0] }];
     let marker = WritableTxnMarker { producer_id: PRODUCER, topics, ..Default::default() };
-    let answer = broker.ask(1, &WriteTxnMarkersRequest { markers: vec![marker] }).await;
-    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
+    let response = broker.send(1, &WriteTxnMarkersRequest { markers: vec![marker] }).await;
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
 }
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -266,7 +266,7 @@ async fn begin(broker: &TestBroker) -> InitProducerIdResponse {
         producer_epoch: -1,
         ..Default::default()
     };
-    let producer = broker.ask(4, &init).await;
+    let producer = broker.send(4, &init).await;
     assert_eq!(producer.error_code, 0);
     producer
 }
@@ -281,7 +281,7 @@ async fn commit(broker: &TestBroker, partitions: Vec<i32>) {
         v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: Str::from("t"), partitions }],
         ..Default::default()
     };
-    let joined = broker.ask(3, &join).await;
+    let joined = broker.send(3, &join).await;
     let results = &joined.results_by_topic_v3_and_below[0].results_by_partition;
     assert!(results.iter().all(|result| result.partition_error_code == 0), "{results:?}");
     let end = EndTxnRequest {
@@ -290,13 +290,13 @@ async fn commit(broker: &TestBroker, partitions: Vec<i32>) {
         producer_epoch: producer.producer_epoch,
         committed: true,
     };
-    assert_eq!(broker.ask(4, &end).await.error_code, 0);
+    assert_eq!(broker.send(4, &end).await.error_code, 0);
 }
 
 /// The state of the transaction, as its coordinator tells it.
 async fn state(broker: &TestBroker) -> Str {
     let request = DescribeTransactionsRequest { transactional_ids: vec![TRANSACTIONAL_ID] };
-    broker.ask(0, &request).await.transaction_states.remove(0).transaction_state
+    broker.send(0, &request).await.transaction_states.remove(0).transaction_state
 }
 
 /// Waits until every partition has its marker.
@@ -317,15 +317,15 @@ async fn a_rejected_batch_leaves_no_trace() {
     // A higher epoch, and then the right epoch with a lower sequence than the real producer's.
     for (epoch, error) in [(5, ErrorCode::InvalidProducerEpoch), (0, ErrorCode::InvalidProducerIdMapping)] {
         let rejected = write_in_epoch(&broker, other_id(), epoch, 0);
-        coordinator.question("the verification of the wrong batch").await.joined(error);
+        coordinator.next_call("the verification of the wrong batch").await.joined(error);
         assert_eq!(soon("the rejection", rejected).await.unwrap(), error);
     }
 
     // The real producer does not share the fate of a batch that is still being verified.
     let rejected = write_in_epoch(&broker, other_id(), 0, 3);
-    let wrong = coordinator.question("the verification of the wrong batch").await;
+    let wrong = coordinator.next_call("the verification of the wrong batch").await;
     let written = write(&broker, 3);
-    let real = coordinator.question("the verification of the real batch").await;
+    let real = coordinator.next_call("the verification of the real batch").await;
     wrong.joined(ErrorCode::InvalidProducerIdMapping);
     assert_eq!(soon("the rejection", rejected).await.unwrap(), ErrorCode::InvalidProducerIdMapping);
     real.joined(ErrorCode::None);
@@ -341,10 +341,10 @@ async fn a_late_answer_opens_no_later_transaction() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let first = write(&broker, 0);
-    let about_first = coordinator.question("the question about the first write").await;
+    let about_first = coordinator.next_call("the question about the first write").await;
     end(&broker).await;
     let second = write(&broker, 1);
-    let about_second = coordinator.question("the question about the second write").await;
+    let about_second = coordinator.next_call("the question about the second write").await;
     about_first.joined(ErrorCode::None);
     let refused = soon("the answer to the first write", first).await.unwrap();
     assert_eq!(refused, ErrorCode::InvalidTxnState, "its transaction is over");
@@ -363,8 +363,8 @@ async fn a_write_waits_while_its_coordinator_moves() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let written = write(&broker, 0);
-    coordinator.question("the first question").await.joined(ErrorCode::NotCoordinator);
-    coordinator.question("the second question").await.joined(ErrorCode::None);
+    coordinator.next_call("the first question").await.joined(ErrorCode::NotCoordinator);
+    coordinator.next_call("the second question").await.joined(ErrorCode::None);
     assert_eq!(soon("the answer to the write", written).await.unwrap(), ErrorCode::None);
     Arc::into_inner(broker).unwrap().stop().await;
 }
@@ -378,15 +378,15 @@ async fn a_silent_leader_keeps_no_other_from_its_markers() {
 
     let began = Instant::now();
     commit(&broker, vec![0, 1]).await;
-    let _unanswered = silent.question("the question to the silent leader").await;
-    let refused = other.question("the question to the other leader").await;
+    let _pending = silent.next_call("the question to the silent leader").await;
+    let refused = other.next_call("the question to the other leader").await;
     assert_eq!(refused.marked(ErrorCode::NotLeaderOrFollower), [1]);
-    let again = other.question("the second question to the other leader").await;
+    let again = other.next_call("the second question to the other leader").await;
     assert_eq!(again.marked(ErrorCode::None), [1]);
     assert_eq!(state(&broker).await, "PrepareCommit", "a partition has no marker yet");
 
     decide(&broker, Command::FenceBroker { id: silent.id, epoch: epoch(&broker, silent.id) }).await;
-    let of_successor = other.question("the question to the silent leader's successor").await;
+    let of_successor = other.next_call("the question to the silent leader's successor").await;
     assert_eq!(of_successor.marked(ErrorCode::None), [0]);
     soon("the end of the transaction", committed(&broker)).await;
     assert!(began.elapsed() < CALL_TIMEOUT, "it waited for the silent leader");
@@ -402,13 +402,13 @@ async fn a_partition_that_knows_a_later_coordinator_keeps_no_other_from_its_mark
     let broker = start(directory.path(), &[&strict, &other], &topics).await;
 
     commit(&broker, vec![0, 1]).await;
-    let fenced = strict.question("the question to the strict leader").await;
+    let fenced = strict.next_call("the question to the strict leader").await;
     assert_eq!(fenced.marked(ErrorCode::TransactionCoordinatorFenced), [0]);
-    let refused = other.question("the question to the other leader").await;
+    let refused = other.next_call("the question to the other leader").await;
     assert_eq!(refused.marked(ErrorCode::NotLeaderOrFollower), [1]);
-    let again = other.question("the second question to the other leader").await;
+    let again = other.next_call("the second question to the other leader").await;
     assert_eq!(again.marked(ErrorCode::None), [1]);
-    let again = strict.question("the second question to the strict leader").await;
+    let again = strict.next_call("the second question to the strict leader").await;
     assert_eq!(again.marked(ErrorCode::None), [0]);
     soon("the end of the transaction", committed(&broker)).await;
     Arc::into_inner(broker).unwrap().stop().await;
@@ -422,7 +422,7 @@ async fn no_partition_joins_that_its_coordinator_does_not_know() {
     let producer = begin(&broker).await;
 
     // The question of another node, whose partition is written to.
-    for (partition, answer) in [(1, ErrorCode::UnknownTopicOrPartition), (0, ErrorCode::None)] {
+    for (partition, response) in [(1, ErrorCode::UnknownTopicOrPartition), (0, ErrorCode::None)] {
         let topics = vec![AddPartitionsToTxnTopic { name: Str::from("t"), partitions: vec![partition] }];
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: TRANSACTIONAL_ID,
@@ -432,9 +432,9 @@ async fn no_partition_joins_that_its_coordinator_does_not_know() {
             topics,
         };
         let join = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
-        let joined = broker.ask(5, &join).await;
+        let joined = broker.send(5, &join).await;
         let results = &joined.results_by_transaction[0].topic_results[0].results_by_partition;
-        assert_eq!(results[0].partition_error_code, answer.code(), "partition {partition}");
+        assert_eq!(results[0].partition_error_code, response.code(), "partition {partition}");
     }
     Arc::into_inner(broker).unwrap().stop().await;
 }
@@ -447,7 +447,7 @@ async fn who_names_no_transactional_id_writes_into_no_transaction() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let first = write(&broker, 0);
-    coordinator.question("the question about the first write").await.joined(ErrorCode::None);
+    coordinator.next_call("the question about the first write").await.joined(ErrorCode::None);
     assert_eq!(soon("the answer to the first write", first).await.unwrap(), ErrorCode::None);
     let foreign = soon("the answer to the other write", write_as(&broker, None, 1)).await.unwrap();
     assert_eq!(foreign, ErrorCode::TransactionalIdAuthorizationFailed);
@@ -463,14 +463,14 @@ async fn a_transaction_is_described_as_often_as_it_is_named() {
     begin(&broker).await;
     let other = Str::from_static("other");
     let transactional_ids = vec![TRANSACTIONAL_ID, other.clone(), TRANSACTIONAL_ID];
-    let described = broker.ask(0, &DescribeTransactionsRequest { transactional_ids }).await;
+    let described = broker.send(0, &DescribeTransactionsRequest { transactional_ids }).await;
     let ids: Vec<Str> =
         described.transaction_states.into_iter().map(|state| state.transactional_id).collect();
     assert_eq!(ids, [TRANSACTIONAL_ID, other, TRANSACTIONAL_ID]);
 
     // An answer can be far larger than the id that asks for it.
     let transactional_ids = vec![TRANSACTIONAL_ID; 1_000];
-    let described = broker.ask(0, &DescribeTransactionsRequest { transactional_ids }).await;
+    let described = broker.send(0, &DescribeTransactionsRequest { transactional_ids }).await;
     assert_eq!(described.transaction_states.len(), 11);
     Arc::into_inner(broker).unwrap().stop().await;
 }
@@ -478,8 +478,8 @@ async fn a_transaction_is_described_as_often_as_it_is_named() {
 /// Where the transactions begin of the producers that partition 0 of topic `t` tells of; -1 for those that have none.
 async fn described(broker: &TestBroker) -> Vec<i64> {
     let topic = TopicRequest { name: Str::from("t"), partition_indexes: vec![0] };
-    let mut answer = broker.ask(0, &DescribeProducersRequest { topics: vec![topic] }).await;
-    let producers = answer.topics.remove(0).partitions.remove(0).active_producers;
+    let mut response = broker.send(0, &DescribeProducersRequest { topics: vec![topic] }).await;
+    let producers = response.topics.remove(0).partitions.remove(0).active_producers;
     producers.iter().map(|producer| producer.current_txn_start_offset).collect()
 }
 
@@ -494,7 +494,7 @@ async fn who_has_a_transaction_open_is_described_however_long_ago_it_wrote() {
     let expired = || tokio::time::sleep(Duration::from_millis(50));
 
     let written = write(&broker, 0);
-    coordinator.question("the question about the write").await.joined(ErrorCode::None);
+    coordinator.next_call("the question about the write").await.joined(ErrorCode::None);
     assert_eq!(soon("the answer to the write", written).await.unwrap(), ErrorCode::None);
     expired().await;
     assert_eq!(described(&broker).await, [0]);
@@ -519,7 +519,7 @@ async fn a_new_producer_beyond_the_limit_is_told_the_setting() {
         let topic_data =
             vec![TopicProduceData { name: Str::from("t"), partition_data, ..Default::default() }];
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
-        responses.push(broker.ask(11, &request).await.responses.remove(0).partition_responses.remove(0));
+        responses.push(broker.send(11, &request).await.responses.remove(0).partition_responses.remove(0));
     }
     let codes: Vec<i16> = responses.iter().map(|response| response.error_code).collect();
     assert_eq!(codes, [0, 0, ErrorCode::PolicyViolation.code(), 0]);

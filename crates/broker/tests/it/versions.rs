@@ -37,7 +37,7 @@ async fn start(directory: &Path, configs: &[(&str, &str)]) -> TestBroker {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-    assert_eq!(broker.ask(7, &request).await.topics[0].error_code, 0);
+    assert_eq!(broker.send(7, &request).await.topics[0].error_code, 0);
     broker
 }
 
@@ -51,7 +51,7 @@ async fn produce(broker: &TestBroker, timestamps: &[i64]) {
     let topic = TopicProduceData { name: Str::from("t"), partition_data, ..TopicProduceData::default() };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..ProduceRequest::default() };
-    assert_eq!(broker.ask(9, &request).await.responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(broker.send(9, &request).await.responses[0].partition_responses[0].error_code, 0);
 }
 
 async fn fetch(broker: &TestBroker, version: i16, offset: i64, min_bytes: i32) -> PartitionData {
@@ -60,7 +60,7 @@ async fn fetch(broker: &TestBroker, version: i16, offset: i64, min_bytes: i32) -
     let topic = FetchTopic { topic: Str::from("t"), partitions: vec![partition], ..FetchTopic::default() };
     let request =
         FetchRequest { min_bytes, max_wait_ms: 600_000, topics: vec![topic], ..FetchRequest::default() };
-    broker.ask(version, &request).await.responses.remove(0).partitions.remove(0)
+    broker.send(version, &request).await.responses.remove(0).partitions.remove(0)
 }
 
 async fn api_versions(
@@ -75,7 +75,7 @@ async fn api_versions(
         cluster_id: node.map(|(cluster, _)| Str::from(cluster)),
         node_id: node.map_or(node_id, |(_, node)| node),
     };
-    broker.ask(version, &request).await
+    broker.send(version, &request).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,9 +95,9 @@ async fn who_looks_for_another_node_is_sent_back() {
         (Some((&*here, -1)), -1, invalid),
         (None, 1, invalid),
     ] {
-        let answer = api_versions(&broker, 5, node, node_id).await;
-        assert_eq!(answer.error_code, error, "{node:?}, {node_id}");
-        assert_eq!(answer.api_keys.is_empty(), error != 0);
+        let response = api_versions(&broker, 5, node, node_id).await;
+        assert_eq!(response.error_code, error, "{node:?}, {node_id}");
+        assert_eq!(response.api_keys.is_empty(), error != 0);
     }
     // Earlier versions have no place for it.
     assert_eq!(api_versions(&broker, 4, Some(("elsewhere", 2)), -1).await.error_code, 0);
@@ -118,8 +118,8 @@ async fn features_say_which_kafka_this_is_like() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     for version in 3..=5 {
-        let answer = api_versions(&broker, version, None, -1).await;
-        let finalized: Vec<_> = answer
+        let response = api_versions(&broker, version, None, -1).await;
+        let finalized: Vec<_> = response
             .finalized_features
             .iter()
             .map(|f| (&*f.name, f.min_version_level, f.max_version_level))
@@ -131,13 +131,13 @@ async fn features_say_which_kafka_this_is_like() {
             assert!(finalized.iter().all(|(name, ..)| *name != absent), "{absent}");
         }
         assert!(finalized.contains(&("transaction.version", 2, 2)), "{finalized:?}");
-        let supported = answer.supported_features.iter().map(|f| (&*f.name, f.min_version, f.max_version));
+        let supported = response.supported_features.iter().map(|f| (&*f.name, f.min_version, f.max_version));
         let supported: Vec<_> = supported.collect();
         assert!(supported.contains(&("metadata.version", 29, 33)), "{supported:?}");
         // Clients of before version 4 can't read a level 0 (KAFKA-17011).
         assert_eq!(supported.contains(&("transaction.version", 0, 2)), version >= 4);
         assert!(supported.iter().all(|(_, lowest, _)| version >= 4 || *lowest > 0));
-        assert!(answer.finalized_features_epoch >= 0);
+        assert!(response.finalized_features_epoch >= 0);
     }
     broker.stop().await;
 }
@@ -146,10 +146,10 @@ async fn features_say_which_kafka_this_is_like() {
 async fn nobody_is_asked_to_authenticate() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
-    let answer = broker.ask(1, &SaslHandshakeRequest { mechanism: Str::from("PLAIN") }).await;
-    assert_eq!((answer.error_code, answer.mechanisms.len()), (ErrorCode::IllegalSaslState.code(), 0));
-    let answer = broker.ask(2, &SaslAuthenticateRequest::default()).await;
-    assert_eq!(answer.error_code, ErrorCode::IllegalSaslState.code());
+    let response = broker.send(1, &SaslHandshakeRequest { mechanism: Str::from("PLAIN") }).await;
+    assert_eq!((response.error_code, response.mechanisms.len()), (ErrorCode::IllegalSaslState.code(), 0));
+    let response = broker.send(2, &SaslAuthenticateRequest::default()).await;
+    assert_eq!(response.error_code, ErrorCode::IllegalSaslState.code());
     broker.stop().await;
 }
 
@@ -158,15 +158,15 @@ async fn there_are_no_quotas_and_no_credentials() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     for version in [0, 1] {
-        let answer = broker.ask(version, &DescribeClientQuotasRequest::default()).await;
-        assert_eq!((answer.error_code, answer.entries), (0, Some(Vec::new())));
+        let response = broker.send(version, &DescribeClientQuotasRequest::default()).await;
+        assert_eq!((response.error_code, response.entries), (0, Some(Vec::new())));
     }
     let users = |names: Option<&[&str]>| DescribeUserScramCredentialsRequest {
         users: names.map(|names| names.iter().map(|name| ScramUserName { name: Str::from(*name) }).collect()),
     };
-    let all = broker.ask(0, &users(None)).await;
+    let all = broker.send(0, &users(None)).await;
     assert_eq!((all.error_code, all.results.len()), (0, 0));
-    let named = broker.ask(0, &users(Some(&["b", "a", "b"]))).await;
+    let named = broker.send(0, &users(Some(&["b", "a", "b"]))).await;
     let errors: Vec<_> = named.results.iter().map(|user| (&*user.user, user.error_code)).collect();
     let (missing, twice) = (ErrorCode::ResourceNotFound.code(), ErrorCode::DuplicateResource.code());
     assert_eq!(errors, [("a", missing), ("b", twice)]);
@@ -186,7 +186,7 @@ async fn list_offsets(
     });
     let topic = ListOffsetsTopic { name: Str::from("t"), partitions: partitions.collect() };
     let request = ListOffsetsRequest { topics: vec![topic], ..ListOffsetsRequest::default() };
-    broker.ask(version, &request).await.topics.remove(0).partitions
+    broker.send(version, &request).await.topics.remove(0).partitions
 }
 
 /// The table is what Kafka 4.4 answers for the same records.
@@ -231,22 +231,22 @@ async fn timestamps_below_zero_mean_something_from_a_version_on() {
 async fn a_topic_that_is_named_often_is_told_of_once() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
-    let ask = async |version: i16, topics: Vec<MetadataRequestTopic>| {
+    let send = async |version: i16, topics: Vec<MetadataRequestTopic>| {
         let request = MetadataRequest {
             topics: Some(topics),
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        broker.ask(version, &request).await.topics
+        broker.send(version, &request).await.topics
     };
     let named = |name: &str| MetadataRequestTopic { name: Some(Str::from(name)), ..Default::default() };
-    let found = ask(9, ["t", "none", "t", "none", "t"].map(named).to_vec()).await;
+    let found = send(9, ["t", "none", "t", "none", "t"].map(named).to_vec()).await;
     let errors: Vec<_> = found.iter().map(|topic| (topic.name.as_deref(), topic.error_code)).collect();
     assert_eq!(errors, [(Some("t"), 0), (Some("none"), ErrorCode::UnknownTopicOrPartition.code())]);
 
-    let topic_id = ask(12, vec![named("t")]).await[0].topic_id;
+    let topic_id = send(12, vec![named("t")]).await[0].topic_id;
     let by_id = |name: &str| MetadataRequestTopic { topic_id, ..named(name) };
-    let found = ask(12, ["", "a", "b"].map(by_id).to_vec()).await;
+    let found = send(12, ["", "a", "b"].map(by_id).to_vec()).await;
     assert_eq!((found.len(), found[0].name.as_deref()), (1, Some("t")));
     broker.stop().await;
 }
@@ -274,11 +274,11 @@ async fn an_answer_names_a_thousand_refused_records_and_no_more() {
     let partition_data = vec![data; 3];
     let topic = TopicProduceData { name: Str::from("t"), partition_data, ..TopicProduceData::default() };
     let request = ProduceRequest { acks: 1, topic_data: vec![topic], ..ProduceRequest::default() };
-    let answer = broker.ask(9, &request).await.responses.remove(0).partition_responses;
+    let response = broker.send(9, &request).await.responses.remove(0).partition_responses;
     let refused = ErrorCode::InvalidRecord.code();
-    let told: Vec<_> = answer.iter().map(|part| (part.error_code, part.record_errors.len())).collect();
-    assert_eq!(told, [(refused, 600), (refused, 400), (refused, 0)]);
-    assert!(answer[2].error_message.is_some());
+    let reported: Vec<_> = response.iter().map(|part| (part.error_code, part.record_errors.len())).collect();
+    assert_eq!(reported, [(refused, 600), (refused, 400), (refused, 0)]);
+    assert!(response[2].error_message.is_some());
     broker.stop().await;
 }
 
@@ -319,7 +319,7 @@ async fn producers_of_a_partition_are_described_as_often_as_it_is_named() {
         partition_indexes: partition_indexes.to_vec(),
     };
     let topics = vec![named(&[0, 0]), named(&[0, 7]), named(&[0; 1_000])];
-    let topics = broker.ask(0, &DescribeProducersRequest { topics }).await.topics;
+    let topics = broker.send(0, &DescribeProducersRequest { topics }).await.topics;
     let described: Vec<Vec<i32>> = topics
         .iter()
         .map(|topic| topic.partitions.iter().map(|partition| partition.partition_index).collect())

@@ -112,18 +112,18 @@ impl TestBroker {
     }
 
     /// Sends a request and reads its answer.
-    pub async fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
-        self.ask_by(&self.connection, version, request).await
+    pub async fn send<R: Request>(&self, version: i16, request: &R) -> R::Response {
+        self.send_on(&self.connection, version, request).await
     }
 
     /// The same by the connection of somebody else.
-    pub async fn ask_by<R: Request>(
+    pub async fn send_on<R: Request>(
         &self,
         connection: &Arc<ConnectionContext>,
         version: i16,
         request: &R,
     ) -> R::Response {
-        answer_of::<R>(version, &self.respond(connection, None, version, request).await)
+        decode_response::<R>(version, &self.respond(connection, None, version, request).await)
     }
 
     /// The same for a client with a name of its own, with everything that the connection is told.
@@ -172,7 +172,7 @@ pub fn connection(user: &str) -> Arc<ConnectionContext> {
 }
 
 /// What a response says to a request of `version`.
-pub fn answer_of<R: Request>(version: i16, response: &Response) -> R::Response {
+pub fn decode_response<R: Request>(version: i16, response: &Response) -> R::Response {
     // The answer to ApiVersions is read by clients that don't know yet what the node understands.
     let flexible = R::KEY.is_flexible(version) && R::KEY != ApiKey::ApiVersions;
     let header = if flexible { 9 } else { 8 };
