@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn uuid_text_is_kafkas() {
-        // What java.util.UUID(0, 1) prints in Kafka: the metadata topic's identifier.
+        // Kafka's text form of java.util.UUID(0, 1), the metadata topic's id.
         assert_eq!(Uuid::METADATA_TOPIC.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         let id = Uuid::from_random([0xff; 16]);
         assert_eq!(id.to_string().parse(), Ok(id));

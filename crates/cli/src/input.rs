@@ -149,7 +149,7 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
 mod tests {
     use super::*;
 
-    /// Gives one byte at a time, as a slow pipe may.
+    /// Returns one byte at a time, as a slow pipe may.
     struct Slow<'a>(&'a [u8]);
 
     impl Read for Slow<'_> {
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn lines_are_decoded_in_any_supported_encoding() {
-        // U+0A0A and U+010A have the byte of a line end in them.
+        // U+0A0A and U+010A contain the newline byte.
         const LINES: [&str; 5] = ["größe", "", "\u{a0a}\u{10a}", "🦀 a\tb", "last"];
         for end in ["\n", "\r\n"] {
             let text = LINES.join(end);
@@ -195,7 +195,7 @@ mod tests {
         }
         assert_eq!(all(b"", false).unwrap(), [""; 0]);
         assert_eq!(all(b"\n\n", false).unwrap(), ["", ""]);
-        // Two files, one after the other.
+        // Two concatenated files.
         assert_eq!(all("\u{feff}a\n\u{feff}b\n".as_bytes(), false).unwrap(), ["a", "b"]);
     }
 

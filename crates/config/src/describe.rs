@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn a_fraction_is_reported_as_it_was_set() {
         let ratio = "min.cleanable.dirty.ratio";
-        // As Java, Go with two digits, people and YAML write them.
+        // The formats of Java, Go with two digits, manual input and YAML.
         for text in ["1.0E-4", "0.50", "0.0001", "0"] {
             let overrides = BTreeMap::from([(ratio.to_owned(), text.to_owned())]);
             let described = describe_topic(&overrides, &Settings::defaults());

@@ -166,7 +166,7 @@ mod tests {
         assert_eq!((&*inner.ssl_client_auth, &*outer.ssl_client_auth), ("requested", "required"));
         assert_eq!(inner.sasl_enabled_mechanisms, ["PLAIN"]);
         assert_eq!(outer.sasl_enabled_mechanisms.len(), 2);
-        // Its own keystore takes the place of the node's certificate.
+        // The listener's key store replaces the node's certificate.
         assert_eq!(
             (inner.tls_certificate.as_deref(), outer.tls_certificate.as_deref()),
             (Some("a.pem"), None)

@@ -357,7 +357,7 @@ mod tests {
         assert!(parts.iter().all(|part| error.contains(part)) && !error.contains('\n'), "{pairs:?}: {error}");
     }
 
-    /// Each listener as NAME LISTEN ADVERTISE PROTOCOL, with a star for that of the nodes.
+    /// Formats each listener as NAME LISTEN ADVERTISE PROTOCOL, with a star for the inter-broker listener.
     fn found(pairs: &[(&str, &str)]) -> Vec<String> {
         let settings = load(pairs).unwrap();
         let shown = settings.listeners().iter().map(|listener| {
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!((text("listen"), text("advertise")), ("a:1".to_owned(), "c:3".to_owned()));
         assert_eq!(found(&[("advertised.listeners", "PLAINTEXT://a:1")]), ["listen* 127.0.0.1:9092 a:1 -"]);
         assert_eq!(found(&[("listeners", "A://a:1"), ("advertise", "b:2")]), ["A* a:1 b:2 -"]);
-        // A flag goes before the file.
+        // A flag overrides the file.
         let with_file = |flag: (&str, &str), file: &str| {
             let flags = vec![(flag.0.to_owned(), flag.1.to_owned())];
             let file = Some(("f".to_owned(), file.to_owned()));

@@ -281,7 +281,7 @@ mod tests {
         refused(Mode::RaftCluster, &[("join", "a:1")], "node.id is not set");
         refused(Mode::RaftCluster, &[("node-id", "1"), ("peers", THREE), ("join", "a:1")], "both set");
         refused(Mode::Standalone, &[("peers", THREE)], "is for `chronik raft-cluster`");
-        // One voter alone may keep the id that every node begins with.
+        // A single voter may keep the default node id.
         assert!(load(Mode::RaftCluster, &[("peers", "1@localhost:9092"), ("listen", "127.0.0.1:0")]).is_ok());
     }
 

@@ -124,8 +124,8 @@ node_settings! {
     /// The background balancer of a raft cluster: `off`, `dry-run` (it only plans) or `on`. It runs on the
     /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/guides/balancing.md`.
     balancer_mode: BalancerMode = "balancer.mode", Kind::Choice(BalancerMode::WORDS), None, Some("off"), Running, Cluster;
-    /// What the balancer evens out: `disk` moves replicas by disk use, `leaders` moves leaders by load. With
-    /// neither, it only re-replicates from dead nodes.
+    /// The balancer's goals: `disk` moves replicas by disk use, and `leaders` moves leaders by load. With neither, it
+    /// only re-replicates from dead nodes.
     balancer_goals: Vec<String> = "balancer.goals", Kind::List(&["disk", "leaders"]), None, Some("disk,leaders"), Running, Cluster;
     /// The balancer re-creates a node's replicas elsewhere once the node has been down for this long. If unset, they
     /// stay in place.

@@ -148,7 +148,7 @@ mod tests {
                 "f:2: strings must be quoted: use listener.name.a.ssl.key.password = \"…\""
             ]
         );
-        // These have another problem.
+        // These files have a different problem.
         assert!(advice("f", "[node]\nid = x\n").is_none());
         assert!(advice("f", "a = 1\na = 2\n").is_none());
         assert!(advice("f", "a = = 1\nb = \"x\n").is_none());

@@ -28,7 +28,7 @@ pub enum Value {
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Password(String);
 
-/// What is shown in place of a secret, as in Kafka.
+/// The placeholder for a secret, as in Kafka.
 pub const HIDDEN: &str = "[hidden]";
 
 impl Password {

@@ -272,7 +272,7 @@ mod tests {
         for (values, cause) in cases {
             let error = secret(&[values, &[peers]].concat()).err().unwrap();
             assert!(error.contains(cause) && error.contains("set cluster.secret.file"), "{error}");
-            // The setting for a rolling restart is no way to run without a secret.
+            // The rolling restart setting does not allow running without a secret.
             assert!(secret(&[values, &[peers, ("cluster.secret.required", "false")]].concat()).is_err());
         }
         assert!(!secret(&[both, peers]).unwrap().is_nobody());

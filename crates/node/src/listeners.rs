@@ -157,7 +157,7 @@ mod tests {
     #[tokio::test]
     async fn two_listeners_at_one_address_are_both_named() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        // Only the system knows that the name is the address.
+        // Only name resolution reveals that both are the same address.
         let listeners = format!("INNER://127.0.0.1:{free},OUTER://localhost:{free}");
         let settings = Settings::from_pairs(&[("listeners", &listeners)]).unwrap();
         let error = open_all(&settings).unwrap_err();

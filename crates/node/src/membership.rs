@@ -324,7 +324,7 @@ mod tests {
         let peers = vec![(1, "127.0.0.1:9092".to_owned()), (2, "[::1]:9093".to_owned())];
         write(&identity(IdentityRole::Voter, None), &peers, dir.path(), true).unwrap();
         assert_eq!(read_peers(dir.path()).unwrap(), peers);
-        // A file that a power cut left unflushed must not keep the node from starting.
+        // A file that was not fsynced before a power loss must not prevent startup.
         for (left, rest) in
             [("", 0), ("\0\0\0", 0), ("1@127.0.0.1:9092\n\0\0\0", 1), ("1@127.0.0.1:9092\n2@[:", 1)]
         {
@@ -349,7 +349,7 @@ mod tests {
         fs::write(dir.path().join(PEERS_FILE), "").unwrap();
         let found = node_membership(dir.path(), &[]).unwrap();
         assert_eq!((found.mode, found.identity.cluster_id, found.is_new), (Mode::Single, None, true));
-        // It is recognised by its directory, and keeps its id.
+        // The node is recognised by its directory id, and keeps its node id.
         assert_eq!(
             (found.identity.directory, found.identity.node_id, found.keeps_id),
             (follower.directory, 3, true)

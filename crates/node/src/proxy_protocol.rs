@@ -208,7 +208,7 @@ mod tests {
         [V2, &[command, family], &u16::try_from(body.len()).unwrap().to_be_bytes(), body].concat()
     }
 
-    /// A header for 192.0.2.7:1000 to 192.0.2.1:9092, with a TLV of so many bytes.
+    /// A header for 192.0.2.7:1000 to 192.0.2.1:9092, with a TLV of the given size.
     fn v2_with_tlv(length: u16) -> Vec<u8> {
         let addresses = [192, 0, 2, 7, 192, 0, 2, 1, 0x03, 0xE8, 0x23, 0x84];
         v2(0x21, 0x11, &[&addresses[..], &[0x04], &length.to_be_bytes(), &vec![0; length.into()]].concat())

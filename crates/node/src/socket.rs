@@ -85,7 +85,7 @@ impl AsyncWrite for PlainSocket {
 
 #[cfg(test)]
 mod in_memory {
-    //! A pipe in memory, for tests; a piece of a file is read and then written.
+    //! An in-memory pipe for tests. A file range is read and then written.
 
     use std::os::fd::AsFd;
     use std::task::ready;

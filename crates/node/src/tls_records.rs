@@ -158,7 +158,7 @@ mod tests {
     }
 
     proptest! {
-        /// Waiting for more than will come would never end; waiting for less wakes the task too often.
+        /// Waiting for more bytes than will arrive would hang; waiting for fewer wakes the task too often.
         #[test]
         fn the_bytes_before_the_rest_are_never_too_many(
             sizes in prop::collection::vec(1usize..2000, 1..6),
@@ -172,11 +172,11 @@ mod tests {
             let sent: Vec<u8> = sizes.iter().flat_map(record).collect();
             let read = read % sent.len();
             let mut records = TlsRecordTracker::default();
-            // In two pieces, as it may come.
+            // In two pieces, as the data may arrive.
             let (first, second) = sent[..read].split_at(read / 2);
             records.pass(first);
             records.pass(second);
-            // What a reader has in plain text by then.
+            // The plaintext available to a reader at that point.
             let (mut at, mut readable) = (0, 0);
             for size in &sizes {
                 at += HEADER_BYTES + size + overhead;

@@ -1,11 +1,11 @@
-//! The exact texts about clusters with one problem or another.
+//! The exact problem and remedy texts for various cluster states.
 
 use chronik_status::{
     BrokerStatus, ClusterStatus, DamagedLog, FollowerTotal, MetadataRole, MetadataStatus, PartitionStatus,
     PeerState, PeerStatus, ProblemKind, Severity, Totals, VoterStatus,
 };
 
-/// Three nodes, one topic with three partitions, all well.
+/// A healthy cluster of three nodes, with one topic of three partitions.
 fn healthy() -> ClusterStatus {
     let address = |id: i32| format!("127.0.0.1:909{}", id + 1);
     let voter = |id| VoterStatus {
@@ -59,7 +59,7 @@ fn partition(index: i32, leader: Option<i32>, isr: &[i32], elr: &[i32], min_isr:
     }
 }
 
-/// As the connections between nodes say it.
+/// The error as the peer connections report it.
 fn nobody_listens(address: &str) -> String {
     format!(
         "no process is listening at {address} (connection refused): start the node there, or correct the address"
@@ -109,7 +109,7 @@ fn two_of_three_nodes_down() {
         peer.state = PeerState::Failed;
         peer.problem = Some(nobody_listens(&peer.address));
     }
-    // No quorum is there to fence them, and the partitions of this node are below the minimum.
+    // There is no quorum to fence them, and this node's partitions are below min.insync.replicas.
     status.partitions = vec![partition(0, Some(1), &[1], &[], 2)];
     status.totals.under_min_isr = 1;
     let problems = problems(&status);

@@ -1,5 +1,4 @@
-//! The output for healthy clusters, and for clusters with one problem or another. `UPDATE_GOLDENS=1` writes
-//! it again.
+//! Golden output for healthy clusters and for various problems. `UPDATE_GOLDENS=1` regenerates it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -89,7 +88,7 @@ fn status_of(id: NodeId) -> ClusterStatus {
     }
 }
 
-/// As the connections between nodes say it.
+/// The error as the peer connections report it.
 fn nobody_listens(address: &str) -> String {
     format!(
         "no process is listening at {address} (connection refused): start the node there, or correct the address"
@@ -287,7 +286,7 @@ fn the_current_leaders_status_wins() {
     leader.metadata.term = 4;
     let view = merged(vec![(1, Ok(deposed.clone())), (2, Ok(leader))]);
     assert_eq!((view.status.node_id, view.status.metadata.leader), (2, Some(2)));
-    // Without a leader, the node with the newest metadata counts.
+    // Without a leader, the node with the newest metadata wins.
     let mut follower = status_of(3);
     follower.metadata.term = 4;
     deposed.metadata.role = MetadataRole::Follower;

@@ -1,4 +1,4 @@
-//! The page that is made from the tables says what the tables say.
+//! The generated settings page matches the settings tables.
 
 use std::path::Path;
 

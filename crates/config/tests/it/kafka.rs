@@ -1,4 +1,4 @@
-//! Compares the settings with those of an Apache Kafka, whose list `cargo xtask kafka-settings` makes.
+//! Compares the settings with Apache Kafka's, using the list that `cargo xtask kafka-settings` generates.
 
 use chronik_config::{Kind, Settings, Unit, UpdateMode, departs_from_kafka, setting, topic_setting};
 
@@ -26,8 +26,7 @@ impl<'a> Theirs<'a> {
         }
     }
 
-    /// The smallest and the largest value. Kafka prints them as `[1,...,9]`, may leave out either, and
-    /// sometimes adds a separate value.
+    /// The minimum and maximum. Kafka prints them as `[1,...,9]`, may omit either, and sometimes adds a separate value.
     fn bounds(&self) -> (Option<f64>, Option<f64>) {
         let inner = self.range.split(']').next().unwrap().trim_start_matches('[');
         match inner.split_once("...") {
@@ -39,7 +38,7 @@ impl<'a> Theirs<'a> {
         }
     }
 
-    /// The words that it takes, if it takes only some, in order.
+    /// The accepted values in order, if they are restricted.
     fn words(&self) -> Option<Vec<String>> {
         let range = self.range.trim_start_matches("(case insensitive) ");
         let inner = range.strip_prefix('[')?.strip_suffix(']')?;
@@ -48,13 +47,13 @@ impl<'a> Theirs<'a> {
         (!inner.contains("...") && !inner.contains("[")).then_some(words)
     }
 
-    /// What differs from a setting here, in words.
+    /// Describes the differences from a Chronik setting.
     fn differences(&self, kind: Kind, unit: Unit, default: Option<&str>) -> Vec<String> {
         let mut found = Vec::new();
         if self.kind != kind.kafka_name() {
             found.push(format!("type {}, here {}", self.kind, kind.kafka_name()));
         }
-        // Kafka's default, read as it would be here, must be the one here.
+        // Kafka's default, parsed by Chronik's rules, must equal Chronik's default.
         let canonical =
             |text: &str| chronik_config::normalized(kind, unit, text).unwrap_or_else(|_| text.to_owned());
         let (theirs, ours) = (self.default.map(canonical), default.map(canonical));
@@ -69,7 +68,7 @@ impl<'a> Theirs<'a> {
             Kind::Double { min, max } => (min, max),
             _ => (0.0, 0.0),
         };
-        // Kafka often checks a limit elsewhere. So if Kafka shows none, one of ours is not a difference.
+        // Kafka often enforces a limit elsewhere, so a limit that only Chronik declares is not a difference.
         if min.is_some_and(|min| min != own.0) || max.is_some_and(|max| max != own.1) {
             found.push(format!("range {}, here {own:?}", self.range));
         }
@@ -94,7 +93,7 @@ fn settings_match_kafka_or_document_the_difference() {
     let mut seen = 0;
     for theirs in list.lines().map(Theirs::read) {
         seen += 1;
-        // Differences are written down for nodes. A topic setting has that of its default.
+        // Differences are documented for node settings. A topic setting inherits that of its default.
         let (differences, known_as) = match theirs.scope {
             "topic" => match topic_setting(theirs.name) {
                 Some(own) => {

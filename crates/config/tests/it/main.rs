@@ -1,4 +1,4 @@
-//! Settings as people write them, and the page that lists them.
+//! Tests of settings parsing and of the settings reference.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests fail by panicking")]
 

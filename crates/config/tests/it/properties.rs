@@ -1,5 +1,5 @@
-//! Any text in a file, a variable or a request gets an answer and never a panic, and an accepted value is
-//! read back unchanged.
+//! Any text in a file, a variable or a request is accepted or rejected without a panic, and an accepted value
+//! round-trips.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use chronik_config::{
 };
 use proptest::prelude::*;
 
-/// Text that is often nearly right.
+/// Generates text that is often almost valid.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         any::<i64>().prop_map(|number| number.to_string()),
@@ -57,9 +57,9 @@ proptest! {
         let Ok(loaded) = Settings::from_pairs(&[(name, &value)]) else { return Ok(()) };
         let Some(effective) = loaded.get(name) else { return Ok(()) };
         let canonical = effective.to_string();
-        // The typed form is made of every accepted value.
+        // Every accepted value converts to the typed form.
         let config = NodeConfig::from_settings(&loaded);
-        // What is hidden has no such form.
+        // Secrets are hidden, so they have no such form.
         let is_hidden = canonical == HIDDEN;
         if !canonical.is_empty() && !is_hidden {
             let again = Settings::from_pairs(&[(name, &canonical)]).unwrap();
@@ -79,7 +79,7 @@ proptest! {
                 let described = describe_topic(&overrides, &settings);
                 let entry = described.iter().find(|d| d.name == name).unwrap();
                 prop_assert_eq!(entry.source as i8, 1);
-                // What is described can be set again, and means the same.
+                // A described value can be set again with the same meaning.
                 let again = changed(&overrides, &[(name.to_owned(), entry.value.clone())]);
                 prop_assert!(validate_topic(&again, &settings).is_ok());
                 prop_assert_eq!(TopicConfig::resolve(&again, &settings), TopicConfig::resolve(&overrides, &settings));

@@ -69,7 +69,7 @@ pub enum ConnectionEnd {
     Client,
     /// The socket failed.
     Socket(io::Error),
-    /// The node closes it because of what the client sent.
+    /// The node closes the connection because of invalid input.
     Refused(CloseReason),
     /// A response required closing the connection.
     ClosedByResponse,

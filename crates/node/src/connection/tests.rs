@@ -1,4 +1,4 @@
-//! The connection over a pipe in memory, with a service whose requests say how to answer them.
+//! Tests a connection over an in-memory pipe, with a service whose requests specify their own handling.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::control::CoarseClock;
 
-/// What the service has received, and the answers that it delays.
+/// The requests that the service has received, and the responses that it delays.
 #[derive(Default)]
 struct ServiceProbe {
     requests: AtomicUsize,
@@ -26,9 +26,9 @@ struct ServiceProbe {
     throttle_timer: Mutex<Vec<(u8, oneshot::Sender<()>)>>,
 }
 
-/// The first byte of a request (its kind) and the second (its number) say how it is answered: `r`eady,
-/// `p`ending until the test releases it, `o`rdered only then (and answered as the rest of it says), `n`ot at
-/// all, `c`lose, `l`ast answer, `b`ig answer, `f`ile.
+/// The first byte of a request (its kind) and the second (its number) select the response: `r`eady, `p`ending until the
+/// test releases it, `o`rdered only then (and handled as its remaining bytes specify), `n`one, `c`lose, `l`ast
+/// response, `b`ig response, `f`ile.
 struct Echo(Arc<ServiceProbe>);
 
 const BIG: usize = 100_000;
@@ -161,7 +161,7 @@ impl Fixture {
         let _ = throttle_timer.remove(at).1.send(());
     }
 
-    /// Lets the connection do everything that it can do now.
+    /// Runs the connection until it is idle.
     async fn quiesce(&self) {
         for _ in 0..100 {
             tokio::task::yield_now().await;
@@ -473,8 +473,7 @@ async fn other_protocols_are_detected() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever the sizes, the splits and the order in which answers become ready: they arrive complete and
-    /// in order.
+    /// For any sizes, splits and completion order, responses arrive complete and in order.
     #[test]
     fn any_mix_comes_back_in_order(
         kinds in proptest::collection::vec((prop::sample::select(&b"prbfn"[..]), 0usize..5_000), 1..40),

@@ -23,7 +23,7 @@ const CLIENT_STALL_MS: u64 = 3_000;
 /// The stall limit for requests that wait in the broker, such as fetches with a long `max.wait.ms`: 60 s.
 const BROKER_STALL_MS: u64 = 60_000;
 
-/// What keeps a connection from releasing its memory.
+/// The reason why a connection cannot release its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitsFor {
     /// The client has to send the rest of a request, or to read responses.
@@ -32,7 +32,7 @@ pub(crate) enum WaitsFor {
     Broker,
 }
 
-/// What a connection holds when it goes to sleep.
+/// The memory that a connection holds when it goes to sleep.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseUsage {
     /// Bytes of requests, complete or not, that have no response yet.

@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::owner::ConnectionOwner;
 pub(crate) use lease::{Lease, LeaseUsage, WaitsFor};
 
-/// What a connection may always hold, whatever the pool has free: 8 KiB.
+/// The bytes that a connection may always hold, regardless of the pool's free space: 8 KiB.
 pub(crate) const ALLOWANCE_BYTES: usize = 8 << 10;
 
 /// The size of the pool for connections that have not authenticated: 8 MiB.
@@ -134,7 +134,7 @@ impl MemoryPool {
     }
 }
 
-/// What one owner holds of a pool.
+/// One owner's share of a pool.
 #[derive(Debug)]
 pub(crate) struct Account {
     pool: Arc<MemoryPool>,

@@ -18,7 +18,7 @@ use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, 
 use chronik_protocol::{Decode, Reader, Request, Str, request_frame};
 use chronik_records::{BatchBuilder, BatchOptions};
 
-/// Two free neighbouring ports, below those that the system gives to outgoing connections.
+/// Two free adjacent ports, below the ephemeral port range.
 fn free_ports() -> [u16; 2] {
     let start = 24_300 + (std::process::id() % 300) as u16 * 2;
     let is_free = |port: &u16| (*port..port + 2).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
@@ -50,7 +50,7 @@ fn metrics(address: SocketAddr) -> String {
     response
 }
 
-/// Asks again until it is done, because the nodes have to find each other first.
+/// Retries until success, because the nodes first have to find each other.
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {

@@ -1,5 +1,5 @@
-//! The metrics that a node shows, those in `docs/reference/metrics.md`, and those that the rules and the dashboard in
-//! `deploy/` use must be the same.
+//! The metrics that a node exports, those in `docs/reference/metrics.md`, and those used by the rules and the dashboard
+//! in `deploy/` must agree.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ fn families() -> Vec<&'static Family> {
     metric_sections().iter().flat_map(|section| section.families.iter().copied()).collect()
 }
 
-/// Every name that a line may have.
+/// Every name that a sample may have.
 fn line_names() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for family in families() {
@@ -90,7 +90,7 @@ fn the_docs_name_existing_metrics() {
     for page in ["docs/operations.md", "docs/guides/search.md", "docs/security.md"] {
         let text = std::fs::read_to_string(root().join(page)).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-        // With one underscore it may be a crate, such as chronik_broker.
+        // A name with one underscore may be a crate, such as chronik_broker.
         let named = words.filter(|word| word.starts_with("chronik_") && word.matches('_').count() > 1);
         for name in named {
             assert!(names.contains(name), "{page} names {name}, which no node exports");
@@ -109,7 +109,7 @@ fn every_alert_is_explained() {
     }
 }
 
-/// The head and the body of an answer.
+/// The head and the body of a response.
 fn get(address: SocketAddr, accept: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
