@@ -115,7 +115,7 @@ mod tests {
             };
             assert_eq!(of(passwords(b"old")), Some(alice.clone()));
             assert_eq!(of(now), None);
-            assert_eq!(of(passwords(b"old")), None, "it has ended for good");
+            assert_eq!(of(passwords(b"old")), None, "it has ended permanently");
         }
     }
 
