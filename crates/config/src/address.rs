@@ -92,7 +92,7 @@ impl HostPort {
 
 /// Checks that other machines can connect to an address.
 fn check_reachable(host: &str, port: u16) -> Result<(), String> {
-    let is_for_nobody = match host.parse::<IpAddr>() {
+    let is_not_unicast = match host.parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => {
             return Err(
                 "clients cannot connect to a wildcard address: use the address at which this machine is \
@@ -107,7 +107,7 @@ fn check_reachable(host: &str, port: u16) -> Result<(), String> {
     match (host, port) {
         ("", _) => Err("the host is missing".to_owned()),
         (_, 0) => Err("the port is not a number from 1 to 65535".to_owned()),
-        _ if is_for_nobody => Err(format!("{host} is not a unicast address")),
+        _ if is_not_unicast => Err(format!("{host} is not a unicast address")),
         _ => Ok(()),
     }
 }

@@ -141,7 +141,7 @@ pub(crate) fn start(
     schemas: &Arc<Registry>,
     config: &NodeConfig,
     data_dir: &Path,
-    ear: &PeerEar,
+    peer_handler: &PeerEar,
 ) -> std::io::Result<Arc<Search>> {
     let options = Options {
         dir: data_dir.join(DIRECTORY),
@@ -153,7 +153,7 @@ pub(crate) fn start(
     let host = BrokerHost { broker: broker.clone(), schemas: schemas.clone(), runtime: Handle::current() };
     let search = Search::start(config.search_enabled, options, Arc::new(host))?;
     let weak_search: Weak<Search> = Arc::downgrade(&search);
-    ear.set_beside(Box::new(move |payload| match weak_search.upgrade() {
+    peer_handler.set_beside(Box::new(move |payload| match weak_search.upgrade() {
         Some(search) => search.answer(&payload),
         None => Box::pin(std::future::ready(Err("the node is shutting down".to_owned()))),
     }));

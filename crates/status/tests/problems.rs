@@ -60,7 +60,7 @@ fn partition(index: i32, leader: Option<i32>, isr: &[i32], elr: &[i32], min_isr:
 }
 
 /// The error as the peer connections report it.
-fn nobody_listens(address: &str) -> String {
+fn connection_refused(address: &str) -> String {
     format!(
         "no process is listening at {address} (connection refused): start the node there, or correct the address"
     )
@@ -85,7 +85,7 @@ fn one_node_down_is_reported_once() {
     status.brokers[2].fenced = true;
     status.brokers[2].last_heartbeat_ms = Some(12_400);
     status.peers[1].state = PeerState::Failed;
-    status.peers[1].problem = Some(nobody_listens("127.0.0.1:9094"));
+    status.peers[1].problem = Some(connection_refused("127.0.0.1:9094"));
     status.metadata.voters[2].last_contact_ms = Some(12_400);
     status.totals.under_replicated = 3;
     status.partitions = (0..3).map(|index| partition(index, Some(1), &[1, 2], &[], 2)).collect();
@@ -107,7 +107,7 @@ fn two_of_three_nodes_down() {
     status.metadata.problem = Some("1 of 3 voters is reached".to_owned());
     for peer in &mut status.peers {
         peer.state = PeerState::Failed;
-        peer.problem = Some(nobody_listens(&peer.address));
+        peer.problem = Some(connection_refused(&peer.address));
     }
     // There is no quorum to fence them, and this node's partitions are below min.insync.replicas.
     status.partitions = vec![partition(0, Some(1), &[1], &[], 2)];
@@ -164,7 +164,7 @@ fn a_follower_configured_at_a_closed_port() {
         from: 1,
         address: "localhost:9193".to_owned(),
         state: PeerState::Failed,
-        problem: Some(nobody_listens("localhost:9193")),
+        problem: Some(connection_refused("localhost:9193")),
         ..Default::default()
     }];
     let problems = problems(&status);

@@ -89,7 +89,7 @@ fn status_of(id: NodeId) -> ClusterStatus {
 }
 
 /// The error as the peer connections report it.
-fn nobody_listens(address: &str) -> String {
+fn connection_refused(address: &str) -> String {
     format!(
         "no process is listening at {address} (connection refused): start the node there, or correct the address"
     )
@@ -119,7 +119,7 @@ fn status_without_3(id: NodeId) -> ClusterStatus {
     }
     for peer in status.peers.iter_mut().filter(|peer| peer.id == Some(3)) {
         peer.state = PeerState::Failed;
-        peer.problem = Some(nobody_listens(&peer.address));
+        peer.problem = Some(connection_refused(&peer.address));
         peer.since_ms = 42_000;
         peer.encrypted = None;
     }
@@ -162,7 +162,7 @@ fn a_node_has_left() {
     status.followers.retain(|follower| follower.id != 3);
     for peer in status.peers.iter_mut().filter(|peer| peer.id == Some(3)) {
         peer.state = PeerState::Failed;
-        peer.problem = Some(nobody_listens(&peer.address));
+        peer.problem = Some(connection_refused(&peer.address));
     }
     let view = merged(vec![(1, Ok(status)), (2, Ok(status_of(2))), (3, refused())]);
     check("status_node_left", &render::status(&view));
@@ -177,7 +177,7 @@ fn two_of_three_are_down() {
     status.metadata.problem = Some("1 of 3 voters is reached".to_owned());
     for peer in &mut status.peers {
         peer.state = PeerState::Failed;
-        peer.problem = Some(nobody_listens(&peer.address));
+        peer.problem = Some(connection_refused(&peer.address));
     }
     status.partitions = vec![
         PartitionStatus {
@@ -217,7 +217,7 @@ fn a_follower_configured_at_a_closed_port() {
         from: 1,
         address: "localhost:9193".to_owned(),
         state: PeerState::Failed,
-        problem: Some(nobody_listens("localhost:9193")),
+        problem: Some(connection_refused("localhost:9193")),
         ..Default::default()
     }];
     status.followers.clear();
