@@ -105,8 +105,8 @@ impl Acl {
     }
 
     /// Returns whether the ACL applies to `principal` connecting from `host`.
-    pub(crate) fn is_about(&self, principal: &Principal, host: IpAddr) -> bool {
-        (self.principal == *principal || self.principal.is_everybody()) && host::matches(self.address(), host)
+    pub(crate) fn applies_to(&self, principal: &Principal, host: IpAddr) -> bool {
+        (self.principal == *principal || self.principal.is_wildcard()) && host::matches(self.address(), host)
     }
 
     /// Returns the host to match against. In Kafka's ACLs a link-local address includes the interface:
@@ -173,7 +173,7 @@ mod tests {
                 operation: Operation::Read,
                 permission,
             };
-            acl.is_about(&Principal::user("a"), host.parse().unwrap())
+            acl.applies_to(&Principal::user("a"), host.parse().unwrap())
         };
         let is_from = |written: &str, host: &str| decides(Permission::Deny, written, host);
         for written in ["*", "2001:db8::7", "2001:db8:0:0:0:0:0:7", "2001:DB8::0:7"] {

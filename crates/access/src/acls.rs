@@ -119,7 +119,7 @@ impl Acls {
         let mut has_acls = false;
         for acl in self.about(kind, name) {
             has_acls = true;
-            if acl.is_about(principal, host) && acl.decides(operation) {
+            if acl.applies_to(principal, host) && acl.decides(operation) {
                 match acl.permission {
                     Permission::Deny => return AccessDecision::ByAcl(acl),
                     Permission::Allow => allowed = allowed.or(Some(acl)),
@@ -181,7 +181,7 @@ impl Acls {
         let applies = |acl: &Acl, permission| {
             acl.permission == permission
                 && (acl.operation == operation || acl.operation == Operation::Everything)
-                && acl.is_about(principal, host)
+                && acl.applies_to(principal, host)
         };
         let denies = |acl: &Acl| applies(acl, Permission::Deny);
         let denies_literal =
@@ -207,12 +207,19 @@ mod tests {
     const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     /// What the rules say, one ACL after the other: slow, and plain to see.
-    fn by_hand(acls: &Acls, rules: &Rules, who: &Principal, host: IpAddr, op: Operation, name: &str) -> bool {
+    fn by_hand(
+        acls: &Acls,
+        rules: &Rules,
+        subject: &Principal,
+        host: IpAddr,
+        op: Operation,
+        name: &str,
+    ) -> bool {
         let about = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(name);
-        let decides = |acl: &&Acl| acl.is_about(who, host) && acl.decides(op);
+        let decides = |acl: &&Acl| acl.applies_to(subject, host) && acl.decides(op);
         let all: Vec<&Acl> = acls.iter().filter(about).collect();
         let own: Vec<&&Acl> = all.iter().filter(|acl| decides(acl)).collect();
-        match (rules.super_users.contains(who), all.is_empty(), own.is_empty()) {
+        match (rules.super_users.contains(subject), all.is_empty(), own.is_empty()) {
             (true, ..) => true,
             (_, true, _) => rules.allow_without_acl,
             (_, _, true) => false,
@@ -250,11 +257,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_index_finds_what_the_rules_say(
+        fn the_index_agrees_with_a_linear_scan(
             all in proptest::collection::vec(acl(), 0..12),
-            who in principal(),
+            subject in principal(),
             host in prop_oneof![Just("10.0.0.1"), Just("10.0.0.2")],
-            wanted in "[aéè]{0,5}",
+            expected in "[aéè]{0,5}",
             allow_without_acl: bool,
             is_super: bool,
         ) {
@@ -265,18 +272,18 @@ mod tests {
             }
             // Snapshots are written in this order.
             prop_assert!(acls.iter().eq(all.iter().collect::<BTreeSet<_>>()));
-            let matching = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(&wanted);
-            let mut found: Vec<&Acl> = acls.about(ResourceKind::Topic, &wanted).collect();
+            let matching = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(&expected);
+            let mut found: Vec<&Acl> = acls.about(ResourceKind::Topic, &expected).collect();
             found.sort();
             prop_assert!(acls.iter().filter(matching).eq(found));
             let super_users = if is_super { [Principal::user("a")].into() } else { BTreeSet::new() };
             let rules = Rules { super_users, allow_without_acl };
             for op in Operation::ALL.iter().filter(|op| **op != Operation::Everything) {
-                let decision = acls.decide(&rules, &who, host, *op, ResourceKind::Topic, &wanted);
+                let decision = acls.decide(&rules, &subject, host, *op, ResourceKind::Topic, &expected);
                 prop_assert_eq!(
                     decision.is_allowed(),
-                    by_hand(&acls, &rules, &who, host, *op, &wanted),
-                    "{} {}", op, wanted
+                    by_hand(&acls, &rules, &subject, host, *op, &expected),
+                    "{} {}", op, expected
                 );
             }
             for acl in &all {
@@ -298,10 +305,10 @@ mod tests {
         for (prefix, permission) in [("a", Permission::Allow), ("aab", Permission::Deny)] {
             acls.insert(allow(Pattern::Prefixed(prefix.to_owned()), Operation::Read, permission));
         }
-        let (rules, who) = (Rules::default(), Principal::user("a"));
+        let (rules, subject) = (Rules::default(), Principal::user("a"));
         for (start, is_allowed) in [("aaa", true), ("aab", false), ("aac", true), ("b", false)] {
             let name = start.to_owned() + &"a".repeat(1_000_000);
-            let decision = acls.decide(&rules, &who, HOST, Operation::Read, ResourceKind::Topic, &name);
+            let decision = acls.decide(&rules, &subject, HOST, Operation::Read, ResourceKind::Topic, &name);
             assert_eq!(decision.is_allowed(), is_allowed, "{start}");
         }
     }
@@ -315,8 +322,8 @@ mod tests {
             for (pattern, permission) in all {
                 acls.insert(allow(pattern.clone(), Operation::Write, *permission));
             }
-            let who = Principal::user("a");
-            acls.decide_for_any(&Rules::default(), &who, HOST, Operation::Write, ResourceKind::Topic)
+            let subject = Principal::user("a");
+            acls.decide_for_any(&Rules::default(), &subject, HOST, Operation::Write, ResourceKind::Topic)
         };
         use Permission::{Allow, Deny};
         assert!(!may(&[]));

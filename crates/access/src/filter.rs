@@ -64,8 +64,8 @@ impl AclFilter {
 
     /// Returns whether the filter matches `acl`.
     pub fn finds(&self, acl: &Acl) -> bool {
-        fn is<T: PartialEq>(wanted: &Option<T>, found: &T) -> bool {
-            wanted.as_ref().is_none_or(|wanted| wanted == found)
+        fn is<T: PartialEq>(expected: &Option<T>, found: &T) -> bool {
+            expected.as_ref().is_none_or(|expected| expected == found)
         }
         is(&self.kind, &acl.kind)
             && self.finds_pattern(&acl.pattern)

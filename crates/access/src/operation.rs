@@ -56,15 +56,15 @@ impl Operation {
         self as i8
     }
 
-    /// Returns whether an ACL that allows this operation also allows `wanted`. Permission to act on a resource implies
+    /// Returns whether an ACL that allows this operation also allows `expected`. Permission to act on a resource implies
     /// permission to describe it. A deny applies only to its own operation.
-    pub(crate) fn implies(self, wanted: Operation) -> bool {
+    pub(crate) fn implies(self, expected: Operation) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Everything, Read, Write};
-        match wanted {
+        match expected {
             _ if self == Everything => true,
             Describe => matches!(self, Describe | Read | Write | Delete | Alter),
             DescribeConfigs => matches!(self, DescribeConfigs | AlterConfigs),
-            _ => self == wanted,
+            _ => self == expected,
         }
     }
 }

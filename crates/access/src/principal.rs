@@ -47,7 +47,7 @@ impl Principal {
     }
 
     /// Returns true for `User:*`, which in an ACL matches all principals.
-    pub fn is_everybody(&self) -> bool {
+    pub fn is_wildcard(&self) -> bool {
         self.kind == USER && self.name == "*"
     }
 }
@@ -87,8 +87,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_user_star_is_everybody() {
-        let is_everybody = |text: &str| text.parse::<Principal>().unwrap().is_everybody();
-        assert!(is_everybody("User:*") && !is_everybody("Team:*") && !is_everybody("User:a*"));
+    fn only_user_star_is_the_wildcard() {
+        let is_wildcard = |text: &str| text.parse::<Principal>().unwrap().is_wildcard();
+        assert!(is_wildcard("User:*") && !is_wildcard("Team:*") && !is_wildcard("User:a*"));
     }
 }

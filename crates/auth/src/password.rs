@@ -116,7 +116,7 @@ mod tests {
     use crate::random_salt;
 
     #[test]
-    fn a_credential_knows_its_password_and_no_other() {
+    fn a_credential_verifies_only_its_own_password() {
         for mechanism in ScramMechanism::ALL {
             let credential = credential_of("pässwörd", mechanism, 4096, &random_salt()).unwrap();
             assert!(is_password_of("pässwörd", &credential, mechanism));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_weak_is_refused() {
+    fn weak_parameters_are_rejected() {
         let of = |password, iterations, salt: &[u8]| {
             credential_of(password, ScramMechanism::Sha256, iterations, salt).unwrap_err().to_string()
         };

@@ -20,7 +20,7 @@ pub(crate) struct CredentialCache {
 }
 
 /// The process-wide cache.
-pub(crate) static PROVEN: LazyLock<CredentialCache> = LazyLock::new(|| CredentialCache {
+pub(crate) static CREDENTIAL_CACHE: LazyLock<CredentialCache> = LazyLock::new(|| CredentialCache {
     key: hmac::Key::new(hmac::HMAC_SHA256, &random_bytes()),
     signatures: Mutex::default(),
 });
@@ -58,11 +58,11 @@ mod tests {
     use crate::{credential_of, random_salt};
 
     #[test]
-    fn a_password_is_known_for_its_own_credential() {
+    fn a_password_is_cached_per_credential() {
         let credential = || credential_of("a", ScramMechanism::Sha256, 4096, &random_salt()).unwrap();
         let (one, other) = (credential(), credential());
-        PROVEN.remember("a", &one);
-        assert!(PROVEN.knows("a", &one));
-        assert!(!PROVEN.knows("b", &one) && !PROVEN.knows("a", &other));
+        CREDENTIAL_CACHE.remember("a", &one);
+        assert!(CREDENTIAL_CACHE.knows("a", &one));
+        assert!(!CREDENTIAL_CACHE.knows("b", &one) && !CREDENTIAL_CACHE.knows("a", &other));
     }
 }

@@ -49,7 +49,7 @@ mod tests {
         "Kqsj84D2HvmnERp8qX9vArB3GxbAuhDMEIr1tUmF+G2LDc2MvQOsR0wzsnmFNi7dP/oFGK58nkU+HO7dU1F2tQ==";
 
     #[test]
-    fn a_token_signs_in_with_its_hmac() {
+    fn a_delegation_token_authenticates_with_its_hmac() {
         let key = TokenKey::new(b"secret");
         // What `openssl dgst -sha512 -hmac secret` says of `id`.
         let hmac = key.hmac("id");

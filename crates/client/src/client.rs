@@ -140,7 +140,7 @@ impl RetryBackoff {
 }
 
 /// Returns whether an error is transient and guarantees that the request had no effect.
-pub(crate) fn passes(code: i16) -> bool {
+pub(crate) fn is_retriable(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),
         Some(
@@ -209,11 +209,11 @@ impl Client {
         request: &R,
         codes: impl Fn(&R::Response) -> Vec<i16>,
     ) -> Result<R::Response, ClientError> {
-        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let answer = self.send(To::Controller, request).await?;
             let is_undecided = codes(&answer).contains(&ErrorCode::RequestTimedOut.code());
-            if !is_undecided || !patience.pause().await {
+            if !is_undecided || !backoff.pause().await {
                 return Ok(answer);
             }
         }
@@ -230,14 +230,14 @@ impl Client {
         version_max: i16,
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        self.send_patiently(to, version_max, Duration::ZERO, make).await
+        self.send_with_extra_timeout(to, version_max, Duration::ZERO, make).await
     }
 
     /// Sends a request that blocks at the broker, and extends the request timeout by `longer`.
     ///
     /// # Errors
     /// As [`Client::send`].
-    pub async fn send_patiently<R: Request>(
+    pub async fn send_with_extra_timeout<R: Request>(
         &self,
         to: To<'_>,
         version_max: i16,
@@ -251,13 +251,13 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the request cannot be sent.
-    pub(crate) async fn tell<R: Request>(
+    pub(crate) async fn send_one_way<R: Request>(
         &self,
         to: To<'_>,
         version_max: i16,
         make: impl FnOnce(i16) -> R,
     ) -> Result<(), ClientError> {
-        self.connection(to).await?.lock().await.tell(version_max, make).await
+        self.connection(to).await?.lock().await.send_one_way(version_max, make).await
     }
 
     async fn connection(&self, to: To<'_>) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
@@ -333,7 +333,7 @@ impl Client {
 
     /// Sends a request to any reachable broker. A broker may have closed the connection since its last response,
     /// because the connection was idle or the broker is redirecting its clients.
-    async fn ask_any<R: Request>(
+    async fn send_to_any<R: Request>(
         &self,
         version_max: i16,
         make: impl Fn(i16) -> R,
@@ -389,7 +389,7 @@ impl Client {
     }
 
     async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {
-        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let found: FindCoordinatorResponse = {
                 let make = |version| FindCoordinatorRequest {
@@ -398,7 +398,7 @@ impl Client {
                     key_type,
                 };
                 // Version 6 only adds share groups.
-                self.ask_any(5, make).await?
+                self.send_to_any(5, make).await?
             };
             let (code, message, id, host, port) = match found.coordinators.into_iter().next() {
                 Some(one) => (one.error_code, one.error_message, one.node_id, one.host, one.port),
@@ -408,7 +408,7 @@ impl Client {
                 self.know(|known| known.brokers.insert(id, join(&host, port)));
                 return Ok(id);
             }
-            if !passes(code) || !patience.pause().await {
+            if !is_retriable(code) || !backoff.pause().await {
                 ClientError::check(code, message.as_deref(), || {
                     let what = if key_type == GROUP { "group" } else { "transactional id" };
                     format!("coordinator of {what} {name}")
@@ -437,7 +437,7 @@ impl Client {
             allow_auto_topic_creation: create && version >= 4,
             ..Default::default()
         };
-        let answer: MetadataResponse = self.ask_any(i16::MAX, make).await?;
+        let answer: MetadataResponse = self.send_to_any(i16::MAX, make).await?;
         self.know(|known| known.learn(&answer));
         Ok(answer)
     }
@@ -450,7 +450,7 @@ impl Client {
         if let Some(topic) = self.known(|known| known.topics.get(name).cloned()) {
             return Ok(topic);
         }
-        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
             let answer = self.metadata(Some(&[name]), create).await?;
             let code =
@@ -460,8 +460,8 @@ impl Client {
                 return Ok(topic);
             }
             // Without auto-creation, waiting for a missing topic is pointless.
-            let waits = passes(code) && (create || code != ErrorCode::UnknownTopicOrPartition.code());
-            if !waits || !patience.pause().await {
+            let waits = is_retriable(code) && (create || code != ErrorCode::UnknownTopicOrPartition.code());
+            if !waits || !backoff.pause().await {
                 ClientError::check(code, None, || format!("topic {name}"))?;
             }
         }
@@ -473,7 +473,7 @@ impl Client {
     /// [`ClientError::Refused`] if the partition does not exist or has no leader before the timeout;
     /// [`ClientError::BrokerUnreachable`] if an unreachable broker remains the leader.
     pub async fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, ClientError> {
-        let mut patience = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         let mut until_replaced = RetryBackoff::new(self.shared.options.request_timeout.min(REPLACED_WITHIN));
         loop {
             let known = self.topic(topic, false).await?;
@@ -492,7 +492,7 @@ impl Client {
                 continue;
             }
             self.forget_topic(topic);
-            if !patience.pause().await {
+            if !backoff.pause().await {
                 ClientError::check(ErrorCode::LeaderNotAvailable.code(), None, what)?;
             }
         }

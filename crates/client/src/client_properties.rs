@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_told_from_what_is_in_their_values() {
+    fn jaas_options_are_not_confused_with_their_values() {
         let options = |config: &str| {
             let options = jaas_options(config);
             (options.get("username").cloned(), options.get("password").cloned())
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_to_set() {
+    fn errors_name_the_property_to_set() {
         let error = |text: &str| SecuritySettings::from_properties(text).unwrap_err().to_string();
         assert!(error("security.protocol=TLS").contains("use PLAINTEXT, SSL"));
         let no_user = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN";

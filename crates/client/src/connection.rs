@@ -21,10 +21,10 @@ use crate::security::Stream;
 use crate::{ClientError, Login, Options};
 
 /// The maximum response size, in bytes.
-const ANSWER_MAX: usize = 512 << 20;
+const RESPONSE_MAX: usize = 512 << 20;
 
 /// The memory limit for one decoded response, in bytes: enough for the metadata of a million partitions.
-const ANSWER_MEMORY_MAX: usize = 1 << 30;
+const RESPONSE_MEMORY_MAX: usize = 1 << 30;
 
 /// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
@@ -125,7 +125,7 @@ impl BrokerConnection {
         let mut connection = Self::new(address.to_owned(), BrokerTransport::Stream(stream), options);
         let served = connection.negotiate().await?;
         if let Some(login) = options.security.login() {
-            connection.sign_in(login).await?;
+            connection.authenticate(login).await?;
         }
         connection.timeout = options.request_timeout;
         Ok((connection, served))
@@ -137,13 +137,13 @@ impl BrokerConnection {
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
-        let answer = self.exchange(FIRST_API_VERSIONS, &request, self.timeout).await?;
+        let reply = self.exchange(FIRST_API_VERSIONS, &request, self.timeout).await?;
         // A broker that does not support the version responds in the version 0 format (KIP-511), which has the same
         // prefix.
         let unknown =
-            answer.get(..2).is_some_and(|code| code == ErrorCode::UnsupportedVersion.code().to_be_bytes());
+            reply.get(..2).is_some_and(|code| code == ErrorCode::UnsupportedVersion.code().to_be_bytes());
         let version = if unknown { 0 } else { FIRST_API_VERSIONS };
-        let response = self.decode::<ApiVersionsResponse>(ApiKey::ApiVersions, version, answer)?;
+        let response = self.decode::<ApiVersionsResponse>(ApiKey::ApiVersions, version, reply)?;
         if !unknown {
             ClientError::check(response.error_code, None, || format!("ApiVersions of {}", self.address))?;
         }
@@ -153,7 +153,7 @@ impl BrokerConnection {
     }
 
     /// Authenticates with SASL.
-    async fn sign_in(&mut self, login: &Login) -> Result<(), OpenError> {
+    async fn authenticate(&mut self, login: &Login) -> Result<(), OpenError> {
         let refused = |problem: &str| OpenError::Rejected(login.failure(problem));
         let request = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };
         let chosen = self.call(1, Duration::ZERO, |_| request).await?;
@@ -167,11 +167,11 @@ impl BrokerConnection {
         let (mut client, mut message) = login.start().map_err(|error| refused(&error.to_string()))?;
         loop {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };
-            let answer = self.call(2, Duration::ZERO, |_| request).await?;
-            if answer.error_code != 0 {
-                return Err(refused(answer.error_message.as_deref().unwrap_or("rejected by the broker")));
+            let reply = self.call(2, Duration::ZERO, |_| request).await?;
+            if reply.error_code != 0 {
+                return Err(refused(reply.error_message.as_deref().unwrap_or("rejected by the broker")));
             }
-            match client.step(&answer.auth_bytes).map_err(|error| refused(&error.to_string()))? {
+            match client.step(&reply.auth_bytes).map_err(|error| refused(&error.to_string()))? {
                 Some(next) => message = next,
                 None => return Ok(()),
             }
@@ -202,12 +202,12 @@ impl BrokerConnection {
     ) -> Result<R::Response, ClientError> {
         let version = self.pick_version::<R>(version_max)?;
         let request = make(version);
-        let answer = self.exchange(version, &request, self.timeout + longer).await?;
-        self.decode(R::KEY, version, answer)
+        let reply = self.exchange(version, &request, self.timeout + longer).await?;
+        self.decode(R::KEY, version, reply)
     }
 
     /// Sends the request that `make` builds for the highest version up to `version_max`, without expecting a response.
-    pub(crate) async fn tell<R: Request>(
+    pub(crate) async fn send_one_way<R: Request>(
         &mut self,
         version_max: i16,
         make: impl FnOnce(i16) -> R,
@@ -245,9 +245,9 @@ impl BrokerConnection {
         &self,
         api: ApiKey,
         version: i16,
-        answer: Bytes,
+        reply: Bytes,
     ) -> Result<T, ClientError> {
-        let mut reader = Reader::with_memory_limit(answer, ANSWER_MEMORY_MAX);
+        let mut reader = Reader::with_memory_limit(reply, RESPONSE_MEMORY_MAX);
         T::decode(&mut reader, version).map_err(|source| self.undecodable(api, source))
     }
 
@@ -279,11 +279,11 @@ impl BrokerConnection {
     ) -> Result<Bytes, ClientError> {
         let frame = self.frame(version, request)?;
         self.in_doubt = true;
-        let answer = match timeout(limit, self.write_and_read(R::KEY, &frame, limit)).await {
-            Ok(answer) => answer?,
+        let reply = match timeout(limit, self.write_and_read(R::KEY, &frame, limit)).await {
+            Ok(reply) => reply?,
             Err(_) => return Err(self.timed_out(R::KEY, limit)),
         };
-        let mut reader = Reader::new(answer);
+        let mut reader = Reader::new(reply);
         let header = ResponseHeader::decode(&mut reader, ResponseHeader::version(R::KEY, version))
             .map_err(|source| self.undecodable(R::KEY, source))?;
         if header.correlation_id != self.correlation_id {
@@ -319,15 +319,15 @@ impl BrokerConnection {
         let stream = match &mut self.way {
             BrokerTransport::Stream(stream) => stream,
             BrokerTransport::Within(way, node) => {
-                let answer = way.ask(*node, without_length(frame), limit).await;
-                return answer.map_err(|problem| io(io::Error::other(problem)));
+                let reply = way.ask(*node, without_length(frame), limit).await;
+                return reply.map_err(|problem| io(io::Error::other(problem)));
             }
         };
         write(stream, frame).await.map_err(io)?;
         let mut prefix = [0; 4];
         stream.read_exact(&mut prefix).await.map_err(closed).map_err(io)?;
         let length = match usize::try_from(i32::from_be_bytes(prefix)) {
-            Ok(length) if length <= ANSWER_MAX => length,
+            Ok(length) if length <= RESPONSE_MAX => length,
             _ => {
                 let seen = match prefix {
                     [b'H', b'T', b'T', b'P'] => "HTTP".to_owned(),
@@ -335,7 +335,7 @@ impl BrokerConnection {
                         "TLS: pass --ca or a client properties file (--command-config)".to_owned()
                     }
                     _ => format!(
-                        "a frame of {} bytes, which exceeds the limit of {ANSWER_MAX}",
+                        "a frame of {} bytes, which exceeds the limit of {RESPONSE_MAX}",
                         u32::from_be_bytes(prefix)
                     ),
                 };
@@ -343,15 +343,15 @@ impl BrokerConnection {
             }
         };
         // Grows with the received bytes, not with the announced length.
-        let mut answer = BytesMut::with_capacity(length.min(64 << 10));
+        let mut reply = BytesMut::with_capacity(length.min(64 << 10));
         let mut rest = stream.take(length as u64);
-        while answer.len() < length {
-            if rest.read_buf(&mut answer).await.map_err(io)? == 0 {
+        while reply.len() < length {
+            if rest.read_buf(&mut reply).await.map_err(io)? == 0 {
                 return Err(io(closed(io::ErrorKind::UnexpectedEof.into())));
             }
         }
-        debug_assert_eq!(answer.remaining(), length);
-        Ok(answer.freeze())
+        debug_assert_eq!(reply.remaining(), length);
+        Ok(reply.freeze())
     }
 }
 
@@ -395,7 +395,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_request_is_sent_whole_where_the_stream_holds_bytes_back() {
+    async fn a_request_is_flushed_on_a_buffering_stream() {
         let (ours, mut theirs) = duplex(64);
         let mut stream: Box<dyn Stream> = Box::new(BufWriter::new(ours));
         write(&mut stream, &[Chunk::Bytes(Bytes::from_static(b"request"))]).await.unwrap();

@@ -8,7 +8,7 @@ use chronik_base::{BadServer, ErrorCode};
 use chronik_protocol::{ApiKey, DecodeError};
 use chronik_records::{BatchScanError, RecordsError};
 
-use crate::client::passes;
+use crate::client::is_retriable;
 
 /// The addresses that were tried, each with its error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,7 +175,7 @@ pub enum ClientError {
 impl ClientError {
     /// Returns whether the broker's error is transient, as during a leader election.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, ClientError::Refused { code, .. } if passes(*code))
+        matches!(self, ClientError::Refused { code, .. } if is_retriable(*code))
     }
 
     /// Turns an error code into a result: `Ok` for 0. `what` describes the subject.

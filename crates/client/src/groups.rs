@@ -203,9 +203,9 @@ impl Client {
                 committed.insert(key, partition.committed_offset);
             }
         }
-        for answered in answer.groups {
-            ClientError::check(answered.error_code, None, what)?;
-            for topic in answered.topics {
+        for entry in answer.groups {
+            ClientError::check(entry.error_code, None, what)?;
+            for topic in entry.topics {
                 for partition in topic.partitions {
                     let key = (topic.name.to_string(), partition.partition_index);
                     committed.insert(key, partition.committed_offset);

@@ -26,7 +26,7 @@ use crate::{Login, ScramParameters, Security};
 const SCRAM_PATH: &str = "/v1/cluster/status";
 
 /// The maximum response size: 256 MiB.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// Why an HTTP request failed.
 #[derive(Debug, thiserror::Error)]
@@ -270,7 +270,7 @@ impl Sender<'_> {
         self.sender.ready().await.map_err(|error| not_http(address, &error))?;
         let response = self.sender.send_request(request).await.map_err(|error| not_http(address, &error))?;
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX)
+        let body = Limited::new(body, RESPONSE_BYTES_MAX)
             .collect()
             .await
             .map_err(|error| unreadable(address, path, error.to_string()))?;

@@ -52,7 +52,7 @@ pub struct Consumer {
     member_id: Str,
     generation: i32,
     /// Dropping this stops the heartbeats.
-    pulse: Option<Arc<HeartbeatState>>,
+    heartbeat_state: Option<Arc<HeartbeatState>>,
     /// The next offset of each assigned partition.
     positions: BTreeMap<TopicPartition, i64>,
     /// Whether partitions are assigned by the group rather than manually.
@@ -76,7 +76,7 @@ impl Consumer {
             topics: Vec::new(),
             member_id: Str::EMPTY,
             generation: -1,
-            pulse: None,
+            heartbeat_state: None,
             positions: BTreeMap::new(),
             is_subscribed: false,
         }
@@ -94,7 +94,7 @@ impl Consumer {
 
     /// Subscribes to these topics, effective from the next [`Consumer::poll`].
     pub fn subscribe(&mut self, topics: Vec<String>) {
-        (self.topics, self.is_subscribed, self.pulse) = (topics, true, None);
+        (self.topics, self.is_subscribed, self.heartbeat_state) = (topics, true, None);
         self.positions.clear();
     }
 
@@ -126,7 +126,10 @@ impl Consumer {
         mut visit: impl FnMut(&str, i32, &Record<'_>) -> bool,
     ) -> Result<usize, ClientError> {
         let deadline = Instant::now() + timeout;
-        let must_join = self.pulse.as_ref().is_none_or(|pulse| pulse.must_join.load(Ordering::Acquire));
+        let must_join = self
+            .heartbeat_state
+            .as_ref()
+            .is_none_or(|heartbeat_state| heartbeat_state.must_join.load(Ordering::Acquire));
         if self.is_subscribed && must_join {
             // A slower join continues in the next poll.
             let joined = tokio::time::timeout_at(deadline.max(Instant::now() + PAUSE), self.join()).await;
@@ -156,7 +159,7 @@ impl Consumer {
                 positions.clone_from(reader.positions());
                 let read = match read {
                     Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                        self.begin_again(topic, positions).await
+                        self.reset_positions(topic, positions).await
                     }
                     read => read.map(|_| ()),
                 };
@@ -180,7 +183,7 @@ impl Consumer {
 
     /// Applies the offset reset policy to partitions whose position is out of range, because of retention or because
     /// the topic was emptied.
-    async fn begin_again(
+    async fn reset_positions(
         &mut self,
         topic: &str,
         positions: &mut BTreeMap<i32, i64>,
@@ -234,7 +237,7 @@ impl Consumer {
 
     /// Leaves the group, so that its partitions are reassigned immediately instead of after the session timeout.
     pub async fn leave(&mut self) {
-        (self.is_subscribed, self.pulse) = (false, None);
+        (self.is_subscribed, self.heartbeat_state) = (false, None);
         self.positions.clear();
         self.topics.clear();
         if self.member_id.is_empty() {
@@ -272,7 +275,8 @@ impl Consumer {
                 ..Default::default()
             };
             let to = To::Group(&self.group);
-            let synced = self.client.send_patiently(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
+            let synced =
+                self.client.send_with_extra_timeout(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
             match ErrorCode::from_code(synced.error_code) {
                 Some(ErrorCode::RebalanceInProgress) => continue,
                 Some(ErrorCode::UnknownMemberId) => {
@@ -284,15 +288,15 @@ impl Consumer {
             self.generation = joined.generation_id;
             let partitions = assigned(&synced.assignment);
             self.positions = self.beginnings(&partitions).await?;
-            let pulse = Arc::new(HeartbeatState::default());
+            let heartbeat_state = Arc::new(HeartbeatState::default());
             let heartbeat = HeartbeatRequest {
                 group_id: Str::from(&self.group),
                 generation_id: self.generation,
                 member_id: self.member_id.clone(),
                 ..Default::default()
             };
-            tokio::spawn(beat(self.client.clone(), heartbeat, Arc::downgrade(&pulse)));
-            self.pulse = Some(pulse);
+            tokio::spawn(beat(self.client.clone(), heartbeat, Arc::downgrade(&heartbeat_state)));
+            self.heartbeat_state = Some(heartbeat_state);
             return Ok(());
         }
     }
@@ -316,7 +320,8 @@ impl Consumer {
                 ..Default::default()
             };
             let to = To::Group(&self.group);
-            let joined = self.client.send_patiently(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
+            let joined =
+                self.client.send_with_extra_timeout(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
             match ErrorCode::from_code(joined.error_code) {
                 // The first response only assigns the member id (KIP-394).
                 Some(ErrorCode::MemberIdRequired) => self.member_id = joined.member_id,
@@ -394,10 +399,10 @@ fn ranges(count: usize, members: usize) -> Vec<Vec<i32>> {
 }
 
 /// Sends heartbeats until the member is dropped or must rejoin.
-async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<HeartbeatState>) {
+async fn beat(client: Client, heartbeat: HeartbeatRequest, heartbeat_state: Weak<HeartbeatState>) {
     loop {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-        if pulse.strong_count() == 0 {
+        if heartbeat_state.strong_count() == 0 {
             return;
         }
         let answer = client.send(To::Group(&heartbeat.group_id), &heartbeat).await;
@@ -412,8 +417,8 @@ async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<Heartbeat
             )
         });
         if is_over {
-            if let Some(pulse) = pulse.upgrade() {
-                pulse.must_join.store(true, Ordering::Release);
+            if let Some(heartbeat_state) = heartbeat_state.upgrade() {
+                heartbeat_state.must_join.store(true, Ordering::Release);
             }
             return;
         }

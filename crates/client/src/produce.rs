@@ -8,7 +8,7 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::client::{RetryBackoff, passes};
+use crate::client::{RetryBackoff, is_retriable};
 use crate::{Client, ClientError, To};
 
 /// The last Produce version that identifies topics by name.
@@ -55,7 +55,7 @@ impl Client {
         acks: i16,
         timeout: Duration,
     ) -> Result<ProduceAck, ClientError> {
-        let mut patience = RetryBackoff::new(timeout);
+        let mut backoff = RetryBackoff::new(timeout);
         loop {
             let leader = self.leader(topic, partition).await?;
             let make = |_| ProduceRequest {
@@ -72,10 +72,10 @@ impl Client {
                 ..Default::default()
             };
             if acks == 0 {
-                self.tell(To::Broker(leader), BY_NAME, make).await?;
+                self.send_one_way(To::Broker(leader), BY_NAME, make).await?;
                 return Ok(ProduceAck { base_offset: None, log_append_time: None });
             }
-            let answer = self.send_patiently(To::Broker(leader), BY_NAME, timeout, make).await?;
+            let answer = self.send_with_extra_timeout(To::Broker(leader), BY_NAME, timeout, make).await?;
             let result = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
             let what = || format!("{topic}-{partition}");
             let Some(result) = result else {
@@ -91,7 +91,7 @@ impl Client {
                 });
             }
             self.forget_topic(topic);
-            if !passes(result.error_code) || !patience.pause().await {
+            if !is_retriable(result.error_code) || !backoff.pause().await {
                 ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
             }
         }

@@ -13,7 +13,7 @@ use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsets
 use chronik_records::{AbortedTransactions, BatchScanError, Batches, DEFAULT_MAX_DECOMPRESSED_BYTES, Record};
 use tokio::task::JoinSet;
 
-use crate::client::{RetryBackoff, passes};
+use crate::client::{RetryBackoff, is_retriable};
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.
@@ -88,7 +88,7 @@ impl Client {
         timestamp: Timestamp,
         read_committed: bool,
     ) -> Result<Option<i64>, ClientError> {
-        let mut patience = RetryBackoff::new(self.options().request_timeout);
+        let mut backoff = RetryBackoff::new(self.options().request_timeout);
         loop {
             let leader = self.leader(topic, partition).await?;
             let request = ListOffsetsRequest {
@@ -115,7 +115,7 @@ impl Client {
                 return Ok((offset >= 0).then_some(offset));
             }
             self.forget_topic(topic);
-            if !passes(code) || !patience.pause().await {
+            if !is_retriable(code) || !backoff.pause().await {
                 ClientError::check(code, None, || format!("{topic}-{partition}"))?;
             }
         }
@@ -253,7 +253,7 @@ impl TopicReader {
         let fetched = self.fetch().await.inspect_err(|_| self.client.forget_topic(&self.topic))?;
         for partition in fetched {
             let index = partition.partition_index;
-            if passes(partition.error_code) {
+            if is_retriable(partition.error_code) {
                 self.client.forget_topic(&self.topic);
                 wait = true;
                 continue;
@@ -309,7 +309,7 @@ impl TopicReader {
             };
             let (client, longer) = (self.client.clone(), self.options.max_wait);
             requests.spawn(async move {
-                client.send_patiently(To::Broker(leader), BY_NAME, longer, |_| request).await
+                client.send_with_extra_timeout(To::Broker(leader), BY_NAME, longer, |_| request).await
             });
         }
         let mut partitions = Vec::new();
@@ -346,11 +346,11 @@ impl TopicReader {
                 }
             };
             let next = batch.header().next_offset();
-            let is_left_out = aborted.leaves_out(&batch);
+            let is_aborted = aborted.leaves_out(&batch);
             if next <= position {
                 continue;
             }
-            if is_left_out {
+            if is_aborted {
                 self.positions.insert(partition, next);
                 continue;
             }

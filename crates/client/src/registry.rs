@@ -122,7 +122,7 @@ impl SchemaRegistry {
     /// Fails if the request fails.
     pub async fn by_id(&self, id: i32, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/schemas/ids/{id}?subject={}", encoded(subject));
-        match known(self.ask(&path, None).await)? {
+        match known(self.send_request(&path, None).await)? {
             Some(found) => self.with_references(id, found).await.map(Some),
             None => Ok(None),
         }
@@ -142,10 +142,12 @@ impl SchemaRegistry {
             SchemaName::Guid(guid) => guid,
         };
         let path = format!("/schemas/guids/{guid}");
-        let Some(found) = known(self.ask::<SchemaResponse>(&path, None).await)? else { return Ok(None) };
+        let Some(found) = known(self.send_request::<SchemaResponse>(&path, None).await)? else {
+            return Ok(None);
+        };
         // The schema has one id per context. The default context comes first.
         let path = format!("{path}/ids");
-        let ids: Vec<GivenId> = self.ask(&path, None).await?;
+        let ids: Vec<GivenId> = self.send_request(&path, None).await?;
         let GivenId { id } = ids.first().ok_or_else(|| self.unreadable(&path, "no id is listed"))?;
         self.with_references(*id, found).await.map(Some)
     }
@@ -156,7 +158,7 @@ impl SchemaRegistry {
     /// Fails if the request fails.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        match known(self.ask::<SchemaResponse>(&path, None).await)? {
+        match known(self.send_request::<SchemaResponse>(&path, None).await)? {
             Some(found) => {
                 let id = found.id.ok_or_else(|| self.unreadable(&path, "the id is missing"))?;
                 self.with_references(id, found).await.map(Some)
@@ -186,7 +188,7 @@ impl SchemaRegistry {
         }
         let path = format!("/subjects/{}/versions", encoded(subject));
         let body = json!({"schemaType": kind, "schema": text, "references": found});
-        let GivenId { id } = self.ask(&path, Some(&body)).await?;
+        let GivenId { id } = self.send_request(&path, Some(&body)).await?;
         let registered = SchemaResponse {
             id: Some(id),
             version: None,
@@ -199,7 +201,7 @@ impl SchemaRegistry {
 
     async fn latest_version(&self, subject: &str) -> Result<i32, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        let found: SchemaResponse = self.ask(&path, None).await?;
+        let found: SchemaResponse = self.send_request(&path, None).await?;
         found.version.ok_or_else(|| self.unreadable(&path, "the version is missing"))
     }
 
@@ -230,7 +232,7 @@ impl SchemaRegistry {
                 let problem = format!("schema {id} references more than {REFERENCES_MAX} schemas");
                 return Err(self.unreadable(&path, &problem));
             }
-            let referred: SchemaResponse = self.ask(&path, None).await?;
+            let referred: SchemaResponse = self.send_request(&path, None).await?;
             steps.push(Step::Add(ReferredSchema { name, text: referred.schema }));
             steps.extend(fetch(referred.references));
         }
@@ -239,7 +241,11 @@ impl SchemaRegistry {
     }
 
     /// Sends a request to the first server that responds.
-    async fn ask<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, HttpError> {
+    async fn send_request<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, HttpError> {
         let mut problem = None;
         for RegistryServer { address, base, security } in &self.places {
             let path = format!("{base}{path}");

@@ -30,15 +30,15 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/access/users/delete", "console_delete_user"), delete_user)
 }
 
-async fn show(asker: Asker) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+async fn show(requester: Asker) -> Result<Page, PageError> {
+    let client = client_of(&requester);
     let users = refused_as_none(client.users().await)?;
     let acls = refused_as_none(client.acls(&[AclFilter::default()]).await)?;
     let quotas = refused_as_none(client.quotas().await)?;
-    let may_alter = may_with_cluster(&asker, Right::Alter);
+    let may_alter = may_with_cluster(&requester, Right::Alter);
     let body = html! {
         h1 { "Access" }
-        @if !asker.may_sign_in {
+        @if !requester.may_sign_in {
             p.hint { "Authentication is disabled on this node, so ACLs are not enforced. See " code { "docs/guides/security.md" } " to secure it." }
         }
         h2 { "Users" }
@@ -48,21 +48,21 @@ async fn show(asker: Asker) -> Result<Page, PageError> {
         }
         h2 { "ACLs" }
         @match &acls {
-            None if !asker.may_sign_in => { p { "There are no ACLs while authentication is disabled." } }
+            None if !requester.may_sign_in => { p { "There are no ACLs while authentication is disabled." } }
             None => { p { "You are not authorized to view ACLs." } }
             Some(acls) => { (rules_of(acls, may_alter)) }
         }
         h2 { "Quotas" }
         @match &quotas {
             None => { p { "You are not authorized to view quotas." } }
-            Some(quotas) => { (crate::quotas::section(quotas, may_with_cluster(&asker, Right::AlterConfigs))) }
+            Some(quotas) => { (crate::quotas::section(quotas, may_with_cluster(&requester, Right::AlterConfigs))) }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Access, "Access", body))
+    Ok(Page::new(&requester, MenuSection::Access, "Access", body))
 }
 
-fn refused_as_none<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match answer {
+fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match response {
         Err(ClientError::Refused { .. }) => Ok(None),
         other => other.map(Some),
     }
@@ -174,7 +174,7 @@ fn right_of(name: &str) -> Result<Right, PageError> {
     Ok(found.ok_or_else(|| bad(format!("unknown operation {name:?}")))?)
 }
 
-async fn create_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
+async fn create_acl(requester: Asker, form: Form) -> Result<Response, PageError> {
     let principal: Principal = form
         .needed("principal")?
         .parse()
@@ -204,10 +204,10 @@ async fn create_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
         pattern,
         host: "*".to_owned(),
     };
-    first(client_of(&asker).create_acls(vec![acl]).await?.refusals)
+    first(client_of(&requester).create_acls(vec![acl]).await?.refusals)
 }
 
-async fn delete_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
+async fn delete_acl(requester: Asker, form: Form) -> Result<Response, PageError> {
     let code = |name: &str| Ok::<i8, PageError>(form.number(name)?.unwrap_or_default());
     let name = form.needed("resource")?.to_owned();
     let is_prefixed = code("pattern")? == Pattern::PREFIXED;
@@ -222,7 +222,7 @@ async fn delete_acl(asker: Asker, form: Form) -> Result<Response, PageError> {
         pattern: if is_prefixed { Pattern::Prefixed(name) } else { Pattern::Literal(name) },
         host: form.needed("host")?.to_owned(),
     };
-    first(client_of(&asker).delete_acls(&[acl.as_filter()]).await?.refusals)
+    first(client_of(&requester).delete_acls(&[acl.as_filter()]).await?.refusals)
 }
 
 /// Redirects back to the page, or returns the first error.
@@ -233,17 +233,17 @@ fn first(refusals: Vec<ClientError>) -> Result<Response, PageError> {
     }
 }
 
-async fn set_password(asker: Asker, form: Form) -> Result<Response, PageError> {
+async fn set_password(requester: Asker, form: Form) -> Result<Response, PageError> {
     let password = Secret::from(form.raw("password").unwrap_or_default());
     if password.expose().is_empty() {
         return Err(bad("password is required".to_owned()).into());
     }
-    client_of(&asker).set_password(form.needed("name")?, &password).await?;
+    client_of(&requester).set_password(form.needed("name")?, &password).await?;
     Ok(go_to(PATH))
 }
 
-async fn delete_user(asker: Asker, form: Form) -> Result<Response, PageError> {
-    let (client, name) = (client_of(&asker), form.needed("name")?);
+async fn delete_user(requester: Asker, form: Form) -> Result<Response, PageError> {
+    let (client, name) = (client_of(&requester), form.needed("name")?);
     let mechanisms = client.users().await?.remove(name).unwrap_or_default();
     client.delete_user(name, mechanisms.into_keys()).await?;
     Ok(go_to(PATH))

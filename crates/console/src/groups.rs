@@ -51,8 +51,8 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/groups/{group}/delete", "console_delete_group"), delete)
 }
 
-async fn list(asker: Asker) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+async fn list(requester: Asker) -> Result<Page, PageError> {
+    let client = client_of(&requester);
     let mut found = client.groups(&[]).await?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
     let mut lags = BTreeMap::new();
@@ -92,20 +92,20 @@ async fn list(asker: Asker) -> Result<Page, PageError> {
             }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Groups, "Consumer groups", body))
+    Ok(Page::new(&requester, MenuSection::Groups, "Consumer groups", body))
 }
 
 async fn show(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Path(group): Path<String>,
     Query(target): Query<ResetTarget>,
 ) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let described = client.describe_group(&group).await?;
     let coordinator = client.coordinator(&group).await?;
     let lags = console.node.group_lags(coordinator, group.clone()).await;
-    let may_reset = may_with_group(&asker, Right::Read, &group);
+    let may_reset = may_with_group(&requester, Right::Read, &group);
     let preview = if target.to.is_empty() { None } else { Some(moves(&client, &group, &target).await) };
     let body = html! {
         h1 { (group) }
@@ -113,7 +113,7 @@ async fn show(
         div #lag data-refresh="30" { (lag_chart(&lags)) }
         div #group data-refresh="5" { (tables(&described)) }
         @if may_reset && !described.offsets.is_empty() { (reset_form(&described, &target, preview)) }
-        @if may_with_group(&asker, Right::Delete, &group) && described.members.is_empty() {
+        @if may_with_group(&requester, Right::Delete, &group) && described.members.is_empty() {
             details {
                 summary { "Delete the group" }
                 form.fields method="post" action={ (PATH) "/" (in_path(&group)) "/delete" }
@@ -125,7 +125,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Groups, group, body))
+    Ok(Page::new(&requester, MenuSection::Groups, group, body))
 }
 
 fn tiles(group: &GroupDescription) -> Markup {
@@ -275,10 +275,10 @@ async fn moves(client: &Client, group: &str, target: &ResetTarget) -> Result<Vec
     Ok(client.plan_moves(&partitions, &committed, to).await?)
 }
 
-async fn reset(asker: Asker, Path(group): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn reset(requester: Asker, Path(group): Path<String>, form: Form) -> Result<Response, PageError> {
     let text = |name| form.text(name).unwrap_or_default().to_owned();
     let target = ResetTarget { to: text("to"), value: text("value"), topic: text("topic") };
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let moves = moves(&client, &group, &target).await?;
     match client.commit_offsets(&group, moves.iter().map(OffsetMove::commit)).await?.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
@@ -286,10 +286,10 @@ async fn reset(asker: Asker, Path(group): Path<String>, form: Form) -> Result<Re
     }
 }
 
-async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Response, PageError> {
+async fn delete(requester: Asker, Path(group): Path<String>) -> Result<Response, PageError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
-    let answer = client_of(&asker).send(To::Group(&group), &request).await?;
-    for result in &answer.results {
+    let response = client_of(&requester).send(To::Group(&group), &request).await?;
+    for result in &response.results {
         ClientError::check(result.error_code, result.error_message.as_deref(), || format!("group {group}"))?;
     }
     Ok(go_to(PATH))

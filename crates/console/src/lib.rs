@@ -42,8 +42,8 @@ pub trait Node: Send + Sync + 'static {
     /// Returns the node's view of the cluster.
     fn status(&self) -> ClusterStatus;
 
-    /// Returns the topics whose names pass `is_wanted`, which also hides those that the caller may not describe.
-    fn topics(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<TopicSummary>;
+    /// Returns the topics whose names pass `is_selected`, which also hides those that the caller may not describe.
+    fn topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Vec<TopicSummary>;
 
     /// Returns a group's lag over the last hour from its coordinator, as (age in seconds, records).
     fn group_lags(&self, coordinator: NodeId, group: String) -> BoxFuture<Vec<(u32, u64)>>;

@@ -25,7 +25,7 @@ const SHOWN_MAX: usize = 100;
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_moves").sees_cluster(), show)
-        .add(page_form(PATH, "console_move"), carry_out)
+        .add(page_form(PATH, "console_move"), execute)
         .add(page_form("/console/moves/stop", "console_stop_moves"), stop)
         .add(page_form("/console/moves/leaders", "console_elect_leaders"), elect)
 }
@@ -123,10 +123,10 @@ impl ReassignmentForm {
     }
 }
 
-async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+async fn show(requester: Asker, RawQuery(query): RawQuery) -> Result<Page, PageError> {
+    let client = client_of(&requester);
     let form = Form::of_query(&query.unwrap_or_default());
-    let may_alter = may_with_cluster(&asker, Right::Alter);
+    let may_alter = may_with_cluster(&requester, Right::Alter);
     let plan = ReassignmentForm::of(&form)?;
     let preview = match &plan {
         Some(plan) => {
@@ -145,7 +145,7 @@ async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, PageError
         @if let Some(preview) = preview { (preview) h2 { "In progress" } }
         div #moving data-refresh="5" { (moving_now(&moving, may_alter)) }
     };
-    Ok(Page::new(&asker, MenuSection::Nodes, title, body))
+    Ok(Page::new(&requester, MenuSection::Nodes, title, body))
 }
 
 fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: Pagination, may_alter: bool) -> Markup {
@@ -204,8 +204,8 @@ fn first(refusals: Vec<chronik_client::ClientError>) -> Result<Response, PageErr
     }
 }
 
-async fn carry_out(asker: Asker, form: Form) -> Result<Response, PageError> {
-    let client = client_of(&asker);
+async fn execute(requester: Asker, form: Form) -> Result<Response, PageError> {
+    let client = client_of(&requester);
     let plan = ReassignmentForm::of(&form)?.ok_or_else(|| bad("plan is missing".to_owned()))?;
     let moves = plan.moves(&client).await?;
     if let ReassignmentForm::Drain(node) = plan {
@@ -215,14 +215,14 @@ async fn carry_out(asker: Asker, form: Form) -> Result<Response, PageError> {
     first(alter(&client, targets).await?)
 }
 
-async fn stop(asker: Asker) -> Result<Response, PageError> {
-    let client = client_of(&asker);
+async fn stop(requester: Asker) -> Result<Response, PageError> {
+    let client = client_of(&requester);
     let moving = ongoing(&client, None).await?;
     first(alter(&client, moving.keys().map(|(topic, partition)| (topic.as_str(), *partition, None))).await?)
 }
 
-async fn elect(asker: Asker) -> Result<Response, PageError> {
-    match elect_preferred(&client_of(&asker)).await?.refusals.into_iter().next() {
+async fn elect(requester: Asker) -> Result<Response, PageError> {
+    match elect_preferred(&client_of(&requester)).await?.refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to("/console/nodes")),
     }

@@ -90,11 +90,11 @@ fn words_of(refusal: &Refusal) -> Vec<String> {
 
 async fn begin(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Query(NewSchemaQuery { subject }): Query<NewSchemaQuery>,
 ) -> Result<Page, PageError> {
     let known = console.registry.subject(&subject).await.map_err(schemas::unavailable)?;
-    let known = known.filter(|subject| schemas::sees(&asker, subject));
+    let known = known.filter(|subject| schemas::sees(&requester, subject));
     let draft = match known.and_then(|mut subject| subject.versions.pop()) {
         None => SchemaDraft { subject, ..SchemaDraft::default() },
         Some(latest) => {
@@ -105,29 +105,29 @@ async fn begin(
         }
     };
     Ok(Page::new(
-        &asker,
+        &requester,
         MenuSection::Schemas,
         "New schema",
         html! { h1 { "New schema" } (form_of(&draft, false)) },
     ))
 }
 
-async fn check(State(console): State<SharedConsole>, asker: Asker, form: Form) -> Page {
+async fn check(State(console): State<SharedConsole>, requester: Asker, form: Form) -> Page {
     let draft = SchemaDraft::of(&form);
     let outcome = match draft.schema() {
         Ok(new) => {
-            let found = console.registry.would_register_for(&asker, &draft.subject, new).await;
+            let found = console.registry.would_register_for(&requester, &draft.subject, new).await;
             found.map_err(|refusal| words_of(&refusal))
         }
         Err(error) => Err(vec![error.body().message.clone()]),
     };
-    told(&console, &asker, &draft, outcome).await
+    render_outcome(&console, &requester, &draft, outcome).await
 }
 
-async fn register(State(console): State<SharedConsole>, asker: Asker, form: Form) -> Response {
+async fn register(State(console): State<SharedConsole>, requester: Asker, form: Form) -> Response {
     let draft = SchemaDraft::of(&form);
     let (status, recorded, words) = match draft.schema() {
-        Ok(new) => match console.registry.register_for(&asker, &draft.subject, new).await {
+        Ok(new) => match console.registry.register_for(&requester, &draft.subject, new).await {
             Ok((found, is_new)) => {
                 let SubjectSchema { subject, version, id, .. } = &found;
                 let mut response = go_to(&format!("{}/{}", schemas::PATH, in_path(subject)));
@@ -141,14 +141,19 @@ async fn register(State(console): State<SharedConsole>, asker: Asker, form: Form
         },
         Err(error) => (error.status().as_u16(), What::Nothing, vec![error.body().message.clone()]),
     };
-    let mut response = told(&console, &asker, &draft, Err(words)).await.into_response();
+    let mut response = render_outcome(&console, &requester, &draft, Err(words)).await.into_response();
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.extensions_mut().insert(recorded);
     response
 }
 
 /// Renders the form with its outcome.
-async fn told(console: &Console, asker: &Asker, draft: &SchemaDraft, outcome: DraftOutcome) -> Page {
+async fn render_outcome(
+    console: &Console,
+    requester: &Asker,
+    draft: &SchemaDraft,
+    outcome: DraftOutcome,
+) -> Page {
     let latest = match &outcome {
         Ok((found, true)) => {
             let known = console.registry.subject(&found.subject).await.ok().flatten();
@@ -168,9 +173,9 @@ async fn told(console: &Console, asker: &Asker, draft: &SchemaDraft, outcome: Dr
             Ok((found, false)) => { p role="status" { "The schema is already registered as version " (found.version) " of " (found.subject) "." } }
             Err(words) => { (refusal(words)) }
         }
-        (form_of(draft, asker.may_write && matches!(outcome, Ok((_, true)))))
+        (form_of(draft, requester.may_write && matches!(outcome, Ok((_, true)))))
     };
-    Page::new(asker, MenuSection::Schemas, "New schema", body)
+    Page::new(requester, MenuSection::Schemas, "New schema", body)
 }
 
 fn refusal(words: &[String]) -> Markup {

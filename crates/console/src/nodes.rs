@@ -11,11 +11,11 @@ use crate::moves;
 use crate::page::{MenuSection, Page, may_with_cluster};
 use crate::values::number;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> Page {
     let status = console.node.status();
     let leader = status.metadata.leader;
     // A single node has nowhere to move replicas to.
-    let may_move = may_with_cluster(&asker, Right::Alter) && status.brokers.len() > 1;
+    let may_move = may_with_cluster(&requester, Right::Alter) && status.brokers.len() > 1;
     let body = html! {
         h1 { "Nodes" }
         div #nodes data-refresh="5" {
@@ -58,7 +58,7 @@ pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> 
             }
         }
     };
-    Page::new(&asker, MenuSection::Nodes, "Nodes", body)
+    Page::new(&requester, MenuSection::Nodes, "Nodes", body)
 }
 
 /// Renders the balancing actions.

@@ -15,7 +15,7 @@ use crate::values::number;
 
 const HOUR_SECONDS: f64 = 3600.0;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> Page {
     let status = console.node.status();
     let body = html! {
         h1 { "Overview" }
@@ -26,7 +26,7 @@ pub(crate) async fn show(State(console): State<SharedConsole>, asker: Asker) -> 
         h2 { "Last hour on node " (status.node_id) }
         div #charts .charts data-refresh="10" { (charts(&console)) }
     };
-    Page::new(&asker, MenuSection::Overview, "Overview", body)
+    Page::new(&requester, MenuSection::Overview, "Overview", body)
 }
 
 /// Renders the problems, worded as in `chronik cluster status`.

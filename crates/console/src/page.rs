@@ -38,17 +38,17 @@ impl MenuSection {
 
 /// Declares a page route.
 pub(crate) fn page(path: &'static str, id: &'static str) -> Operation {
-    Operation::get(path, id, "A page").for_people(refuse)
+    Operation::get(path, id, "A page").as_web_page(refuse)
 }
 
 /// Declares a form route that does not change the cluster.
 pub(crate) fn own_form(path: &'static str, id: &'static str) -> Operation {
-    Operation::post(path, id, "A form").for_people(refuse)
+    Operation::post(path, id, "A form").as_web_page(refuse)
 }
 
 /// Declares a form route that changes the cluster.
 pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
-    own_form(path, id).writes_in_their_name()
+    own_form(path, id).writes_on_behalf()
 }
 
 /// Redirects unauthenticated users to the login page, and renders other errors as a page.
@@ -70,8 +70,8 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn new(asker: &Asker, place: MenuSection, title: impl Into<String>, body: Markup) -> Self {
-        let name = asker.principal.name();
+    pub(crate) fn new(requester: &Asker, place: MenuSection, title: impl Into<String>, body: Markup) -> Self {
+        let name = requester.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
         Self { title: title.into(), place, user, body }
     }
@@ -187,17 +187,17 @@ fn failure(error: &ApiError) -> Response {
     response
 }
 
-/// Returns whether `asker` is authorized for an operation on a topic, so that the page offers it.
-pub(crate) fn may_with_topic(asker: &Asker, right: Right, topic: &str) -> bool {
-    asker.may_write && asker.rights.sees(right, ResourceKind::Topic, topic)
+/// Returns whether `requester` is authorized for an operation on a topic, so that the page offers it.
+pub(crate) fn may_with_topic(requester: &Asker, right: Right, topic: &str) -> bool {
+    requester.may_write && requester.rights.sees(right, ResourceKind::Topic, topic)
 }
 
-/// Returns whether `asker` is authorized for an operation on a group.
-pub(crate) fn may_with_group(asker: &Asker, right: Right, group: &str) -> bool {
-    asker.may_write && asker.rights.sees(right, ResourceKind::Group, group)
+/// Returns whether `requester` is authorized for an operation on a group.
+pub(crate) fn may_with_group(requester: &Asker, right: Right, group: &str) -> bool {
+    requester.may_write && requester.rights.sees(right, ResourceKind::Group, group)
 }
 
-/// Returns whether `asker` is authorized for an operation on the cluster.
-pub(crate) fn may_with_cluster(asker: &Asker, right: Right) -> bool {
-    asker.may_write && asker.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
+/// Returns whether `requester` is authorized for an operation on the cluster.
+pub(crate) fn may_with_cluster(requester: &Asker, right: Right) -> bool {
+    requester.may_write && requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
 }

@@ -125,9 +125,9 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
 }
 
 /// Sets a quota, or removes it if the form has no value.
-async fn set(asker: Asker, form: Form) -> Result<Response, PageError> {
+async fn set(requester: Asker, form: Form) -> Result<Response, PageError> {
     let name = form.needed("limit")?;
     let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
-    client_of(&asker).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;
+    client_of(&requester).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;
     Ok(go_to(PATH))
 }

@@ -48,22 +48,22 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 
 async fn show(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     Query(wanted): Query<RecordQuery>,
 ) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let partitions = client.topic(&topic, false).await?.partitions.len();
     let mut found = find::find(&client, &topic, &wanted).await?;
-    decode(&console, &asker, &topic, &mut found.records, DECODED_BYTES_MAX).await;
-    let may_write = may_with_topic(&asker, Right::Write, &topic);
+    decode(&console, &requester, &topic, &mut found.records, DECODED_BYTES_MAX).await;
+    let may_write = may_with_topic(&requester, Right::Write, &topic);
     let draft = match &wanted.again {
         Some(place) if may_write => Some(write::again(&client, &topic, place).await?),
         _ => None,
     };
     let body = html! {
         (tabs(&topic, "/records"))
-        (question(&topic, &wanted, partitions))
+        (query_form(&topic, &wanted, partitions))
         div.summary {
             p.hint role="status" { (summary(&found)) }
             (files::links(&topic, &found.records))
@@ -71,17 +71,23 @@ async fn show(
         div #records .records { (rows(&topic, &found.records, may_write)) }
         @if may_write { (write::form(&topic, partitions, draft.as_ref())) }
     };
-    Ok(Page::new(&asker, MenuSection::Topics, format!("Records of {topic}"), body))
+    Ok(Page::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body))
 }
 
 /// Decodes keys and values by the schemas that the principal may read, each to at most `bytes_max` in total.
-async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [PageRecord], bytes_max: usize) {
+async fn decode(
+    console: &Console,
+    requester: &Asker,
+    topic: &str,
+    records: &mut [PageRecord],
+    bytes_max: usize,
+) {
     for part in [RecordPart::Key, RecordPart::Value] {
         let bytes = records.iter_mut().map(|record| {
             let content = record.part(part);
             content.map(|content| (content.bytes.clone(), content.schema_header.clone())).unwrap_or_default()
         });
-        let (scope, bytes) = (SchemaScope::Principal(asker.clone()), bytes.collect());
+        let (scope, bytes) = (SchemaScope::Principal(requester.clone()), bytes.collect());
         let decoded = console.registry.decode(scope, topic, part, bytes, bytes_max).await;
         for (record, decoded) in records.iter_mut().zip(decoded) {
             if let Some(content) = record.part(part) {
@@ -91,7 +97,7 @@ async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [Pa
     }
 }
 
-fn question(topic: &str, wanted: &RecordQuery, partitions: usize) -> Markup {
+fn query_form(topic: &str, wanted: &RecordQuery, partitions: usize) -> Markup {
     let choices = [("newest", "newest"), ("oldest", "oldest"), ("offset", "offset"), ("time", "timestamp")];
     let partition = wanted.partition();
     html! {

@@ -29,13 +29,13 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page("/console/schemas/{subject}", "console_schema").for_the_served(), show)
 }
 
-pub(crate) fn sees(asker: &Asker, subject: &Subject) -> bool {
-    asker.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic)
+pub(crate) fn sees(requester: &Asker, subject: &Subject) -> bool {
+    requester.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic)
 }
 
-/// Returns whether `asker` may write to any topic, and so may register schemas for it.
-fn may_register(console: &Console, asker: &Asker) -> bool {
-    let may_write = |topic: &str| may_with_topic(asker, Right::Write, topic);
+/// Returns whether `requester` may write to any topic, and so may register schemas for it.
+fn may_register(console: &Console, requester: &Asker) -> bool {
+    let may_write = |topic: &str| may_with_topic(requester, Right::Write, topic);
     may_write("*") || !console.node.topics(&may_write).is_empty()
 }
 
@@ -43,12 +43,12 @@ pub(crate) fn unavailable(problem: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", problem)
 }
 
-async fn list(State(console): State<SharedConsole>, asker: Asker) -> Result<Page, PageError> {
+async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<Page, PageError> {
     let subjects = console.registry.subjects().await.map_err(unavailable)?;
-    let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&asker, subject)).collect();
+    let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&requester, subject)).collect();
     let body = html! {
         h1 { "Schemas" }
-        @if may_register(&console, &asker) { p { a href=(new_schema::PATH) { "New schema" } } }
+        @if may_register(&console, &requester) { p { a href=(new_schema::PATH) { "New schema" } } }
         @if subjects.is_empty() {
             p { "No schemas are registered yet. Serializers register them when this node is their " code { "schema.registry.url" } "." }
         } @else {
@@ -76,16 +76,16 @@ async fn list(State(console): State<SharedConsole>, asker: Asker) -> Result<Page
             }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Schemas, "Schemas", body))
+    Ok(Page::new(&requester, MenuSection::Schemas, "Schemas", body))
 }
 
 async fn show(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Path(name): Path<String>,
 ) -> Result<Page, PageError> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
-    let subject = subject.filter(|subject| sees(&asker, subject)).ok_or_else(|| {
+    let subject = subject.filter(|subject| sees(&requester, subject)).ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
     })?;
     let deadline = Instant::now() + COMPARING;
@@ -93,7 +93,7 @@ async fn show(
     let newest_first = subject.versions.iter().enumerate().rev().take(shown);
     let body = html! {
         h1 { (subject.name) }
-        @if may_with_topic(&asker, Right::Write, &subject.topic) {
+        @if may_with_topic(&requester, Right::Write, &subject.topic) {
             p { a href={ (new_schema::PATH) "?subject=" (crate::groups::in_path(&subject.name)) } { "New version" } }
         }
         @for (at, version) in newest_first {
@@ -116,7 +116,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Schemas, name, body))
+    Ok(Page::new(&requester, MenuSection::Schemas, name, body))
 }
 
 /// Returns how many of the newest versions a page shows: at least two, if available.

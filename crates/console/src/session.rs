@@ -25,10 +25,10 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 }
 
 async fn show(Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
-    whole("Sign in", &sign_in_form(&next, None))
+    whole("Sign in", &login_form(&next, None))
 }
 
-fn sign_in_form(next: &str, refusal: Option<&ApiError>) -> Markup {
+fn login_form(next: &str, refusal: Option<&ApiError>) -> Markup {
     html! {
         main #main .sign-in {
             h1 { "Chronik" }
@@ -43,22 +43,22 @@ fn sign_in_form(next: &str, refusal: Option<&ApiError>) -> Markup {
     }
 }
 
-async fn sign_in(door: SessionHandle, form: Form) -> Response {
+async fn sign_in(sessions: SessionHandle, form: Form) -> Response {
     let next = form.text("next").unwrap_or_default().to_owned();
     let (user, password) = (form.text("user").unwrap_or_default(), form.raw("password").unwrap_or_default());
-    match door.sign_in(user, password).await {
+    match sessions.sign_in(user, password).await {
         Ok(cookie) => with_cookie(go_to(own_path(&next)), cookie),
         Err(refusal) => {
-            let mut response = whole("Sign in", &sign_in_form(&next, Some(&refusal)));
+            let mut response = whole("Sign in", &login_form(&next, Some(&refusal)));
             *response.status_mut() = refusal.status();
             response
         }
     }
 }
 
-async fn sign_out(door: SessionHandle) -> Response {
+async fn sign_out(sessions: SessionHandle) -> Response {
     let response = go_to("/console/sign-in");
-    match door.sign_out() {
+    match sessions.sign_out() {
         Some(cookie) => with_cookie(response, cookie),
         None => response,
     }
@@ -79,7 +79,7 @@ mod tests {
     use super::own_path;
 
     #[test]
-    fn nobody_is_sent_to_another_site() {
+    fn login_never_redirects_to_another_site() {
         assert_eq!(own_path("/console/topics/a?b=c"), "/console/topics/a?b=c");
         for other in
             ["", "//evil.example", "https://evil.example/console", "/\\evil.example", "/console\r\nx"]

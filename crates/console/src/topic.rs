@@ -42,11 +42,11 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
 }
 
 async fn show(
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     Query(part): Query<Pagination>,
 ) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
     let found = metadata.topics.first().ok_or_else(|| bad(format!("no metadata for topic {topic}")))?;
     ClientError::check(found.error_code, None, || format!("topic {topic}"))?;
@@ -92,11 +92,11 @@ async fn show(
             }
             (part.links("", partitions.len()))
         }
-        (settings(&asker, &topic, &configs))
-        (changes(&asker, &topic, partitions.len(), !found.is_internal && is_deleted_from(&configs)))
-        @if may_with_cluster(&asker, Right::Alter) && metadata.brokers.len() > 1 { (move_form(&topic, &metadata.brokers)) }
+        (settings(&requester, &topic, &configs))
+        (changes(&requester, &topic, partitions.len(), !found.is_internal && is_deleted_from(&configs)))
+        @if may_with_cluster(&requester, Right::Alter) && metadata.brokers.len() > 1 { (move_form(&topic, &metadata.brokers)) }
     };
-    Ok(Page::new(&asker, MenuSection::Topics, topic, body))
+    Ok(Page::new(&requester, MenuSection::Topics, topic, body))
 }
 
 /// Formats the size of the largest replica. All replicas hold the same records.
@@ -126,7 +126,7 @@ fn source(config: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-fn settings(asker: &Asker, topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
+fn settings(requester: &Asker, topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
     let mut own: Vec<_> = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC).collect();
     let mut others: Vec<_> =
         configs.iter().filter(|config| config.config_source != SET_FOR_THE_TOPIC).collect();
@@ -136,7 +136,7 @@ fn settings(asker: &Asker, topic: &str, configs: &[DescribeConfigsResourceResult
         @if !configs.is_empty() {
             h2 { "Configs" }
             @if own.is_empty() { p { "This topic has no config overrides." } } @else { (table_of(&own)) }
-            @if may_with_topic(asker, Right::AlterConfigs, topic) { (change_form(topic, &own, &others)) }
+            @if may_with_topic(requester, Right::AlterConfigs, topic) { (change_form(topic, &own, &others)) }
             details {
                 summary { "Inherited configs" }
                 (table_of(&others))
@@ -188,10 +188,10 @@ fn is_deleted_from(configs: &[DescribeConfigsResourceResult]) -> bool {
     policy.and_then(|policy| policy.value.as_deref()).is_none_or(|policy| policy.contains("delete"))
 }
 
-fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
+fn changes(requester: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
     let base = format!("/console/topics/{topic}");
     html! {
-        @if may_with_topic(asker, Right::Alter, topic) {
+        @if may_with_topic(requester, Right::Alter, topic) {
             details {
                 summary { "Add partitions" }
                 form.fields method="post" action={ (base) "/partitions" }
@@ -203,7 +203,7 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
                 }
             }
         }
-        @if can_be_emptied && may_with_topic(asker, Right::Delete, topic) {
+        @if can_be_emptied && may_with_topic(requester, Right::Delete, topic) {
             details {
                 summary { "Empty the topic" }
                 form.fields method="post" action={ (base) "/empty" } data-command={ "chronik topic empty " (topic) } {
@@ -213,7 +213,7 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
                 }
             }
         }
-        @if may_with_topic(asker, Right::Delete, topic) {
+        @if may_with_topic(requester, Right::Delete, topic) {
             details {
                 summary { "Delete the topic" }
                 form.fields method="post" action={ (base) "/delete" } data-command={ "chronik topic delete " (topic) } {
@@ -251,9 +251,9 @@ fn literal(name: &str) -> String {
     name.replace('.', "\\.")
 }
 
-async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn alter(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     match form.text("value") {
         Some(value) => client.alter_topic(&topic, &[(name, value.to_owned())], &[]).await?,
         None => client.alter_topic(&topic, &[], &[name]).await?,
@@ -261,9 +261,13 @@ async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Re
     Ok(go_to(&format!("/console/topics/{topic}")))
 }
 
-async fn add_partitions(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn add_partitions(
+    requester: Asker,
+    Path(topic): Path<String>,
+    form: Form,
+) -> Result<Response, PageError> {
     let count = form.number("count")?.ok_or_else(|| bad("count is required".to_owned()))?;
-    client_of(&asker).add_partitions(&topic, count).await?;
+    client_of(&requester).add_partitions(&topic, count).await?;
     Ok(go_to(&format!("/console/topics/{topic}")))
 }
 
@@ -275,17 +279,17 @@ fn check_name(form: &Form, topic: &str) -> Result<(), ApiError> {
     Err(bad(format!("the name entered does not match {topic:?}: nothing was deleted")))
 }
 
-async fn empty(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn empty(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
-    match client_of(&asker).empty_topic(&topic).await?.into_iter().next() {
+    match client_of(&requester).empty_topic(&topic).await?.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to(&format!("/console/topics/{topic}"))),
     }
 }
 
-async fn delete(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn delete(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
-    for (_, outcome) in client_of(&asker).delete_topics(&[topic]).await? {
+    for (_, outcome) in client_of(&requester).delete_topics(&[topic]).await? {
         outcome?;
     }
     Ok(go_to("/console/topics"))

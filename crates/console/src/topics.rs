@@ -36,12 +36,12 @@ struct TopicListQuery {
 
 async fn list(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Query(wanted): Query<TopicListQuery>,
 ) -> Page {
     let find = wanted.find.trim().to_lowercase();
     // Use the node's own view: a Metadata request would return every partition of every topic.
-    let sees = |name: &str| asker.rights.sees(Right::Describe, ResourceKind::Topic, name);
+    let sees = |name: &str| requester.rights.sees(Right::Describe, ResourceKind::Topic, name);
     let mut topics = console.node.topics(&sees);
     let (all, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions).sum::<usize>());
     topics.retain(|topic| topic.name.to_lowercase().contains(&find));
@@ -57,14 +57,14 @@ async fn list(
             button { "Show" }
             span.hint { (number(all as u64)) " topics, " (number(partitions as u64)) " partitions" }
         }
-        @if may_with_cluster(&asker, Right::Create) { (new_topic()) }
+        @if may_with_cluster(&requester, Right::Create) { (new_topic()) }
         div #topics data-refresh="10" {
             @if all == 0 { p { "There are no topics yet. Produce to a topic to create it automatically, or run " code { "chronik topic create NAME" } "." } }
             @else if topics.is_empty() { p role="status" { "No topics match " (wanted.find) "." } }
             @else { (table_of(part.of(&topics))) (part.links(&format!("find={query}&"), topics.len())) }
         }
     };
-    Page::new(&asker, MenuSection::Topics, "Topics", body)
+    Page::new(&requester, MenuSection::Topics, "Topics", body)
 }
 
 fn table_of(topics: &[TopicSummary]) -> Markup {
@@ -115,7 +115,7 @@ fn new_topic() -> Markup {
     }
 }
 
-async fn create(asker: Asker, form: Form) -> Result<Response, PageError> {
+async fn create(requester: Asker, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let topic = NewTopic {
         name: name.clone(),
@@ -124,7 +124,7 @@ async fn create(asker: Asker, form: Form) -> Result<Response, PageError> {
         configs: form.settings("configs")?,
         ..NewTopic::default()
     };
-    for (_, outcome) in client_of(&asker).create_topics(&[topic], false).await? {
+    for (_, outcome) in client_of(&requester).create_topics(&[topic], false).await? {
         outcome?;
     }
     Ok(go_to(&format!("{PATH}/{name}")))

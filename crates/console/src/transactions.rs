@@ -23,8 +23,8 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/transactions/abort", "console_abort_transaction"), abort)
 }
 
-async fn list(asker: Asker) -> Result<Page, PageError> {
-    let client = client_of(&asker);
+async fn list(requester: Asker) -> Result<Page, PageError> {
+    let client = client_of(&requester);
     let found = client.transactions(false, None).await?;
     let is_open = |one: &&TransactionSummary| !one.state.starts_with("Complete") && one.state != "Empty";
     let mut open: Vec<TransactionDescription> = Vec::new();
@@ -33,8 +33,9 @@ async fn list(asker: Asker) -> Result<Page, PageError> {
         open.extend(client.describe_transaction(&one.transactional_id).await.ok());
     }
     open.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
-    let may_abort =
-        |id: &str| asker.may_write && asker.rights.sees(Right::Write, ResourceKind::TransactionalId, id);
+    let may_abort = |id: &str| {
+        requester.may_write && requester.rights.sees(Right::Write, ResourceKind::TransactionalId, id)
+    };
     let body = html! {
         h1 { "Transactions" }
         @for refusal in &found.refusals { p.at-risk { (refusal) } }
@@ -91,10 +92,10 @@ async fn list(asker: Asker) -> Result<Page, PageError> {
             }
         }
     };
-    Ok(Page::new(&asker, MenuSection::Transactions, "Transactions", body))
+    Ok(Page::new(&requester, MenuSection::Transactions, "Transactions", body))
 }
 
-async fn abort(asker: Asker, form: Form) -> Result<Response, PageError> {
-    client_of(&asker).abort_transaction(form.needed("id")?).await?;
+async fn abort(requester: Asker, form: Form) -> Result<Response, PageError> {
+    client_of(&requester).abort_transaction(form.needed("id")?).await?;
     Ok(go_to(PATH))
 }

@@ -62,7 +62,8 @@ pub struct Asker {
 
 /// Middleware that adds [`Asker::authentication_info`] to the handler's response.
 pub(crate) async fn add_authentication_info(request: Request, next: Next) -> Response {
-    let info = request.extensions().get::<Asker>().and_then(|asker| asker.authentication_info.clone());
+    let info =
+        request.extensions().get::<Asker>().and_then(|requester| requester.authentication_info.clone());
     let mut response = next.run(request).await;
     if let Some(info) = info {
         response.headers_mut().insert("authentication-info", info);

@@ -40,7 +40,7 @@ pub enum What {
     This(String),
     /// A side effect that occurred regardless of the request's outcome. It is recorded even if the operation is audited
     /// elsewhere.
-    OnTheWay(String),
+    SideEffect(String),
 }
 
 impl OperationPolicy {
@@ -49,14 +49,14 @@ impl OperationPolicy {
         &self,
         caller: Option<Caller>,
         principal: Option<Arc<Principal>>,
-        answer: &Response,
+        response: &Response,
     ) {
         let Some(recorder) = self.options.recorder.as_ref().filter(|_| self.operation.writes) else { return };
-        let (status, what) = match answer.extensions().get() {
+        let (status, what) = match response.extensions().get() {
             Some(What::Nothing) => return,
-            Some(What::This(what)) => (answer.status(), what.clone()),
-            Some(What::OnTheWay(what)) => (StatusCode::OK, what.clone()),
-            None => (answer.status(), String::new()),
+            Some(What::This(what)) => (response.status(), what.clone()),
+            Some(What::SideEffect(what)) => (StatusCode::OK, what.clone()),
+            None => (response.status(), String::new()),
         };
         recorder.record(Changed { caller, principal, path: self.operation.path, status, what });
     }

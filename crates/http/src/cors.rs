@@ -8,7 +8,7 @@ use crate::error::ApiError;
 use crate::hosts::host_of;
 
 /// How long a browser may cache a preflight response, in seconds.
-const REMEMBERED_SECONDS: HeaderValue = HeaderValue::from_static("600");
+const MAX_AGE_SECONDS: HeaderValue = HeaderValue::from_static("600");
 
 /// The origins that may send requests and read the responses.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) enum CorsDecision {
     /// Serve the request. If an origin is given, it may read the response.
     Serve(Option<HeaderValue>),
     /// Send this response without calling the handler.
-    Answer(Response),
+    Respond(Response),
 }
 
 impl Origins {
@@ -38,11 +38,11 @@ impl Origins {
     /// Checks the request's origin, if it has one.
     pub(crate) fn judge(&self, request: &Request) -> CorsDecision {
         let Some(origin) = request.headers().get(header::ORIGIN) else { return CorsDecision::Serve(None) };
-        let asked = request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let is_preflight = request.method() == Method::OPTIONS && asked.is_some();
+        let requested = request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD);
+        let is_preflight = request.method() == Method::OPTIONS && requested.is_some();
         if self.allows(origin) {
             return if is_preflight {
-                CorsDecision::Answer(preflight(origin.clone()))
+                CorsDecision::Respond(preflight(origin.clone()))
             } else {
                 CorsDecision::Serve(Some(origin.clone()))
             };
@@ -59,7 +59,7 @@ impl Origins {
         );
         let refusal = ApiError::new(StatusCode::FORBIDDEN, "origin_refused", message)
             .hint("start the node with that origin in http.cors.origins");
-        CorsDecision::Answer(refusal.into_response())
+        CorsDecision::Respond(refusal.into_response())
     }
 
     fn allows(&self, origin: &HeaderValue) -> bool {
@@ -86,9 +86,10 @@ fn preflight(origin: HeaderValue) -> Response {
     let headers = response.headers_mut();
     let methods = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
-    let asked_with = HeaderValue::from_static("authorization, content-type, idempotency-key, last-event-id");
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, asked_with);
-    headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED_SECONDS);
+    let allowed_headers =
+        HeaderValue::from_static("authorization, content-type, idempotency-key, last-event-id");
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed_headers);
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, MAX_AGE_SECONDS);
     allow(headers, origin);
     response
 }

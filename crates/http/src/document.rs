@@ -16,7 +16,7 @@ pub(crate) struct Tag {
 }
 
 /// The errors that any operation may return.
-const REFUSALS: [(u16, &str); 8] = [
+const COMMON_ERRORS: [(u16, &str); 8] = [
     (400, "Malformed request"),
     (403, "Forbidden"),
     (414, "The URL is too long"),
@@ -28,8 +28,7 @@ const REFUSALS: [(u16, &str); 8] = [
 ];
 
 /// Additional errors for operations with a body.
-const REFUSALS_OF_BODIES: [(u16, &str); 2] =
-    [(413, "The body is too large"), (415, "Unsupported content type")];
+const BODY_ERRORS: [(u16, &str); 2] = [(413, "The body is too large"), (415, "Unsupported content type")];
 
 /// Renders the document for these operations, grouped by tag.
 pub(crate) fn render(tags: &[Tag]) -> Value {
@@ -100,7 +99,7 @@ fn operation(tag: &str, operation: &Operation, generator: &mut SchemaGenerator) 
 }
 
 fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
-    let empty = operation.empty_answers.iter();
+    let empty = operation.empty_responses.iter();
     let mut responses: Map<String, Value> =
         empty.map(|(status, about)| (status.to_string(), json!({ "description": about }))).collect();
     let mut add = |status: u16, about: &str, media_type: &str, schema: Value| {
@@ -127,14 +126,16 @@ fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
         );
     }
     let has_body = !operation.bodies.is_empty() || operation.method != Method::GET;
-    let of_bodies = REFUSALS_OF_BODIES.iter().filter(|_| has_body);
-    let said: Vec<u16> = operation
+    let of_bodies = BODY_ERRORS.iter().filter(|_| has_body);
+    let declared: Vec<u16> = operation
         .answers
         .iter()
         .map(|(status, _)| *status)
         .chain(operation.refusals.iter().map(|r| r.0))
         .collect();
-    for (status, about) in REFUSALS.iter().chain(of_bodies).filter(|(status, _)| !said.contains(status)) {
+    for (status, about) in
+        COMMON_ERRORS.iter().chain(of_bodies).filter(|(status, _)| !declared.contains(status))
+    {
         add(*status, about, JSON, schema(error, generator));
     }
     Value::Object(responses)

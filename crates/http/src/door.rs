@@ -62,8 +62,8 @@ impl Default for Options {
 pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request, next: Next) -> Response {
     let (mut response, origin) = match admit(&options, &request) {
         Err(refusal) => (refusal.into_response(), None),
-        Ok(CorsDecision::Answer(response)) => (response, None),
-        Ok(CorsDecision::Serve(origin)) => (unpanicking(next.run(request)).await, origin),
+        Ok(CorsDecision::Respond(response)) => (response, None),
+        Ok(CorsDecision::Serve(origin)) => (catch_panic(next.run(request)).await, origin),
     };
     let headers = response.headers_mut();
     if let Some(origin) = origin {
@@ -87,7 +87,7 @@ fn admit(options: &Options, request: &Request) -> Result<CorsDecision, ApiError>
 }
 
 /// Turns a handler panic into a 500 response, without affecting other requests.
-async fn unpanicking(work: impl Future<Output = Response>) -> Response {
+async fn catch_panic(work: impl Future<Output = Response>) -> Response {
     let mut work = pin!(work);
     let caught = std::future::poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
         Ok(Poll::Pending) => Poll::Pending,
@@ -122,16 +122,16 @@ pub(crate) async fn serve(
     request: Request,
     next: Next,
 ) -> Response {
-    let Some(refuse) = rule.operation.refuse else { return let_in(rule, request, next).await };
+    let Some(refuse) = rule.operation.refuse else { return authorize(rule, request, next).await };
     let uri = request.uri().clone();
-    let response = let_in(rule, request, next).await;
+    let response = authorize(rule, request, next).await;
     match response.extensions().get::<ApiError>() {
         Some(error) => refuse(error, &uri),
         None => response,
     }
 }
 
-async fn let_in(rule: Arc<OperationPolicy>, mut request: Request, next: Next) -> Response {
+async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let caller = request.extensions().get::<Caller>().cloned();
     if let Some(guard) = &rule.options.guard {
@@ -143,16 +143,16 @@ async fn let_in(rule: Arc<OperationPolicy>, mut request: Request, next: Next) ->
     {
         let credentials = Credentials::of(request.uri(), request.headers());
         match guard.admit(operation.path, caller.clone(), credentials, wanted).await {
-            Ok(mut asker) => {
+            Ok(mut requester) => {
                 if let Some(OnAuthenticated(hook)) = request.extensions().get()
-                    && let Err(refusal) = hook(&asker.principal)
+                    && let Err(refusal) = hook(&requester.principal)
                 {
                     return refusal.into_response();
                 }
-                asker.is_over_tls = caller.as_ref().is_some_and(|caller| caller.is_over_tls);
-                asker.may_write = rule.options.writes.allows(caller.as_ref());
-                principal = Some(asker.principal.clone());
-                request.extensions_mut().insert(asker);
+                requester.is_over_tls = caller.as_ref().is_some_and(|caller| caller.is_over_tls);
+                requester.may_write = rule.options.writes.allows(caller.as_ref());
+                principal = Some(requester.principal.clone());
+                request.extensions_mut().insert(requester);
             }
             Err(refusal) => {
                 let response = refusal.into_response();
@@ -171,12 +171,12 @@ async fn let_in(rule: Arc<OperationPolicy>, mut request: Request, next: Next) ->
         return response;
     }
     if !operation.writes {
-        return answer(&rule, request, next).await;
+        return run_handler(&rule, request, next).await;
     }
     // Run in a separate task, so that the change completes and is audited even if the client disconnects.
     let work = tokio::spawn(async move {
-        let response = answer(&rule, request, next).await;
-        let has_more = matches!(response.extensions().get(), Some(What::OnTheWay(_)));
+        let response = run_handler(&rule, request, next).await;
+        let has_more = matches!(response.extensions().get(), Some(What::SideEffect(_)));
         if has_more || !rule.operation.is_recorded_elsewhere {
             rule.record(caller, principal, &response);
         }
@@ -186,7 +186,7 @@ async fn let_in(rule: Arc<OperationPolicy>, mut request: Request, next: Next) ->
 }
 
 /// Passes an admitted request to its handler, within the operation's limits.
-async fn answer(rule: &OperationPolicy, request: Request, next: Next) -> Response {
+async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let limit = rule.body_bytes_max();
     let length =

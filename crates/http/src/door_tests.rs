@@ -37,11 +37,11 @@ fn routes() -> Routes {
                 .writes_data()
                 .recorded_by_cluster(),
             async |Path(made): Path<u8>| {
-                let mut answer = StatusCode::NOT_FOUND.into_response();
+                let mut response = StatusCode::NOT_FOUND.into_response();
                 if made > 0 {
-                    answer.extensions_mut().insert(What::OnTheWay(made.to_string()));
+                    response.extensions_mut().insert(What::SideEffect(made.to_string()));
                 }
-                answer
+                response
             },
         )
         .add(
@@ -88,7 +88,7 @@ impl Recorder for Memory {
 }
 
 #[tokio::test]
-async fn what_changes_state_is_recorded_served_or_refused() {
+async fn state_changes_are_audited_whether_served_or_rejected() {
     let memory = Arc::new(Memory::default());
     for writes in [Writes::On, Writes::Off] {
         let options = Options { recorder: Some(memory.clone()), writes, ..Options::default() };
@@ -100,7 +100,7 @@ async fn what_changes_state_is_recorded_served_or_refused() {
 }
 
 #[tokio::test]
-async fn what_is_done_on_the_way_is_recorded_even_if_the_rest_fails() {
+async fn side_effects_are_audited_even_if_the_request_fails() {
     let memory = Arc::new(Memory::default());
     let options = Options { recorder: Some(memory.clone()), writes: Writes::On, ..Options::default() };
     for path in ["/data/0", "/data/1"] {
@@ -140,44 +140,44 @@ async fn code(options: Options, request: Request) -> (u16, String) {
 #[tokio::test]
 async fn failures_have_one_shape() {
     let (spaces, long) = (" ".repeat(33), format!("/at/7?{}", "x".repeat(URL_BYTES_MAX)));
-    let ask = async |method, path, headers, body| {
+    let call = async |method, path, headers, body| {
         let (status, code) = code(Options::default(), request(method, path, headers, body)).await;
         (status, code)
     };
     let json: &[(&str, &str)] = &[("content-type", "application/json")];
     let is = |status: u16, code: &str| (status, code.to_owned());
-    assert_eq!(ask("GET", "/panics", &[], "").await, is(500, "failed"));
-    assert_eq!(ask("GET", "/waits", &[], "").await, is(503, "timed_out"));
-    assert_eq!(ask("GET", "/nothing", &[], "").await, is(404, "not_found"));
-    assert_eq!(ask("GET", "/at/7", &[], "").await, is(200, "7"));
-    assert_eq!(ask("GET", "/at/70000", &[], "").await, is(400, "bad_path"));
-    assert_eq!(ask("POST", "/small", json, r#"{"number":1}"#).await, is(200, "taken"));
-    assert_eq!(ask("POST", "/small", json, r#"{"number":-1}"#).await, is(400, "bad_body"));
-    assert_eq!(ask("POST", "/small", json, "{").await, is(400, "bad_body"));
-    assert_eq!(ask("POST", "/small", &[], r#"{"number":1}"#).await, is(415, "not_json"));
-    assert_eq!(ask("POST", "/small", json, &spaces).await, is(413, "body_too_large"));
-    assert_eq!(ask("GET", &long, &[], "").await, is(414, "url_too_long"));
+    assert_eq!(call("GET", "/panics", &[], "").await, is(500, "failed"));
+    assert_eq!(call("GET", "/waits", &[], "").await, is(503, "timed_out"));
+    assert_eq!(call("GET", "/nothing", &[], "").await, is(404, "not_found"));
+    assert_eq!(call("GET", "/at/7", &[], "").await, is(200, "7"));
+    assert_eq!(call("GET", "/at/70000", &[], "").await, is(400, "bad_path"));
+    assert_eq!(call("POST", "/small", json, r#"{"number":1}"#).await, is(200, "taken"));
+    assert_eq!(call("POST", "/small", json, r#"{"number":-1}"#).await, is(400, "bad_body"));
+    assert_eq!(call("POST", "/small", json, "{").await, is(400, "bad_body"));
+    assert_eq!(call("POST", "/small", &[], r#"{"number":1}"#).await, is(415, "not_json"));
+    assert_eq!(call("POST", "/small", json, &spaces).await, is(413, "body_too_large"));
+    assert_eq!(call("GET", &long, &[], "").await, is(414, "url_too_long"));
 }
 
 #[tokio::test]
-async fn strangers_are_refused() {
+async fn unknown_hosts_and_origins_are_rejected() {
     let options = || Options {
         hosts: Hosts::new(["node".to_owned()]),
         origins: Origins::new(["https://friend.example".to_owned()]),
         writes: Writes::On,
         ..Options::default()
     };
-    let ask = async |method, headers: &[(&str, &str)]| {
+    let call = async |method, headers: &[(&str, &str)]| {
         code(options(), request(method, if method == "GET" { "/at/7" } else { "/writes" }, headers, "")).await
     };
-    assert_eq!(ask("GET", &[("host", "node:9092")]).await.0, 200);
-    assert_eq!(ask("GET", &[("host", "evil.example")]).await, (421, "unknown_host".to_owned()));
-    assert_eq!(ask("GET", &[("host", "node"), ("host", "node")]).await, (400, "bad_host".to_owned()));
+    assert_eq!(call("GET", &[("host", "node:9092")]).await.0, 200);
+    assert_eq!(call("GET", &[("host", "evil.example")]).await, (421, "unknown_host".to_owned()));
+    assert_eq!(call("GET", &[("host", "node"), ("host", "node")]).await, (400, "bad_host".to_owned()));
     let evil = ("origin", "https://evil.example");
-    assert_eq!(ask("POST", &[("host", "node"), evil]).await, (403, "origin_refused".to_owned()));
-    assert_eq!(ask("POST", &[("host", "node"), ("origin", "null")]).await.0, 403);
-    assert_eq!(ask("POST", &[("host", "node:1"), ("origin", "http://node:1")]).await.0, 200);
-    assert_eq!(ask("POST", &[("origin", "https://friend.example")]).await.0, 200);
+    assert_eq!(call("POST", &[("host", "node"), evil]).await, (403, "origin_refused".to_owned()));
+    assert_eq!(call("POST", &[("host", "node"), ("origin", "null")]).await.0, 403);
+    assert_eq!(call("POST", &[("host", "node:1"), ("origin", "http://node:1")]).await.0, 200);
+    assert_eq!(call("POST", &[("origin", "https://friend.example")]).await.0, 200);
     let (status, _, headers) = send(options(), request("GET", "/at/7", &[evil], "")).await;
     assert_eq!((status, headers.get("access-control-allow-origin")), (200, None));
     let friend = [("origin", "https://friend.example"), ("access-control-request-method", "POST")];
@@ -192,8 +192,8 @@ async fn strangers_are_refused() {
 }
 
 #[tokio::test]
-async fn who_may_write_is_decided_in_one_place() {
-    let ask = async |writes, is_local: Option<bool>| {
+async fn http_writes_is_enforced_centrally() {
+    let call = async |writes, is_local: Option<bool>| {
         let mut request = request("POST", "/writes", &[], "");
         if let Some(is_local) = is_local {
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
@@ -201,15 +201,15 @@ async fn who_may_write_is_decided_in_one_place() {
         }
         code(Options { writes, ..Options::default() }, request).await.0
     };
-    assert_eq!(ask(Writes::Local, Some(true)).await, 200);
-    assert_eq!(ask(Writes::Local, Some(false)).await, 403);
-    assert_eq!(ask(Writes::Local, None).await, 403);
-    assert_eq!(ask(Writes::Off, Some(true)).await, 403);
-    assert_eq!(ask(Writes::On, Some(false)).await, 200);
+    assert_eq!(call(Writes::Local, Some(true)).await, 200);
+    assert_eq!(call(Writes::Local, Some(false)).await, 403);
+    assert_eq!(call(Writes::Local, None).await, 403);
+    assert_eq!(call(Writes::Off, Some(true)).await, 403);
+    assert_eq!(call(Writes::On, Some(false)).await, 200);
 }
 
 #[test]
-fn the_document_says_what_is_served() {
+fn the_document_describes_all_routes() {
     let routes = routes();
     let document = document::render(&[routes.as_tag()]);
     let small = &document["paths"]["/small"]["post"];

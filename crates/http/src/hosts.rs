@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_known_or_not() {
+    fn host_names_are_validated() {
         let hosts = Hosts::new(["Node-1.Example.com".to_owned()]);
         for known in [
             "127.0.0.1",
@@ -122,18 +122,18 @@ mod tests {
     #[test]
     fn names_of_services_are_served_on_a_network() {
         let peer = ([10, 0, 0, 2], 1).into();
-        let ask = |host: &str, is_local| {
+        let call = |host: &str, is_local| {
             let mut request = Request::new(axum::body::Body::empty());
             request.headers_mut().insert(header::HOST, host.parse().unwrap());
             request.extensions_mut().insert(Caller { peer, is_local, is_over_tls: false, certified: None });
             Hosts::default().check(&request).is_ok()
         };
         for name in ["kafka:9092", "Chronik_1", "chronik.shop.svc:9092", "node-0.shop.svc.cluster.local."] {
-            assert!(ask(name, false), "{name}");
-            assert!(!ask(name, true), "{name}");
+            assert!(call(name, false), "{name}");
+            assert!(!call(name, true), "{name}");
         }
         for name in ["evil.example", "kafka.dev:9092", "svc.example", "local.evil.com", ""] {
-            assert!(!ask(name, false), "{name}");
+            assert!(!call(name, false), "{name}");
         }
     }
 }

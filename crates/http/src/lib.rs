@@ -102,9 +102,9 @@ pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) 
     let own = description_routes();
     let tags = parts.iter().map(Routes::as_tag).chain([own.as_tag()]);
     let tags = tags.filter(|tag| !tag.operations.is_empty()).collect();
-    let mut for_people =
-        parts.iter().flat_map(|part| &part.routes).filter(|route| route.operation.is_for_people);
-    let console = for_people.next().map(|route| route.operation.path);
+    let mut as_web_page =
+        parts.iter().flat_map(|part| &part.routes).filter(|route| route.operation.is_web_page);
+    let console = as_web_page.next().map(|route| route.operation.path);
     let description = Arc::new(Description { tags, document: OnceLock::new(), console });
     parts.push(own.with_state(description));
     let mut router = Router::new();

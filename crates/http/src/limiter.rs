@@ -56,13 +56,13 @@ pub(crate) async fn serve(
         need,
         AccessRequirement::Entry | AccessRequirement::ReadNamed(_) | AccessRequirement::ReadAll
     );
-    let asker = request.extensions().get::<Asker>().filter(|_| is_limited).cloned();
-    let Some(asker) = asker else { return next.run(request).await };
-    let slot = match asker.rights.request_slot() {
+    let requester = request.extensions().get::<Asker>().filter(|_| is_limited).cloned();
+    let Some(requester) = requester else { return next.run(request).await };
+    let slot = match requester.rights.request_slot() {
         Ok(slot) => Arc::new(slot),
         Err(NoSlot::Principal(max) | NoSlot::Total(max)) => {
             let message =
-                format!("{} has reached the limit of {max} concurrent HTTP requests", asker.principal);
+                format!("{} has reached the limit of {max} concurrent HTTP requests", requester.principal);
             return ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", message)
                 .hint("close event streams, send fewer requests at once, or raise http.max.requests.per.principal")
                 .into_response();
@@ -73,20 +73,20 @@ pub(crate) async fn serve(
         return next.run(request).await;
     }
     // Throttling ends well before the time limit, which would discard a response that was already charged.
-    let time_limit = asker.rights.read_time_limit();
+    let time_limit = requester.rights.read_time_limit();
     let respond_by = Instant::now() + time_limit * 2 / 3;
     let _permit = match slot.reads() {
         Some(reads) => reads.acquire_owned().await.ok(),
         None => None,
     };
-    let owed = asker.rights.charge_read(0);
+    let owed = requester.rights.charge_read(0);
     if owed > time_limit / 3 {
-        return quota_exceeded(&asker, owed);
+        return quota_exceeded(&requester, owed);
     }
     throttle(owed).await;
     let response = next.run(request).await;
     if response.status().is_success() {
-        let owed = asker.rights.charge_read(response.body().size_hint().lower());
+        let owed = requester.rights.charge_read(response.body().size_hint().lower());
         throttle(owed.min(respond_by.saturating_duration_since(Instant::now()))).await;
     }
     response
@@ -99,9 +99,9 @@ async fn throttle(time: Duration) {
     }
 }
 
-fn quota_exceeded(asker: &Asker, owed: Duration) -> Response {
+fn quota_exceeded(requester: &Asker, owed: Duration) -> Response {
     let seconds = owed.as_secs().saturating_add(1);
-    let message = format!("{} has exceeded its consumer_byte_rate quota", asker.principal);
+    let message = format!("{} has exceeded its consumer_byte_rate quota", requester.principal);
     let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "quota_exceeded", message)
         .hint(format!("retry in {seconds} s, or raise the quota"));
     ([(header::RETRY_AFTER, seconds.to_string())], error).into_response()

@@ -94,7 +94,7 @@ pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
             Operation::get("/health/ready", "health_ready", "Readiness check")
                 .for_everybody()
                 .answers::<Health>("The node can serve all requests")
-                .answers_with::<Health>(503, JSON, "The node is not ready; the body has the reason"),
+                .responds_with::<Health>(503, JSON, "The node is not ready; the body has the reason"),
             ready,
         )
         .add(
@@ -105,7 +105,7 @@ pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
             )
             .for_everybody()
             .answers::<Health>("The node is ready and in sync")
-            .answers_with::<Health>(
+            .responds_with::<Health>(
                 503,
                 JSON,
                 "The node is not in sync; the body has the reason",
@@ -238,17 +238,17 @@ async fn promote(
     State(node): State<SharedNodeStatus>,
     Json(request): Json<PromoteRequest>,
 ) -> Result<(Extension<What>, Json<PromoteAnswer>), ApiError> {
-    let answer = node.promote(request).await.map_err(|refusal| {
+    let response = node.promote(request).await.map_err(|refusal| {
         ApiError::new(StatusCode::CONFLICT, "not_promoted", refusal.error)
             .hint(format!("see {}", refusal.see))
     })?;
-    let what = if answer.done {
+    let what = if response.done {
         What::This(format!(
             "promoted node {} to the only voter, removing {:?}",
-            answer.node_id, answer.former_voters
+            response.node_id, response.former_voters
         ))
     } else {
         What::Nothing
     };
-    Ok((Extension(what), Json(answer)))
+    Ok((Extension(what), Json(response)))
 }

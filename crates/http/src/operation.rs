@@ -54,11 +54,11 @@ pub struct Operation {
     pub(crate) body_is_optional: bool,
     pub(crate) answers: Vec<(u16, BodySpec)>,
     /// Responses without a body.
-    pub(crate) empty_answers: Vec<(u16, &'static str)>,
+    pub(crate) empty_responses: Vec<(u16, &'static str)>,
     pub(crate) refusals: Vec<(u16, Option<BodySpec>, &'static str)>,
     pub(crate) writes: bool,
     /// Whether the operation is omitted from the API description.
-    pub(crate) is_for_people: bool,
+    pub(crate) is_web_page: bool,
     /// Renders error responses.
     pub(crate) refuse: Option<Refuse>,
     /// The operation's changes are audited elsewhere.
@@ -95,10 +95,10 @@ impl Operation {
             bodies: Vec::new(),
             body_is_optional: false,
             answers: Vec::new(),
-            empty_answers: Vec::new(),
+            empty_responses: Vec::new(),
             refusals: Vec::new(),
             writes: false,
-            is_for_people: false,
+            is_web_page: false,
             refuse: None,
             is_recorded_elsewhere: false,
             is_data: false,
@@ -112,8 +112,8 @@ impl Operation {
     /// Marks the operation as part of a web page: it is omitted from the API description, and `refuse` renders its
     /// errors.
     #[must_use]
-    pub fn for_people(self, refuse: Refuse) -> Self {
-        Self { is_for_people: true, refuse: Some(refuse), ..self }
+    pub fn as_web_page(self, refuse: Refuse) -> Self {
+        Self { is_web_page: true, refuse: Some(refuse), ..self }
     }
 
     /// Adds a path parameter.
@@ -168,18 +168,18 @@ impl Operation {
     /// Declares a 200 response with JSON of this type.
     #[must_use]
     pub fn answers<T: JsonSchema>(self, about: &'static str) -> Self {
-        self.answers_with::<T>(200, JSON, about)
+        self.responds_with::<T>(200, JSON, about)
     }
 
     /// Declares a 200 response of this media type.
     #[must_use]
     pub fn answers_as<T: JsonSchema>(self, media_type: &'static str, about: &'static str) -> Self {
-        self.answers_with::<T>(200, media_type, about)
+        self.responds_with::<T>(200, media_type, about)
     }
 
     /// Declares a response with this status and media type. A status may have several media types.
     #[must_use]
-    pub fn answers_with<T: JsonSchema>(
+    pub fn responds_with<T: JsonSchema>(
         mut self,
         status: u16,
         media_type: &'static str,
@@ -192,7 +192,7 @@ impl Operation {
     /// Declares a response with this status and no body.
     #[must_use]
     pub fn answers_nothing(mut self, status: u16, about: &'static str) -> Self {
-        self.empty_answers.push((status, about));
+        self.empty_responses.push((status, about));
         self
     }
 
@@ -230,7 +230,7 @@ impl Operation {
     /// Marks the operation as changing state only through cluster requests on the principal's behalf. The cluster
     /// authorizes and audits those.
     #[must_use]
-    pub fn writes_in_their_name(self) -> Self {
+    pub fn writes_on_behalf(self) -> Self {
         Self { writes: true, is_recorded_elsewhere: true, need: AccessRequirement::Entry, ..self }
     }
 

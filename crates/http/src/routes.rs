@@ -66,7 +66,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
             .routes
             .iter()
             .map(|route| &route.operation)
-            .filter(|operation| !operation.is_for_people)
+            .filter(|operation| !operation.is_web_page)
             .cloned()
             .collect();
         Tag { name: self.tag, about: self.about, operations }

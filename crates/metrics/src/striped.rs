@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::available_parallelism;
 
 /// The maximum number of stripes per counter.
-const PLACES_MAX: usize = 16;
+const STRIPES_MAX: usize = 16;
 
-/// Returns the number of stripes, a power of two: one per CPU, up to [`PLACES_MAX`].
-fn places() -> usize {
-    static PLACES: OnceLock<usize> = OnceLock::new();
-    *PLACES
-        .get_or_init(|| available_parallelism().map_or(1, NonZero::get).next_power_of_two().min(PLACES_MAX))
+/// Returns the number of stripes, a power of two: one per CPU, up to [`STRIPES_MAX`].
+fn stripe_count() -> usize {
+    static STRIPES: OnceLock<usize> = OnceLock::new();
+    *STRIPES
+        .get_or_init(|| available_parallelism().map_or(1, NonZero::get).next_power_of_two().min(STRIPES_MAX))
 }
 
 thread_local! {
@@ -41,7 +41,7 @@ impl<T> Default for Striped<T> {
 impl<T: Default> Striped<T> {
     /// Returns the current thread's stripe.
     pub(crate) fn own(&self) -> Option<&T> {
-        let all = self.0.get_or_init(|| (0..places()).map(|_| CachePadded::default()).collect());
+        let all = self.0.get_or_init(|| (0..stripe_count()).map(|_| CachePadded::default()).collect());
         all.get(THREAD.with(|thread| thread & (all.len() - 1))).map(|alone| &alone.0)
     }
 }
@@ -84,10 +84,10 @@ mod tests {
     fn what_many_threads_count_is_added_up() {
         let counter = BusyCounter::default();
         std::thread::scope(|scope| {
-            for _ in 0..2 * PLACES_MAX {
+            for _ in 0..2 * STRIPES_MAX {
                 scope.spawn(|| (1..=100).for_each(|count| counter.inc_by(count)));
             }
         });
-        assert_eq!(counter.get(), 2 * PLACES_MAX as u64 * 5_050);
+        assert_eq!(counter.get(), 2 * STRIPES_MAX as u64 * 5_050);
     }
 }

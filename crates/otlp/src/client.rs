@@ -21,7 +21,7 @@ use crate::endpoints::CollectorEndpoint;
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// The maximum size of a collector's response, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// An invalid collector address.
 #[derive(Debug, thiserror::Error)]
@@ -78,16 +78,16 @@ async fn exchange(request: Request<Bytes>) -> Result<Response<Bytes>, HttpError>
     }
     parts.headers.insert(HOST, host);
     let work = async {
-        let answer = sender.send_request(Request::from_parts(parts, Full::new(body))).await?;
-        let (parts, body) = answer.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        let response = sender.send_request(Request::from_parts(parts, Full::new(body))).await?;
+        let (parts, body) = response.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(parts, body))
     };
     // Poll the connection until the response arrives. How it ends afterwards is irrelevant.
     tokio::pin!(work);
     tokio::pin!(connection);
     tokio::select! {
-        answer = &mut work => answer,
+        response = &mut work => response,
         _ = &mut connection => work.await,
     }
 }

@@ -29,13 +29,13 @@ impl Endpoints {
         let variable = |name: &str| {
             variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
         };
-        let says =
+        let is_set_to =
             |name: &str, word: &str| variable(name).is_some_and(|value| value.eq_ignore_ascii_case(word));
-        if says("OTEL_SDK_DISABLED", "true") {
+        if is_set_to("OTEL_SDK_DISABLED", "true") {
             return Self::default();
         }
         let find = |path: &str, exporter: &str, own: &'static str| {
-            if says(exporter, "none") {
+            if is_set_to(exporter, "none") {
                 return None;
             }
             let below = |base: &str, from| CollectorEndpoint {

@@ -62,15 +62,15 @@ pub struct Exporter {
 /// Builds the OpenTelemetry resource. The environment (`OTEL_SERVICE_NAME`, `OTEL_RESOURCE_ATTRIBUTES`) overrides these
 /// values.
 fn resource(node_id: i32, version: &'static str) -> Resource {
-    let said = Resource::builder().build();
+    let provided = Resource::builder().build();
     let own = [
         KeyValue::new("service.name", "chronik"),
         KeyValue::new("service.version", version),
         KeyValue::new("service.instance.id", i64::from(node_id)),
     ];
-    let is_said =
-        |key: &Key| said.get(key).is_some_and(|value| !value.as_str().starts_with("unknown_service"));
-    let missing: Vec<KeyValue> = own.into_iter().filter(|one| !is_said(&one.key)).collect();
+    let is_set =
+        |key: &Key| provided.get(key).is_some_and(|value| !value.as_str().starts_with("unknown_service"));
+    let missing: Vec<KeyValue> = own.into_iter().filter(|one| !is_set(&one.key)).collect();
     Resource::builder().with_attributes(missing).build()
 }
 

@@ -48,9 +48,9 @@ fn take(mut socket: TcpStream, sender: &Sender<(String, Vec<u8>)>) {
     reader.read_exact(&mut body).unwrap();
     // Passed on before the answer: whoever has heard that all is taken finds it here. The receiver may be gone.
     let _ = sender.send((first.split(' ').nth(1).unwrap().to_owned(), body));
-    let answer =
+    let response =
         b"HTTP/1.1 200 OK\r\ncontent-type: application/x-protobuf\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-    socket.write_all(answer).unwrap();
+    socket.write_all(response).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,6 +139,6 @@ fn the_environment_names_the_service() {
         .env("OTEL_SERVICE_NAME", "orders-log")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&again.stdout);
-    assert!(again.status.success() && said.contains("1 passed"), "{said}");
+    let provided = String::from_utf8_lossy(&again.stdout);
+    assert!(again.status.success() && provided.contains("1 passed"), "{provided}");
 }

@@ -41,11 +41,11 @@ impl Cluster {
     pub async fn read(client: &Client, topic: Option<&str>) -> Result<Self, ClientError> {
         let request =
             DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-        let answer = client.send(To::Any, &request).await?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        let response = client.send(To::Any, &request).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot describe the cluster".to_owned()
         })?;
-        let mut nodes: Vec<Node> = answer
+        let mut nodes: Vec<Node> = response
             .brokers
             .iter()
             .map(|broker| Node {
@@ -60,10 +60,10 @@ impl Cluster {
             node.takes_replicas = !is_cordoned(client, node.id).await;
         }
         let wanted: Option<Vec<&str>> = topic.map(|name| vec![name]);
-        let answer = client.metadata(wanted.as_deref(), false).await?;
+        let response = client.metadata(wanted.as_deref(), false).await?;
         let moving = ongoing(client, None).await?;
         let (mut placements, mut offline) = (Vec::new(), BTreeSet::new());
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             ClientError::check(topic.error_code, None, || format!("topic {name}"))?;
             for partition in &topic.partitions {
@@ -176,12 +176,12 @@ pub async fn ongoing(client: &Client, of: Option<&BTreeSet<(String, i32)>>) -> R
         topics
     });
     let request = ListPartitionReassignmentsRequest { timeout_ms: 30_000, topics };
-    let answer = client.send(To::Controller, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+    let response = client.send(To::Controller, &request).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || {
         "cannot list reassignments".to_owned()
     })?;
     let mut ongoing = Ongoing::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for partition in topic.partitions {
             ongoing.insert((topic.name.to_string(), partition.partition_index), partition);
         }
@@ -225,14 +225,14 @@ async fn alter_in_one_request(
         allow_replication_factor_change: true,
         topics,
     };
-    let codes = |answer: &AlterPartitionReassignmentsResponse| {
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let codes = |response: &AlterPartitionReassignmentsResponse| {
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|partition| partition.error_code).collect()
     };
-    let answer = client.send_until_decided(&request, codes).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || "reassignment".to_owned())?;
+    let response = client.send_until_decided(&request, codes).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || "reassignment".to_owned())?;
     let mut refusals = Vec::new();
-    for topic in &answer.responses {
+    for topic in &response.responses {
         for partition in &topic.partitions {
             // A reassignment that has completed in the meantime need not be cancelled.
             if partition.error_code != ErrorCode::NoReassignmentInProgress.code() {

@@ -48,14 +48,14 @@ pub async fn elect(
         topic_partitions: partitions,
         timeout_ms: i32::try_from(client.options().request_timeout.as_millis()).unwrap_or(i32::MAX),
     };
-    let codes = |answer: &ElectLeadersResponse| {
-        let partitions = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+    let codes = |response: &ElectLeadersResponse| {
+        let partitions = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
         partitions.map(|partition| partition.error_code).collect()
     };
-    let answer = client.send_until_decided(&request, codes).await?;
-    ClientError::check(answer.error_code, None, || "election".to_owned())?;
+    let response = client.send_until_decided(&request, codes).await?;
+    ClientError::check(response.error_code, None, || "election".to_owned())?;
     let mut done = Elected::default();
-    for topic in &answer.replica_election_results {
+    for topic in &response.replica_election_results {
         for partition in &topic.partition_result {
             let what = || format!("{}-{}", topic.topic, partition.partition_id);
             if partition.error_code == ErrorCode::ElectionNotNeeded.code() {

@@ -72,7 +72,7 @@ fn replicas_on_another_node_that_is_down_stay() {
 }
 
 #[test]
-fn too_few_nodes_are_an_error_that_says_what_to_do() {
+fn too_few_nodes_is_an_error_with_a_remedy() {
     let error = onto(&[placement(7, &[1, 2, 3])], &[node(2), node(3)], None).unwrap_err().to_string();
     assert_eq!(
         error,
@@ -99,7 +99,7 @@ fn an_empty_node_gets_its_share_and_no_more_moves_than_that() {
 }
 
 #[test]
-fn what_is_even_stays() {
+fn a_balanced_cluster_is_unchanged() {
     let before: Vec<Placement> =
         (0..6).map(|p| placement(p, &[1 + p % 3, 1 + (p + 1) % 3, 1 + (p + 2) % 3])).collect();
     assert_eq!(rebalance(&before, &[node(1), node(2), node(3)]), []);
@@ -234,7 +234,7 @@ proptest! {
     }
 
     #[test]
-    fn any_number_of_replicas_can_be_asked_for((nodes, before) in cluster(), factor in 1..7usize) {
+    fn any_replication_factor_can_be_requested((nodes, before) in cluster(), factor in 1..7usize) {
         let planned = onto(&before, &nodes, Some(factor));
         if factor > nodes.len() {
             prop_assert!(before.is_empty() || planned.is_err());

@@ -14,26 +14,26 @@ use time::format_description::well_known::Rfc3339;
 /// The timeout for cluster requests, shorter than the HTTP request timeout.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Creates a client that acts as the principal of `asker`.
-pub fn client_of(asker: &Asker) -> Client {
+/// Creates a client that acts as the principal of `requester`.
+pub fn client_of(requester: &Asker) -> Client {
     let options = Options {
         client_id: chronik_http::CLIENT_ID.to_owned(),
         connect_timeout: TIMEOUT,
         request_timeout: TIMEOUT,
         ..Options::default()
     };
-    Client::within(Arc::new(asker.clone()), options)
+    Client::within(Arc::new(requester.clone()), options)
 }
 
 /// Authorizes a request before it acquires any shared resource. The broker authorizes again when it is called.
 ///
 /// # Errors
 /// 403 if the principal may not perform `operation` on the topic.
-pub fn authorize_topic(asker: &Asker, operation: Operation, topic: &str) -> Result<(), ApiError> {
-    if asker.rights.may(operation, ResourceKind::Topic, topic) {
+pub fn authorize_topic(requester: &Asker, operation: Operation, topic: &str) -> Result<(), ApiError> {
+    if requester.rights.may(operation, ResourceKind::Topic, topic) {
         return Ok(());
     }
-    let message = format!("{} is not authorized to {operation} the topic {topic:?}", asker.principal);
+    let message = format!("{} is not authorized to {operation} the topic {topic:?}", requester.principal);
     Err(ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", message)
         .hint("an administrator can grant access with `chronik acl allow`"))
 }

@@ -83,7 +83,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
         )
         .add(
             Operation::new(Method::DELETE, path, "delete_group", "Deletes an empty group and its offsets")
-                .writes_in_their_name()
+                .writes_on_behalf()
                 .path::<String>("group", group)
                 .answers::<DeletedGroup>("The group was deleted")
                 .refuses(404, none)
@@ -96,7 +96,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
                 "move_offsets",
                 "Resets the offsets of an empty group",
             )
-            .writes_in_their_name()
+            .writes_on_behalf()
             .path::<String>("group", group)
             .body::<OffsetResetRequest>("The reset target")
             .answers::<OffsetResetResponse>("The offsets before and after")
@@ -106,22 +106,22 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
         )
 }
 
-async fn list(asker: Asker) -> Result<Json<GroupList>, ApiError> {
-    let mut found = client_of(&asker).groups(&[]).await.map_err(refusal)?;
+async fn list(requester: Asker) -> Result<Json<GroupList>, ApiError> {
+    let mut found = client_of(&requester).groups(&[]).await.map_err(refusal)?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
     let problems = found.refusals.iter().map(ToString::to_string).collect();
     Ok(Json(GroupList { groups: found.groups, problems }))
 }
 
-async fn describe(asker: Asker, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
-    let group = client_of(&asker).describe_group(&group).await.map_err(refusal)?;
+async fn describe(requester: Asker, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
+    let group = client_of(&requester).describe_group(&group).await.map_err(refusal)?;
     Ok(Json(GroupDetails { lag: group.lag(), group }))
 }
 
-async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
+async fn delete(requester: Asker, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
-    let answer = client_of(&asker).send(To::Group(&group), &request).await.map_err(refusal)?;
-    for result in &answer.results {
+    let response = client_of(&requester).send(To::Group(&group), &request).await.map_err(refusal)?;
+    for result in &response.results {
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("group {group}")).map_err(refusal)?;
     }
@@ -129,7 +129,7 @@ async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Json<DeletedG
 }
 
 async fn move_offsets(
-    asker: Asker,
+    requester: Asker,
     Path(group): Path<String>,
     Json(moving): Json<OffsetResetRequest>,
 ) -> Result<Json<OffsetResetResponse>, ApiError> {
@@ -144,7 +144,7 @@ async fn move_offsets(
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", message));
         }
     };
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let committed = client.committed_offsets(&group).await.map_err(refusal)?;
     let partitions: Vec<TopicPartition> = match &moving.topic {
         // Offsets may be set for a topic that the group has not consumed yet.

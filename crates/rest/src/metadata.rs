@@ -81,8 +81,8 @@ pub(crate) fn routes() -> Routes {
         .also_below("/registry/contexts/{context}")
 }
 
-async fn cluster_id(asker: Asker) -> Result<Json<ServerId>, ApiError> {
-    let metadata = client_of(&asker).metadata(Some(&[]), false).await;
+async fn cluster_id(requester: Asker) -> Result<Json<ServerId>, ApiError> {
+    let metadata = client_of(&requester).metadata(Some(&[]), false).await;
     let metadata = metadata.map_err(|problem| numbered(500, UNAVAILABLE, problem.to_string()))?;
     let kafka_cluster = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
     let clusters = Clusters { kafka_cluster, schema_registry_cluster: REGISTRY };

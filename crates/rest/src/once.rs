@@ -11,17 +11,17 @@ use tokio::sync::OnceCell;
 use crate::write::IdempotentProducer;
 
 /// The cache capacity, in requests. Beyond it, the principal with the most entries loses its oldest.
-const ANSWERS_MAX: usize = 10_000;
+const ENTRIES_MAX: usize = 10_000;
 
 /// A request counts as one more entry per this many records, because its response lists each record.
-const RECORDS_PER_ANSWER: usize = 250;
+const RECORDS_PER_ENTRY: usize = 250;
 
 /// The maximum key length, in bytes.
 const KEY_BYTES_MAX: usize = 255;
 
 /// This node's cache of responses to requests with an idempotency key.
 pub(crate) struct IdempotencyCache<T> {
-    answers: Mutex<CachedResponses<T>>,
+    cache: Mutex<CachedResponses<T>>,
     /// The producers of completed requests. They are reused, because a partition retains each producer's state for a
     /// day (`producer.id.expiration.ms`).
     idle: Mutex<Vec<IdempotentProducer>>,
@@ -61,34 +61,34 @@ impl<T> CachedResponses<T> {
 /// A request with an idempotency key.
 pub(crate) struct IdempotentRequest<T> {
     /// The cached response. Failures are not cached.
-    pub(crate) answer: OnceCell<T>,
+    pub(crate) response: OnceCell<T>,
     /// The idempotent producer for all attempts of the request, which prevents duplicates.
     pub(crate) producer: OnceCell<IdempotentProducer>,
 }
 
 impl<T> Default for IdempotencyCache<T> {
     fn default() -> Self {
-        let answers =
+        let cache =
             Mutex::new(CachedResponses { by_key: HashMap::new(), by_principal: HashMap::new(), weight: 0 });
-        Self { answers, idle: Mutex::default() }
+        Self { cache, idle: Mutex::default() }
     }
 }
 
 impl<T> IdempotencyCache<T> {
     /// Returns the entry for this key, for a request that writes `records` records.
     pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<IdempotentRequest<T>> {
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(request) = answers.by_key.get(&key) {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(request) = cache.by_key.get(&key) {
             return request.clone();
         }
-        let weight = 1 + records / RECORDS_PER_ANSWER;
-        while answers.weight + weight > ANSWERS_MAX && answers.evict().is_some() {}
-        let request = Arc::new(IdempotentRequest { answer: OnceCell::new(), producer: OnceCell::new() });
-        let keys = answers.by_principal.entry(principal.to_owned()).or_default();
+        let weight = 1 + records / RECORDS_PER_ENTRY;
+        while cache.weight + weight > ENTRIES_MAX && cache.evict().is_some() {}
+        let request = Arc::new(IdempotentRequest { response: OnceCell::new(), producer: OnceCell::new() });
+        let keys = cache.by_principal.entry(principal.to_owned()).or_default();
         keys.queue.push_back((key.clone(), weight));
         keys.weight += weight;
-        answers.weight += weight;
-        answers.by_key.insert(key, request.clone());
+        cache.weight += weight;
+        cache.by_key.insert(key, request.clone());
         request
     }
 
@@ -129,16 +129,16 @@ mod tests {
         let request = |principal, key: &str| once.request(principal, key.to_owned(), 1);
         let (of_bob, first) = (request("bob", "other"), request("alice", "first"));
         assert!(Arc::ptr_eq(&first, &request("alice", "first")));
-        (0..ANSWERS_MAX).for_each(|at| drop(request("alice", &at.to_string())));
+        (0..ENTRIES_MAX).for_each(|at| drop(request("alice", &at.to_string())));
         assert!(!Arc::ptr_eq(&first, &request("alice", "first")));
         assert!(Arc::ptr_eq(&of_bob, &request("bob", "other")));
-        assert_eq!(once.answers.lock().unwrap().by_key.len(), ANSWERS_MAX);
+        assert_eq!(once.cache.lock().unwrap().by_key.len(), ENTRIES_MAX);
     }
 
     #[test]
     fn fewer_large_requests_are_remembered() {
         let once: IdempotencyCache<u32> = IdempotencyCache::default();
-        (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ANSWER)));
-        assert_eq!(once.answers.lock().unwrap().by_key.len(), 100);
+        (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ENTRY)));
+        assert_eq!(once.cache.lock().unwrap().by_key.len(), 100);
     }
 }

@@ -110,22 +110,22 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
 
 async fn write_records(
     State(shared): State<SharedRestState>,
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     headers: HeaderMap,
     Json(body): Json<RecordsToWrite>,
 ) -> Result<Json<RecordsWritten>, ApiError> {
-    authorize_topic(&asker, Right::Write, &topic)?;
-    let principal = asker.principal.to_string();
+    authorize_topic(&requester, Right::Write, &topic)?;
+    let principal = requester.principal.to_string();
     let key = key_of(&headers, &[&principal, &topic])?;
-    let mut schemas = SchemaResolver::new(&shared.registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&shared.registry, &requester, &topic);
     let key_schema = schema_of(&mut schemas, RecordPart::Key, body.key_schema).await?;
     let value_schema = schema_of(&mut schemas, RecordPart::Value, body.value_schema).await?;
     let records = body.records.into_iter().enumerate();
     let records =
         records.map(|(at, record)| record.into_new(at, key_schema.as_deref(), value_schema.as_deref()));
     let records = RequestSize::collect(records)?;
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     if key.is_some() {
         // Only requests for a valid topic are cached.
         client.topic(&topic, true).await.map_err(refusal)?;
@@ -150,7 +150,7 @@ async fn write_records(
         Ok(written)
     };
     match &request {
-        Some(request) => request.answer.get_or_try_init(|| work).await.cloned().map(Json),
+        Some(request) => request.response.get_or_try_init(|| work).await.cloned().map(Json),
         None => work.await.map(Json),
     }
 }

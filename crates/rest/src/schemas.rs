@@ -68,7 +68,7 @@ pub(crate) enum EncodingProblem {
 /// Resolves the schemas of one request, each at most once.
 pub(crate) struct SchemaResolver<'a> {
     registry: &'a Arc<Registry>,
-    asker: &'a Asker,
+    requester: &'a Asker,
     topic: &'a str,
     found: HashMap<RequestedSchema, Result<Arc<SubjectSchema>, EncodingProblem>>,
     /// Short descriptions of the schemas that were registered.
@@ -76,8 +76,8 @@ pub(crate) struct SchemaResolver<'a> {
 }
 
 impl<'a> SchemaResolver<'a> {
-    pub(crate) fn new(registry: &'a Arc<Registry>, asker: &'a Asker, topic: &'a str) -> Self {
-        Self { registry, asker, topic, found: HashMap::new(), registered: Vec::new() }
+    pub(crate) fn new(registry: &'a Arc<Registry>, requester: &'a Asker, topic: &'a str) -> Self {
+        Self { registry, requester, topic, found: HashMap::new(), registered: Vec::new() }
     }
 
     /// Resolves a schema, and registers it if necessary.
@@ -94,13 +94,13 @@ impl<'a> SchemaResolver<'a> {
     }
 
     async fn look(&mut self, wanted: &RequestedSchema) -> Result<SubjectSchema, EncodingProblem> {
-        let (registry, asker) = (self.registry, self.asker);
+        let (registry, requester) = (self.registry, self.requester);
         let subject = self.subject(wanted).await?;
         match &wanted.choice {
-            SchemaChoice::Known(which) => Ok(registry.schema_for(asker, &subject, *which).await?),
+            SchemaChoice::Known(which) => Ok(registry.schema_for(requester, &subject, *which).await?),
             SchemaChoice::Text(kind, text) => {
                 let new = NewSchema { kind: *kind, text: text.clone(), references: Vec::new() };
-                let (found, is_new) = registry.register_for(asker, &subject, new).await?;
+                let (found, is_new) = registry.register_for(requester, &subject, new).await?;
                 if is_new {
                     let SubjectSchema { subject, version, id, .. } = &found;
                     self.registered.push(format!("registered schema {id} as version {version} of {subject}"));
@@ -120,7 +120,7 @@ impl<'a> SchemaResolver<'a> {
         };
         let name = match &wanted.choice {
             SchemaChoice::Known(Which::Id(id)) => {
-                self.registry.schema_of_id_for(self.asker, &of_topic(), *id).await?.name()
+                self.registry.schema_of_id_for(self.requester, &of_topic(), *id).await?.name()
             }
             SchemaChoice::Known(_) => None,
             SchemaChoice::Text(kind, text) => {
@@ -131,12 +131,12 @@ impl<'a> SchemaResolver<'a> {
     }
 
     /// Attaches the registered schemas to the response, so that they are audited even if producing failed.
-    pub(crate) fn answer(self, answer: impl IntoResponse) -> Response {
-        let mut answer = answer.into_response();
+    pub(crate) fn respond(self, respond: impl IntoResponse) -> Response {
+        let mut respond = respond.into_response();
         if !self.registered.is_empty() {
-            answer.extensions_mut().insert(What::OnTheWay(self.registered.join(", ")));
+            respond.extensions_mut().insert(What::SideEffect(self.registered.join(", ")));
         }
-        answer
+        respond
     }
 }
 

@@ -119,14 +119,14 @@ impl Stream for Events {
 }
 
 pub(crate) async fn follow(
-    asker: Asker,
+    requester: Asker,
     request: InProgress,
     Path(topic): Path<String>,
     Query(begin): Query<TailQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<Events>, ApiError> {
-    authorize_topic(&asker, Right::Read, &topic)?;
-    let client = client_of(&asker);
+    authorize_topic(&requester, Right::Read, &topic)?;
+    let client = client_of(&requester);
     let known = client.topic(&topic, false).await.map_err(refusal)?;
     let keys: Vec<TopicPartition> =
         known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect();
@@ -135,7 +135,7 @@ pub(crate) async fn follow(
     let mut positions: BTreeMap<i32, i64> =
         offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).collect();
     if let Some(id) = headers.get("last-event-id") {
-        let places = id.to_str().ok().and_then(places_of);
+        let places = id.to_str().ok().and_then(positions_of);
         positions.extend(places.ok_or_else(|| {
             let message = format!("Last-Event-ID is {id:?}: expected the id of an event of this topic");
             ApiError::new(StatusCode::BAD_REQUEST, "bad_event_id", message)
@@ -152,19 +152,19 @@ pub(crate) async fn follow(
         partition_max_bytes: PARTITION_FETCH_BYTES,
         ..ReadOptions::default()
     };
-    tokio::spawn(send(asker, client.read(&topic, positions, options), sender));
+    tokio::spawn(send(requester, client.read(&topic, positions, options), sender));
     Ok(Sse::new(events))
 }
 
 /// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
-async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
+async fn send(requester: Asker, mut reader: TopicReader, events: Sender<Event>) {
     let mut places = reader.positions().clone();
     loop {
         // Fetch again only once all events are sent, so that large ones don't pile up.
         if events.reserve_many(WAITING_MAX).await.is_err() {
             return;
         }
-        if asker.rights.have_ended() {
+        if requester.rights.have_ended() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }
@@ -184,7 +184,7 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
         }
         let Some(error) = problem else { continue };
         let text = error.to_string().replace(['\r', '\n'], " ");
-        if is_lasting(&error) {
+        if is_permanent(&error) {
             let _ = events.send(Event::default().event("failure").data(text)).await;
             return;
         }
@@ -196,7 +196,7 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
 }
 
 /// Returns whether an error is permanent. Leader elections and brief node outages are transient.
-fn is_lasting(error: &ClientError) -> bool {
+fn is_permanent(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { .. } => !error.is_temporary(),
         ClientError::Batches { .. } | ClientError::Records { .. } => true,
@@ -209,7 +209,7 @@ fn id_of(places: &BTreeMap<i32, i64>) -> String {
     places.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect::<Vec<_>>().join(",")
 }
 
-fn places_of(id: &str) -> Option<BTreeMap<i32, i64>> {
+fn positions_of(id: &str) -> Option<BTreeMap<i32, i64>> {
     let place = |text: &str| {
         let (partition, offset) = text.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
@@ -238,21 +238,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_not_be_read_ends_the_events() {
+    fn a_permanent_error_ends_the_stream() {
         let source = RecordsError::UnknownCompression { base_offset: 3, id: 7 };
         let error = ClientError::Records { topic: "news".to_owned(), partition: 0, offset: 3, source };
-        assert!(is_lasting(&error));
+        assert!(is_permanent(&error));
         let refused = |code: ErrorCode| ClientError::Refused {
             what: "news-0".to_owned(),
             code: code.code(),
             message: None,
         };
-        assert!(is_lasting(&refused(ErrorCode::OffsetOutOfRange)));
-        assert!(!is_lasting(&refused(ErrorCode::NotLeaderOrFollower)));
+        assert!(is_permanent(&refused(ErrorCode::OffsetOutOfRange)));
+        assert!(!is_permanent(&refused(ErrorCode::NotLeaderOrFollower)));
     }
 
     #[test]
-    fn no_more_is_held_than_there_is_room_for() {
+    fn the_tail_buffer_is_bounded() {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.append(0, None, Some(&vec![b' '; HELD_BYTES / 4]), &[]).unwrap();
         let bytes = builder.finish().unwrap();
@@ -264,12 +264,12 @@ mod tests {
     }
 
     #[test]
-    fn an_id_says_where_each_partition_is() {
+    fn an_event_id_encodes_all_positions() {
         let places = BTreeMap::from([(0, 17), (12, 0)]);
         assert_eq!(id_of(&places), "0:17,12:0");
-        assert_eq!(places_of(&id_of(&places)), Some(places));
+        assert_eq!(positions_of(&id_of(&places)), Some(places));
         for other in ["", "1", "a:1", "1:-1", "0:1,"] {
-            assert_eq!(places_of(other), None, "{other}");
+            assert_eq!(positions_of(other), None, "{other}");
         }
     }
 }

@@ -107,7 +107,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
         )
         .add(
             Operation::post("/v1/topics", "create_topic", "Creates a topic")
-                .writes_in_their_name()
+                .writes_on_behalf()
                 .query::<bool>("validate_only", "Only validate the request")
                 .body::<TopicToCreate>("The topic")
                 .answers::<TopicDetails>("The created topic")
@@ -124,7 +124,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
         )
         .add(
             Operation::new(Method::PATCH, path, "alter_topic", "Adds partitions and alters configs")
-                .writes_in_their_name()
+                .writes_on_behalf()
                 .path::<String>("topic", TOPIC)
                 .body::<TopicChanges>("The changes")
                 .answers::<TopicDetails>("The updated topic")
@@ -133,7 +133,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
         )
         .add(
             Operation::new(Method::DELETE, path, "delete_topic", "Deletes a topic and its records")
-                .writes_in_their_name()
+                .writes_on_behalf()
                 .path::<String>("topic", TOPIC)
                 .answers::<DeletedTopic>("The topic was deleted")
                 .refuses(404, "The topic does not exist"),
@@ -141,15 +141,15 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
         )
 }
 
-async fn list(asker: Asker) -> Result<Json<TopicList>, ApiError> {
-    let metadata = client_of(&asker).metadata(None, false).await.map_err(refusal)?;
+async fn list(requester: Asker) -> Result<Json<TopicList>, ApiError> {
+    let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut topics: Vec<TopicListEntry> = metadata.topics.iter().map(TopicListEntry::from).collect();
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(TopicList { topics }))
 }
 
 async fn create(
-    asker: Asker,
+    requester: Asker,
     Query(query): Query<CreateQuery>,
     Json(topic): Json<TopicToCreate>,
 ) -> Result<Json<TopicDetails>, ApiError> {
@@ -162,7 +162,7 @@ async fn create(
         configs: configs.clone(),
         ..NewTopic::default()
     };
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     for (_, outcome) in client.create_topics(&[new], query.validate_only).await.map_err(refusal)? {
         outcome.map_err(refusal)?;
     }
@@ -176,16 +176,16 @@ async fn create(
     details(&client, &name).await.map(Json)
 }
 
-async fn describe(asker: Asker, Path(topic): Path<String>) -> Result<Json<TopicDetails>, ApiError> {
-    details(&client_of(&asker), &topic).await.map(Json)
+async fn describe(requester: Asker, Path(topic): Path<String>) -> Result<Json<TopicDetails>, ApiError> {
+    details(&client_of(&requester), &topic).await.map(Json)
 }
 
 async fn alter(
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     Json(changes): Json<TopicChanges>,
 ) -> Result<Json<TopicDetails>, ApiError> {
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     if changes.partitions.is_none() && changes.settings.is_empty() {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", "the request contains no changes")
             .hint("specify partitions or settings"));
@@ -203,9 +203,9 @@ async fn alter(
     details(&client, &topic).await.map(Json)
 }
 
-async fn delete(asker: Asker, Path(topic): Path<String>) -> Result<Json<DeletedTopic>, ApiError> {
+async fn delete(requester: Asker, Path(topic): Path<String>) -> Result<Json<DeletedTopic>, ApiError> {
     for (_, outcome) in
-        client_of(&asker).delete_topics(std::slice::from_ref(&topic)).await.map_err(refusal)?
+        client_of(&requester).delete_topics(std::slice::from_ref(&topic)).await.map_err(refusal)?
     {
         outcome.map_err(refusal)?;
     }

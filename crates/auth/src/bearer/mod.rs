@@ -89,7 +89,7 @@ struct KeyRefreshState {
     /// When the keys were last fetched.
     fetched_ms: Option<Timestamp>,
     /// When a fetch was last requested.
-    asked_ms: Option<Timestamp>,
+    requested_ms: Option<Timestamp>,
     /// A token was signed with an unknown key, so the provider may have rotated its keys.
     unknown_key: bool,
 }
@@ -103,15 +103,15 @@ impl Bearers {
     /// Returns true when the keys should be fetched and passed to [`Bearers::set_keys`]: they are missing or stale, or
     /// a token used an unknown key. Returns true at most once every ten seconds.
     pub fn keys_due(&self, now_ms: Timestamp) -> bool {
-        const DISTANCE_MS: i64 = 10_000;
+        const MIN_INTERVAL_MS: i64 = 10_000;
         let passed = |since: Option<Timestamp>, ms: i64| {
             since.is_none_or(|since| !(since..since.saturating_add(ms)).contains(&now_ms))
         };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted = state.unknown_key || passed(state.fetched_ms, self.rules.keys_max_age_ms);
-        let due = wanted && passed(state.asked_ms, DISTANCE_MS);
+        let due = wanted && passed(state.requested_ms, MIN_INTERVAL_MS);
         if due {
-            state.asked_ms = Some(now_ms);
+            state.requested_ms = Some(now_ms);
         }
         due
     }
@@ -125,8 +125,12 @@ impl Bearers {
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
         let keys = Arc::new(KeySet::parse(jwks)?);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        *state =
-            KeyRefreshState { keys, fetched_ms: Some(now_ms), asked_ms: Some(now_ms), unknown_key: false };
+        *state = KeyRefreshState {
+            keys,
+            fetched_ms: Some(now_ms),
+            requested_ms: Some(now_ms),
+            unknown_key: false,
+        };
         Ok(())
     }
 

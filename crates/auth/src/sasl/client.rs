@@ -97,11 +97,11 @@ impl SaslClient {
 
     /// Processes the server's response. Returns the next message, or `None` when the exchange is complete. The server
     /// is not authenticated until then.
-    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslClientError> {
-        if answer.len() > MAX_MESSAGE_BYTES {
+    pub fn step(&mut self, response: &[u8]) -> Result<Option<Vec<u8>>, SaslClientError> {
+        if response.len() > MAX_MESSAGE_BYTES {
             return Err(SaslClientError::Malformed("too long"));
         }
-        let text = str::from_utf8(answer).map_err(|_| SaslClientError::Malformed("invalid UTF-8"))?;
+        let text = str::from_utf8(response).map_err(|_| SaslClientError::Malformed("invalid UTF-8"))?;
         match std::mem::replace(&mut self.0, SaslClientState::Over) {
             SaslClientState::Plain | SaslClientState::Bearer if text.is_empty() => Ok(None),
             SaslClientState::Plain => Err(SaslClientError::Malformed("PLAIN expects an empty response")),

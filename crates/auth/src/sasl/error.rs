@@ -26,14 +26,14 @@ impl SaslRejection {
     }
 
     /// The client receives `to_client`.
-    pub(super) fn told(to_client: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub(super) fn with_message(to_client: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { to_client: Some(to_client.into()), reason: reason.into() }
     }
 
     /// The client receives the reason, which must not be sensitive.
     pub(super) fn open(text: impl Into<String>) -> Self {
         let text = text.into();
-        Self::told(text.clone(), text)
+        Self::with_message(text.clone(), text)
     }
 
     pub(super) fn into_error(self, mechanism: Mechanism, again: bool) -> AuthError {

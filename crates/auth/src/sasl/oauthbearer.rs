@@ -64,7 +64,10 @@ pub(super) fn check(
                     "Authentication failed: Client requested an authorization id ({wanted}) that is different from the token's principal name ({name})"
                 )
             };
-            return Err(SaslRejection::told(text(&wanted, name), text(&shown(&wanted), &shown(name))));
+            return Err(SaslRejection::with_message(
+                text(&wanted, name),
+                text(&shown(&wanted), &shown(name)),
+            ));
         }
     } else if !authorization.is_empty() {
         return Err(malformed());

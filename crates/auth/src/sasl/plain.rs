@@ -6,7 +6,7 @@ use super::error::SaslRejection;
 use super::{AuthError, Credentials, Mechanism, scram};
 use crate::Secret;
 use crate::password::is_password_of;
-use crate::proven::PROVEN;
+use crate::proven::CREDENTIAL_CACHE;
 
 /// `[authorization] NUL user NUL password`
 pub(super) fn message(user: &str, password: &Secret) -> Vec<u8> {
@@ -30,7 +30,7 @@ pub(super) fn check(message: &str, credentials: &impl Credentials) -> Result<Pri
     }
     check_user(user, password, credentials)?;
     if !authorization.is_empty() && authorization != user {
-        return Err(scram::for_somebody_else());
+        return Err(scram::authorization_id_mismatch());
     }
     Ok(Principal::user(user))
 }
@@ -49,20 +49,20 @@ pub fn check_password(
 
 fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Result<(), SaslRejection> {
     let found = ScramMechanism::ALL.map(|mechanism| credentials.credential(user, mechanism));
-    if found.iter().flatten().any(|credential| PROVEN.knows(password, credential)) {
+    if found.iter().flatten().any(|credential| CREDENTIAL_CACHE.knows(password, credential)) {
         return Ok(());
     }
     // Every rejection hashes for both mechanisms, so timing reveals neither whether the user exists nor which
     // credentials the user has.
     for (mechanism, found) in ScramMechanism::ALL.into_iter().zip(&found) {
-        let stranger = credentials.strangers().credential(user, mechanism);
-        let fits = is_password_of(password, found.as_ref().unwrap_or(&stranger), mechanism);
+        let mock = credentials.strangers().credential(user, mechanism);
+        let fits = is_password_of(password, found.as_ref().unwrap_or(&mock), mechanism);
         if let Some(credential) = found.as_ref().filter(|_| fits) {
-            PROVEN.remember(password, credential);
+            CREDENTIAL_CACHE.remember(password, credential);
             return Ok(());
         }
     }
     let exists = found.iter().any(Option::is_some);
     let reason = if exists { scram::wrong_password(user) } else { scram::no_such_user(user) };
-    Err(SaslRejection::told("Authentication failed: Invalid username or password", reason))
+    Err(SaslRejection::with_message("Authentication failed: Invalid username or password", reason))
 }

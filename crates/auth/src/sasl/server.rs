@@ -164,7 +164,7 @@ impl SaslServer {
                 }
             }
             (SaslServerState::Refused(refused), _) => {
-                return Err(SaslRejection::told(refused.to_client, refused.reason));
+                return Err(SaslRejection::with_message(refused.to_client, refused.reason));
             }
             (SaslServerState::Over, _) => {
                 return Err(SaslRejection::silent("unexpected SASL message after the exchange completed"));

@@ -67,12 +67,12 @@ pub(super) fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
 }
 
 /// Returns whether the certificate may act as a CA. X.509 v1 cannot express that and is accepted, as in Java.
-pub(super) fn may_vouch(certificate: &CertificateDer<'_>) -> bool {
-    is_first_version(certificate) || parse(certificate).is_ok_and(|parsed| parsed.is_ca())
+pub(super) fn is_ca(certificate: &CertificateDer<'_>) -> bool {
+    is_x509_v1(certificate) || parse(certificate).is_ok_and(|parsed| parsed.is_ca())
 }
 
 /// Returns whether the certificate is X.509 v1, which has no extensions.
-pub(super) fn is_first_version(certificate: &CertificateDer<'_>) -> bool {
+pub(super) fn is_x509_v1(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.version() == X509Version::V1)
 }
 

@@ -19,7 +19,7 @@ impl TlsSettings for ServerTls {
     type Config = ServerConfigs;
 
     fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<ServerConfigs>, TlsError> {
-        let (provider, versions) = spoken(&self.protocols)?;
+        let (provider, versions) = enabled_protocols(&self.protocols)?;
         let mut shown = identity::load(&self.identity, &provider, now_ms)?;
         if shown.is_version_1 {
             shown.warnings.push(format!("{}: {NO_HOST_NAME}", self.identity.certificate));
@@ -31,8 +31,8 @@ impl TlsSettings for ServerTls {
                      store with the trusted CAs";
                 return Err(TlsError::new("ssl.truststore.location", problem));
             }
-            (asked, Some(store)) => {
-                let mandatory = asked == ClientAuth::Required;
+            (client_auth, Some(store)) => {
+                let mandatory = client_auth == ClientAuth::Required;
                 let (trusted, warnings) = trust::load(store, now_ms)?;
                 shown.warnings.extend(warnings);
                 let clients = ClientVerifier::new(trusted, mandatory, &provider);
@@ -66,7 +66,7 @@ impl TlsSettings for ClientTls {
     type Config = ClientConfig;
 
     fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<ClientConfig>, TlsError> {
-        let (provider, versions) = spoken(&self.protocols)?;
+        let (provider, versions) = enabled_protocols(&self.protocols)?;
         let (trusted, mut warnings) = match &self.trust {
             Some(store) => trust::load(store, now_ms)?,
             None => (trust::of_system()?, Vec::new()),
@@ -105,7 +105,7 @@ fn sources<'a>(
 }
 
 /// Selects the configured protocol versions and cipher suites. Only safe ones are supported.
-fn spoken(
+fn enabled_protocols(
     protocols: &Protocols,
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsError> {
     let mut versions = Vec::new();

@@ -6,7 +6,7 @@ use chronik_base::Timestamp;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use super::certificate::{NEW_KEY, is_first_version, is_for, is_self_signed, unsupported_key};
+use super::certificate::{NEW_KEY, is_for, is_self_signed, is_x509_v1, unsupported_key};
 use super::store::{Purpose, open};
 use super::{CertificateDates, Identity, TlsError, algorithms, ec_key};
 
@@ -69,7 +69,7 @@ pub(super) fn load(
              their trust store can connect"
         ));
     }
-    let is_version_1 = is_first_version(leaf);
+    let is_version_1 = is_x509_v1(leaf);
     let key = algorithms::signing_key(ec_key::whole(key, leaf), provider).ok_or_else(|| {
         let problem = match unsupported_key(leaf, MAX_RSA_BITS) {
             Some(kind) => format!("the key type is not supported ({kind}). {NEW_KEY}"),

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused() {
+    fn input_that_kafka_rejects_is_rejected() {
         let bad = [
             "default",
             "DEFAUL",
@@ -291,7 +291,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_rule_and_no_name_is_too_odd(
+        fn arbitrary_rules_and_names_do_not_panic(
             rules in r"((DEFAULT|RULE:[aé.*()\[\]\\|^$?+,]{0,8}/[aé$0-9\\/]{0,5}/[LU]?),? ?){0,3}",
             name in "[aéA, =\\\\]{0,6}",
         ) {

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn der_keys_are_told_apart_from_pkcs12_stores() {
+    fn der_keys_are_distinguished_from_pkcs12_stores() {
         for text in
             [include_str!("../../tests/stores/rsa-pkcs1.key"), include_str!("../../tests/stores/ec-sec1.key")]
         {

@@ -6,7 +6,7 @@ use chronik_base::Timestamp;
 use rustls::pki_types::CertificateDer;
 use rustls::{DistinguishedName, RootCertStore};
 
-use super::certificate::may_vouch;
+use super::certificate::is_ca;
 use super::store::{Purpose, open};
 use super::{CertificateDates, TlsError, TrustStore};
 
@@ -38,7 +38,7 @@ pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Ve
     }
     // rustls does not check whether a root is a CA, so only CA certificates are added as roots.
     let mut authorities = RootCertStore::empty();
-    authorities.add_parsable_certificates(found.iter().filter(|one| may_vouch(one)).cloned());
+    authorities.add_parsable_certificates(found.iter().filter(|one| is_ca(one)).cloned());
     let dates = found.iter().filter_map(|certificate| CertificateDates::read(source, certificate).ok());
     let warnings =
         dates.filter_map(|dates| dates.problem(now_ms)).map(|problem| problem.to_string()).collect();

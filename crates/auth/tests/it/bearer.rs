@@ -84,7 +84,7 @@ fn bearers(provider: &Provider, rules: BearerRules) -> Bearers {
 }
 
 #[test]
-fn a_token_must_say_what_the_rules_want() {
+fn token_claims_must_satisfy_the_rules() {
     let provider = Provider::new();
     let bearers = bearers(&provider, rules());
     for kid in ["r", "e"] {
@@ -184,7 +184,7 @@ impl Credentials for Only {
 }
 
 #[test]
-fn a_client_signs_in_with_its_token() {
+fn a_client_authenticates_with_its_token() {
     let provider = Provider::new();
     let users = Only(bearers(&provider, rules()));
     let token = Secret::from(provider.token("r", &claims()));
@@ -209,10 +209,10 @@ fn a_client_signs_in_with_its_token() {
 }
 
 #[test]
-fn a_refusal_is_told_as_rfc_7628_wants_it() {
+fn a_rejection_follows_rfc_7628() {
     let provider = Provider::new();
     let users = Only(bearers(&provider, rules()));
-    for (claim, told) in [
+    for (claim, expected) in [
         ("exp", r#"{"status":"invalid_token"}"#),
         ("scope", r#"{"status":"insufficient_scope", "scope":"write"}"#),
     ] {
@@ -222,12 +222,12 @@ fn a_refusal_is_told_as_rfc_7628_wants_it() {
         let (mut client, message) = SaslClient::with_bearer_token(&Secret::from(&*token)).unwrap();
         let mut server = SaslServer::new(Mechanism::OauthBearer);
         let Step::Challenge(challenge) = server.step(&message, &users, NOW_MS).unwrap() else { panic!() };
-        assert_eq!(str::from_utf8(&challenge).unwrap(), told);
+        assert_eq!(str::from_utf8(&challenge).unwrap(), expected);
         let end = client.step(&challenge).unwrap().unwrap();
         assert_eq!(end, [1]);
         let error = server.step(&end, &users, NOW_MS).unwrap_err();
-        assert_eq!(error.to_client, told);
-        assert_eq!(client.step(b""), Err(SaslClientError::Refused(told.to_owned())));
+        assert_eq!(error.to_client, expected);
+        assert_eq!(client.step(b""), Err(SaslClientError::Refused(expected.to_owned())));
         assert!(
             !format!("{error:?} {error} {server:?} {client:?} {users:?}", users = users.0).contains(&token)
         );
@@ -236,7 +236,7 @@ fn a_refusal_is_told_as_rfc_7628_wants_it() {
 
 proptest! {
     #[test]
-    fn garbage_is_no_token(token in "([a-zA-Z0-9_-]{0,40}\\.?){0,4}", header in "\\PC{0,40}", claims in "\\PC{0,40}") {
+    fn garbage_is_not_a_token(token in "([a-zA-Z0-9_-]{0,40}\\.?){0,4}", header in "\\PC{0,40}", claims in "\\PC{0,40}") {
         let bearers = bearers(&Provider::new(), rules());
         prop_assert!(bearers.check(&token, NOW_MS).is_err());
         let token = format!("{}.{}.AAAA", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims));

@@ -80,7 +80,7 @@ fn numbers_may_be_encoded_in_other_ways() {
 }
 
 #[test]
-fn optional_members_restrict_a_key_only_where_they_say_so() {
+fn optional_members_restrict_a_key_only_explicitly() {
     let certificate = STANDARD.encode(pem::parse(include_str!("../stores/rsa.pem")).unwrap().contents());
     for members in [
         json!({"n": null, "e": null, "x5c": [certificate]}),

@@ -62,25 +62,32 @@ fn talk(
     }
 }
 
-fn sign_in(mechanism: Mechanism, user: &str, password: &str, users: &Users) -> Result<Done, AuthError> {
+fn authenticate_user(
+    mechanism: Mechanism,
+    user: &str,
+    password: &str,
+    users: &Users,
+) -> Result<Done, AuthError> {
     let client = SaslClient::with_password(mechanism, user, &Secret::from(password)).unwrap();
     talk(SaslServer::new(mechanism), client, users)
 }
 
 #[test]
-fn whoever_knows_the_password_gets_in() {
+fn the_correct_password_authenticates() {
     let users = Users::with(&[("a,b=c", ScramMechanism::Sha256), ("a,b=c", ScramMechanism::Sha512)]);
     for mechanism in WITH_PASSWORD {
-        let done = sign_in(mechanism, "a,b=c", MARK, &users).unwrap();
+        let done = authenticate_user(mechanism, "a,b=c", MARK, &users).unwrap();
         assert_eq!(done.principal, Principal::user("a,b=c"));
         assert_eq!((done.expires_ms, done.lifetime_ms(NOW_MS), done.by_token), (None, 0, false));
     }
 }
 
 #[test]
-fn plain_takes_a_user_of_either_mechanism() {
+fn plain_accepts_a_user_of_either_mechanism() {
     for mechanism in ScramMechanism::ALL {
-        assert!(sign_in(Mechanism::Plain, "alice", MARK, &Users::with(&[("alice", mechanism)])).is_ok());
+        assert!(
+            authenticate_user(Mechanism::Plain, "alice", MARK, &Users::with(&[("alice", mechanism)])).is_ok()
+        );
     }
 }
 
@@ -98,25 +105,25 @@ fn a_password_can_be_checked_without_sasl() {
 }
 
 #[test]
-fn a_new_password_ends_the_old_one() {
+fn a_new_password_invalidates_the_old_one() {
     let mut users = Users::with(&[("alice", ScramMechanism::Sha256)]);
     for _ in 0..2 {
-        assert!(sign_in(Mechanism::Plain, "alice", MARK, &users).is_ok());
+        assert!(authenticate_user(Mechanism::Plain, "alice", MARK, &users).is_ok());
     }
     let new = credential_of("new", ScramMechanism::Sha256, 4096, &random_salt()).unwrap();
     users.credentials.insert(("alice".to_owned(), ScramMechanism::Sha256), new);
-    assert!(sign_in(Mechanism::Plain, "alice", MARK, &users).is_err());
+    assert!(authenticate_user(Mechanism::Plain, "alice", MARK, &users).is_err());
     users.credentials.clear();
-    assert!(sign_in(Mechanism::Plain, "alice", "new", &users).is_err());
+    assert!(authenticate_user(Mechanism::Plain, "alice", "new", &users).is_err());
 }
 
 #[test]
-fn strangers_hear_what_users_with_a_wrong_password_hear() {
+fn unknown_users_get_the_same_error_as_a_wrong_password() {
     let users = Users::with(&[("alice", ScramMechanism::Sha256), ("alice", ScramMechanism::Sha512)]);
     for mechanism in WITH_PASSWORD {
-        let known = sign_in(mechanism, "alice", "wrong", &users).unwrap_err();
-        let stranger = sign_in(mechanism, "bob", "wrong", &users).unwrap_err();
-        assert_eq!(known.to_client, stranger.to_client);
+        let known = authenticate_user(mechanism, "alice", "wrong", &users).unwrap_err();
+        let mock = authenticate_user(mechanism, "bob", "wrong", &users).unwrap_err();
+        assert_eq!(known.to_client, mock.to_client);
         assert_eq!(
             known.to_client,
             match mechanism {
@@ -127,12 +134,12 @@ fn strangers_hear_what_users_with_a_wrong_password_hear() {
             }
         );
         assert_eq!(known.to_string(), "wrong password for \"alice\"");
-        assert_eq!(stranger.to_string(), "there is no user \"bob\" with a password for this mechanism");
+        assert_eq!(mock.to_string(), "there is no user \"bob\" with a password for this mechanism");
     }
 }
 
 #[test]
-fn a_stranger_is_answered_like_a_user_each_time() {
+fn an_unknown_user_gets_a_consistent_mock_challenge() {
     let users = Users::with(&[("alice", ScramMechanism::Sha256)]);
     let salt = |user: &str| {
         let mut server = SaslServer::new(Mechanism::Scram(ScramMechanism::Sha256));
@@ -151,7 +158,7 @@ fn a_stranger_is_answered_like_a_user_each_time() {
 }
 
 #[test]
-fn plain_says_what_is_missing_in_kafkas_words() {
+fn plain_reports_missing_fields_like_kafka() {
     let users = Users::with(&[("alice", ScramMechanism::Sha256)]);
     let refused = |message: String| {
         SaslServer::new(Mechanism::Plain).step(message.as_bytes(), &users, NOW_MS).unwrap_err().to_client
@@ -192,7 +199,7 @@ fn a_session_ends_with_its_limit_or_its_token() {
 }
 
 #[test]
-fn who_signs_in_again_must_be_the_same_in_the_same_way() {
+fn reauthentication_requires_the_same_principal_and_mechanism() {
     let [sha_256, sha_512] = ScramMechanism::ALL.map(Mechanism::Scram);
     let users = Users::with(&[("alice", ScramMechanism::Sha256), ("bob", ScramMechanism::Sha256)]);
     let again = |mechanism, user, password| {
@@ -215,7 +222,7 @@ fn who_signs_in_again_must_be_the_same_in_the_same_way() {
 }
 
 #[test]
-fn a_client_finds_out_a_server_that_does_not_know_the_password() {
+fn a_client_detects_a_server_without_the_credential() {
     let mechanism = ScramMechanism::Sha256;
     let start =
         || SaslClient::with_password(Mechanism::Scram(mechanism), "alice", &Secret::from(MARK)).unwrap();
@@ -249,7 +256,7 @@ fn garbage() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn garbage_is_refused(messages in prop::collection::vec(garbage(), 1..4), which in 0..4_usize) {
+    fn garbage_is_rejected(messages in prop::collection::vec(garbage(), 1..4), which in 0..4_usize) {
         let users = Users::default();
         let mut server = SaslServer::new(Mechanism::ALL[which]);
         let secret = Secret::from(MARK);
@@ -290,10 +297,10 @@ fn session() -> [Binding; 2] {
 }
 
 #[test]
-fn a_conversation_is_tied_to_its_connection() {
+fn channel_binding_ties_an_exchange_to_its_connection() {
     let mechanism = ScramMechanism::Sha512;
     let users = Users::with(&[("alice", mechanism)]);
-    let sign_in = |ours: Binding, theirs: Binding| {
+    let authenticate_user = |ours: Binding, theirs: Binding| {
         let client = SaslClient::with_bound_password(mechanism, "alice", &Secret::from(MARK), ours).unwrap();
         talk(SaslServer::new(Mechanism::Scram(mechanism)).bound(theirs), client, &users).map(drop)
     };
@@ -301,7 +308,7 @@ fn a_conversation_is_tied_to_its_connection() {
     assert!(client == server && other_client == other_server && client != other_server);
     let (no, possible) = (Binding::Unsupported, Binding::Possible);
     for (ours, theirs) in [(client, server), (no, no), (no, possible), (possible, no)] {
-        assert_eq!(sign_in(ours, theirs), Ok(()), "{ours:?} {theirs:?}");
+        assert_eq!(authenticate_user(ours, theirs), Ok(()), "{ours:?} {theirs:?}");
     }
     let refused = [
         (client, other_server, "differ in their channel binding"),
@@ -312,7 +319,7 @@ fn a_conversation_is_tied_to_its_connection() {
         (client, possible, "channel binding is not supported"),
     ];
     for (ours, theirs, problem) in refused {
-        let said = sign_in(ours, theirs).unwrap_err().to_string();
-        assert!(said.contains(problem), "{ours:?} {theirs:?}: {said}");
+        let reported = authenticate_user(ours, theirs).unwrap_err().to_string();
+        assert!(reported.contains(problem), "{ours:?} {theirs:?}: {reported}");
     }
 }

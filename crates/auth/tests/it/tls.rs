@@ -108,7 +108,7 @@ fn every_form_of_certificate_and_key_is_read() {
 }
 
 #[test]
-fn clients_need_not_begin_again_and_those_with_p384_alone_are_served() {
+fn no_hello_retry_is_needed_and_p384_only_clients_work() {
     let server = loaded(&server(identity("ec.pem", Some("ec.key"), "")));
     let agreed = |client: Arc<ClientConfig>| {
         let done = shake_hands(client, server.clone(), "localhost").unwrap();
@@ -129,7 +129,7 @@ fn clients_need_not_begin_again_and_those_with_p384_alone_are_served() {
 
 /// `keytool -genkeypair -keyalg EC` makes such keys.
 #[test]
-fn a_key_may_lack_its_public_half() {
+fn a_private_key_may_omit_its_public_key() {
     let whole = PrivatePkcs8KeyDer::from_pem_file(stored("ec.key")).unwrap();
     let whole = whole.secret_pkcs8_der();
     // The version and the private half, without the point that follows them.
@@ -311,7 +311,7 @@ fn a_server_must_be_trusted_and_have_the_right_name() {
 }
 
 #[test]
-fn a_certificate_that_signed_itself_is_trusted_by_those_who_know_it() {
+fn a_self_signed_certificate_is_trusted_only_via_the_trust_store() {
     let itself = server(identity("itself.pem", Some("itself.key"), ""));
     let warnings = itself.load(now_ms()).unwrap_or_else(|error| panic!("{error}")).warnings;
     assert!(
@@ -335,7 +335,7 @@ fn a_certificate_that_signed_itself_is_trusted_by_those_who_know_it() {
 }
 
 #[test]
-fn clients_are_known_by_their_certificates() {
+fn clients_are_identified_by_their_certificates() {
     let mut server = server(identity("ec.pem", Some("ec.key"), ""));
     server.trust = Some(trust("ca.pem"));
     let nobody = client(trust("ca.pem"));
@@ -410,7 +410,7 @@ fn development_certificates_work_for_a_year() {
 }
 
 #[test]
-fn new_files_are_taken_when_they_are_good() {
+fn changed_files_are_reloaded_if_valid() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let put = |from: &str, to: &str| fs::copy(stored(from), path(to)).unwrap();
@@ -441,7 +441,7 @@ fn new_files_are_taken_when_they_are_good() {
 
 /// Clients that don't look at the node's certificate still come.
 #[test]
-fn who_is_no_longer_trusted_is_refused_also_when_the_node_s_certificate_has_expired() {
+fn the_trust_store_reloads_even_if_the_node_certificate_has_expired() {
     let folder = tempfile::tempdir().unwrap();
     let files = make_dev_certificates(folder.path(), &[], now_ms()).unwrap();
     let store = |path: &Path| TrustStore { source: Source::File(path.to_owned()), password: None };
@@ -496,7 +496,7 @@ fn no_secret_is_shown() {
 }
 
 #[test]
-fn damaged_files_are_refused_or_read_and_nothing_worse() {
+fn corrupt_files_never_cause_a_panic() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("damaged");
     for (name, places) in

@@ -77,8 +77,8 @@ async fn serve(mut stream: TcpStream, state: Shared) {
         stream.read_exact(&mut frame).await.unwrap();
         let is_last =
             state.lock().unwrap().hangs_up && frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
-        let answer = answer(Bytes::from(frame), &mut state.lock().unwrap());
-        for chunk in answer {
+        let reply = reply(Bytes::from(frame), &mut state.lock().unwrap());
+        for chunk in reply {
             let Chunk::Bytes(bytes) = chunk else { unreachable!() };
             stream.write_all(&bytes).await.unwrap();
         }
@@ -88,7 +88,7 @@ async fn serve(mut stream: TcpStream, state: Shared) {
     }
 }
 
-fn answer(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
+fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader).unwrap();
     let key = header.key().unwrap();
@@ -235,7 +235,7 @@ fn batch(values: &[&str]) -> Bytes {
 }
 
 #[tokio::test]
-async fn records_go_and_come_back() {
+async fn records_round_trip() {
     let refusals = vec![ErrorCode::NotLeaderOrFollower];
     let (_, options) = start(FakeBroker { refusals, ..FakeBroker::default() }).await;
     let client = Client::connect(options).await.unwrap();
@@ -269,7 +269,7 @@ async fn records_go_and_come_back() {
 }
 
 #[tokio::test]
-async fn a_connection_that_the_broker_has_ended_takes_no_request() {
+async fn a_connection_closed_by_the_broker_is_not_reused() {
     let (state, options) = start(FakeBroker { hangs_up: true, ..FakeBroker::default() }).await;
     let client = Client::connect(options).await.unwrap();
     for offset in 0..3 {
@@ -310,7 +310,7 @@ async fn the_coordinator_is_waited_for() {
 }
 
 #[tokio::test]
-async fn refusals_say_what_was_asked_and_why() {
+async fn errors_name_the_subject_and_the_cause() {
     let refusals = vec![ErrorCode::MessageTooLarge];
     let (_, options) = start(FakeBroker { refusals, ..FakeBroker::default() }).await;
     let client = Client::connect(options.clone()).await.unwrap();
@@ -327,7 +327,7 @@ async fn refusals_say_what_was_asked_and_why() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_reached_is_named() {
+async fn unreachable_addresses_are_named() {
     // Ports that were free a moment ago: connections to them are refused.
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let other = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
@@ -351,7 +351,7 @@ async fn a_web_server_is_recognized() {
 }
 
 #[tokio::test]
-async fn a_broker_that_says_nothing_is_given_up() {
+async fn a_silent_broker_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let options = Options { connect_timeout: Duration::from_millis(50), ..options(&address.to_string()) };

@@ -10,20 +10,20 @@ use tokio::net::TcpListener;
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Answers one connection with these bytes. Returns the address, and the request.
-async fn server(answer: &'static str) -> (String, tokio::task::JoinHandle<String>) {
+async fn server(reply: &'static str) -> (String, tokio::task::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let asked = tokio::spawn(async move {
+    let received = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();
         // Until the head is there, and the body that it announces.
         while !is_whole(&request) {
             assert!(stream.read_buf(&mut request).await.unwrap() > 0);
         }
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        stream.write_all(reply.as_bytes()).await.unwrap();
         String::from_utf8(request).unwrap()
     });
-    (address, asked)
+    (address, received)
 }
 
 fn is_whole(request: &[u8]) -> bool {
@@ -35,23 +35,23 @@ fn is_whole(request: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn asks_and_reads() {
-    let (address, asked) = server("HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{\"a\":1}").await;
-    let answer: Value =
+async fn get_returns_the_json_response() {
+    let (address, received) = server("HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{\"a\":1}").await;
+    let reply: Value =
         get_json(&Security::default(), &address, "/v1/cluster/lag?topic=t", LIMIT).await.unwrap();
-    assert_eq!(answer, json!({"a": 1}));
-    let asked = asked.await.unwrap();
-    assert!(asked.starts_with("GET /v1/cluster/lag?topic=t HTTP/1.1\r\n"), "{asked}");
-    assert!(asked.contains(&format!("host: {address}\r\n")), "{asked}");
+    assert_eq!(reply, json!({"a": 1}));
+    let received = received.await.unwrap();
+    assert!(received.starts_with("GET /v1/cluster/lag?topic=t HTTP/1.1\r\n"), "{received}");
+    assert!(received.contains(&format!("host: {address}\r\n")), "{received}");
 }
 
 #[tokio::test]
-async fn posts_and_reads_an_answer_that_ends_with_the_connection() {
-    let (address, asked) = server("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n[true]").await;
-    let answer: Value =
+async fn post_reads_a_response_delimited_by_connection_close() {
+    let (address, received) = server("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n[true]").await;
+    let reply: Value =
         post_json(&Security::default(), &address, "/do", &json!({"x": "y"}), LIMIT).await.unwrap();
-    assert_eq!(answer, json!([true]));
-    assert!(asked.await.unwrap().ends_with("\r\n\r\n{\"x\":\"y\"}"));
+    assert_eq!(reply, json!([true]));
+    assert!(received.await.unwrap().ends_with("\r\n\r\n{\"x\":\"y\"}"));
 }
 
 fn alice(mechanism: &str) -> Security {
@@ -61,13 +61,13 @@ fn alice(mechanism: &str) -> Security {
 #[tokio::test]
 async fn only_plain_sends_the_password() {
     let basic_only = "HTTP/1.1 401 Unauthorized\r\nwww-authenticate: Basic\r\ncontent-length: 0\r\n\r\n";
-    let (address, asked) = server(basic_only).await;
+    let (address, received) = server(basic_only).await;
     let error = get_json::<Value>(&alice("SCRAM-SHA-512"), &address, "/x", LIMIT).await.unwrap_err();
     assert!(error.to_string().contains("does not support SCRAM over HTTP"), "{error}");
-    assert!(asked.await.unwrap().contains("authorization: SCRAM-SHA-512 data="));
-    let (address, asked) = server(basic_only).await;
+    assert!(received.await.unwrap().contains("authorization: SCRAM-SHA-512 data="));
+    let (address, received) = server(basic_only).await;
     get_json::<Value>(&alice("PLAIN"), &address, "/x", LIMIT).await.unwrap_err();
-    assert!(asked.await.unwrap().contains("authorization: Basic YWxpY2U6c2VjcmV0\r\n"));
+    assert!(received.await.unwrap().contains("authorization: Basic YWxpY2U6c2VjcmV0\r\n"));
 }
 
 #[tokio::test]
@@ -109,32 +109,32 @@ async fn a_response_without_the_right_server_signature_is_rejected() {
 }
 
 #[tokio::test]
-async fn refusals_say_why() {
-    let answer = "HTTP/1.1 409 Conflict\r\ncontent-length: 57\r\n\r\n{\"message\":\"a voter is alive\",\"hint\":\"stop node 1 first\"}";
-    let (address, _asked) = server(answer).await;
+async fn rejections_include_the_reason() {
+    let reply = "HTTP/1.1 409 Conflict\r\ncontent-length: 57\r\n\r\n{\"message\":\"a voter is alive\",\"hint\":\"stop node 1 first\"}";
+    let (address, _request) = server(reply).await;
     let error =
         post_json::<Value>(&Security::default(), &address, "/do", &json!({}), LIMIT).await.unwrap_err();
     assert_eq!(error.to_string(), format!("{address} refuses: a voter is alive; stop node 1 first"));
-    let (address, _asked) = server("HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\n{}").await;
+    let (address, _request) = server("HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\n{}").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::NotFound { .. }), "{error}");
-    let (address, _asked) = server("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{\"a").await;
+    let (address, _request) = server("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{\"a").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::Unreadable { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn what_speaks_no_http_is_told_of() {
-    let (address, _asked) = server("\0\0\0\x0a1234567890").await;
+async fn a_non_http_server_is_reported() {
+    let (address, _request) = server("\0\0\0\x0a1234567890").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::NotHttp { .. }), "{error}");
-    let (address, _asked) = server("").await;
+    let (address, _request) = server("").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::NotHttp { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn nobody_there_and_nobody_answering() {
+async fn connection_failures_and_timeouts_are_reported() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let error =

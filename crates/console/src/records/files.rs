@@ -52,7 +52,7 @@ pub(super) fn links(topic: &str, records: &[PageRecord]) -> Markup {
 
 pub(super) async fn send(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     Query(wanted): Query<DownloadQuery>,
 ) -> Result<Response, PageError> {
@@ -63,11 +63,11 @@ pub(super) async fn send(
             return Err(bad(format!("unsupported file format {other:?}: expected jsonl or csv")).into());
         }
     };
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     // Only a valid topic name may go into a header.
     client.topic(&topic, false).await?;
     let mut records = places::read(&client, &topic, &wanted.records.parse()?, places::BYTES_MAX).await?;
-    super::decode(&console, &asker, &topic, &mut records, places::BYTES_MAX).await;
+    super::decode(&console, &requester, &topic, &mut records, places::BYTES_MAX).await;
     let kind =
         if wanted.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
     let name = format!("attachment; filename=\"{topic}.{}\"", wanted.form);

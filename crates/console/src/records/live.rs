@@ -58,12 +58,12 @@ impl LiveRecord {
 
 pub(super) async fn follow(
     State(console): State<SharedConsole>,
-    asker: Asker,
+    requester: Asker,
     request: InProgress,
     Path(topic): Path<String>,
 ) -> Result<Sse<Events>, PageError> {
-    authorize_topic(&asker, Right::Read, &topic)?;
-    let client = client_of(&asker);
+    authorize_topic(&requester, Right::Read, &topic)?;
+    let client = client_of(&requester);
     let known = client.topic(&topic, false).await?;
     let keys: Vec<TopicPartition> =
         known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect();
@@ -72,20 +72,20 @@ pub(super) async fn follow(
         ends.into_iter().map(|((_, partition), end)| (partition, end)).collect();
     let reader = client.read(&topic, positions, ReadOptions::default());
     let (sender, events) = Events::new(1, request);
-    tokio::spawn(send(console, asker, topic, reader, sender));
+    tokio::spawn(send(console, requester, topic, reader, sender));
     Ok(Sse::new(events))
 }
 
 /// Sends events until the client disconnects or is no longer authorized.
 async fn send(
     console: SharedConsole,
-    asker: Asker,
+    requester: Asker,
     topic: String,
     mut reader: TopicReader,
     events: Sender<Event>,
 ) {
     loop {
-        if asker.rights.have_ended() {
+        if requester.rights.have_ended() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }
@@ -101,7 +101,7 @@ async fn send(
         });
         let event = match read.await {
             Ok(_) => {
-                super::decode(&console, &asker, &topic, last.make_contiguous(), DECODED_BYTES_MAX).await;
+                super::decode(&console, &requester, &topic, last.make_contiguous(), DECODED_BYTES_MAX).await;
                 let news = LiveUpdate { count, records: last.iter().map(LiveRecord::of).collect() };
                 Event::default().json_data(&news).unwrap_or_default()
             }

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_written_and_read() {
+    fn record_selections_round_trip() {
         for text in ["0:10-59,70;1:3", "7:0", "0:1,3,5-6"] {
             assert_eq!(text.parse::<RecordSelection>().map(|places| places.to_string()), Ok(text.to_owned()));
         }

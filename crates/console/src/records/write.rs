@@ -103,12 +103,12 @@ pub(super) fn form(topic: &str, partitions: usize, draft: Option<&RecordDraft>) 
 }
 
 pub(super) async fn write(
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     form: Form,
 ) -> Result<Response, PageError> {
     let record = SubmittedRecord::of(&form)?;
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let count = i32::try_from(client.topic(&topic, false).await?.partitions.len()).unwrap_or(i32::MAX);
     let partition = match form.number::<i32>("partition")? {
         Some(partition) => partition,

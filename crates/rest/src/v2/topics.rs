@@ -98,36 +98,36 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
         )
 }
 
-async fn brokers(asker: Asker) -> Result<Typed<Brokers>, ApiError> {
-    let metadata = client_of(&asker).metadata(Some(&[]), false).await.map_err(refusal)?;
+async fn brokers(requester: Asker) -> Result<Typed<Brokers>, ApiError> {
+    let metadata = client_of(&requester).metadata(Some(&[]), false).await.map_err(refusal)?;
     Ok(Typed(MEDIA_TYPE, Brokers { brokers: metadata.brokers.iter().map(|broker| broker.node_id).collect() }))
 }
 
-async fn topics(asker: Asker) -> Result<Typed<Vec<String>>, ApiError> {
-    let metadata = client_of(&asker).metadata(None, false).await.map_err(refusal)?;
+async fn topics(requester: Asker) -> Result<Typed<Vec<String>>, ApiError> {
+    let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut names: Vec<String> =
         metadata.topics.iter().filter_map(|topic| topic.name.as_ref()).map(ToString::to_string).collect();
     names.sort_unstable();
     Ok(Typed(MEDIA_TYPE, names))
 }
 
-async fn topic(asker: Asker, Path(name): Path<String>) -> Result<Typed<V2Topic>, ApiError> {
-    let partitions = partitions_of(&asker, &name).await?;
-    let configs = client_of(&asker).topic_configs(&name, None).await.unwrap_or_default();
+async fn topic(requester: Asker, Path(name): Path<String>) -> Result<Typed<V2Topic>, ApiError> {
+    let partitions = partitions_of(&requester, &name).await?;
+    let configs = client_of(&requester).topic_configs(&name, None).await.unwrap_or_default();
     let configs =
         configs.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
     Ok(Typed(MEDIA_TYPE, V2Topic { configs: configs.collect(), name, partitions }))
 }
 
-async fn partitions(asker: Asker, Path(name): Path<String>) -> Result<Typed<Vec<V2Partition>>, ApiError> {
-    Ok(Typed(MEDIA_TYPE, partitions_of(&asker, &name).await?))
+async fn partitions(requester: Asker, Path(name): Path<String>) -> Result<Typed<Vec<V2Partition>>, ApiError> {
+    Ok(Typed(MEDIA_TYPE, partitions_of(&requester, &name).await?))
 }
 
 async fn partition(
-    asker: Asker,
+    requester: Asker,
     Path((name, index)): Path<(String, i32)>,
 ) -> Result<Typed<V2Partition>, ApiError> {
-    let found = partitions_of(&asker, &name).await?.into_iter().find(|one| one.partition == index);
+    let found = partitions_of(&requester, &name).await?.into_iter().find(|one| one.partition == index);
     Ok(Typed(MEDIA_TYPE, found.ok_or_else(no_partition)?))
 }
 
@@ -135,8 +135,8 @@ pub(super) fn no_partition() -> ApiError {
     error(404, 40_402, "Partition not found.")
 }
 
-async fn partitions_of(asker: &Asker, name: &str) -> Result<Vec<V2Partition>, ApiError> {
-    let metadata = client_of(asker).metadata(Some(&[name]), false).await.map_err(refusal)?;
+async fn partitions_of(requester: &Asker, name: &str) -> Result<Vec<V2Partition>, ApiError> {
+    let metadata = client_of(requester).metadata(Some(&[name]), false).await.map_err(refusal)?;
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
     let mut partitions: Vec<V2Partition> = found.partitions.iter().map(V2Partition::from).collect();
@@ -157,13 +157,13 @@ impl From<&MetadataResponsePartition> for V2Partition {
 }
 
 async fn offsets(
-    asker: Asker,
+    requester: Asker,
     Path((name, index)): Path<(String, i32)>,
 ) -> Result<Typed<PartitionOffsetRange>, ApiError> {
-    if !partitions_of(&asker, &name).await?.iter().any(|one| one.partition == index) {
+    if !partitions_of(&requester, &name).await?.iter().any(|one| one.partition == index) {
         return Err(no_partition());
     }
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     let begin = client.offset_at(&name, index, EARLIEST).await.map_err(refusal)?;
     let end = client.offset_at(&name, index, LATEST).await.map_err(refusal)?;
     let ends = PartitionOffsetRange {

@@ -91,39 +91,39 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 
 async fn write_to_topic(
     State(registry): State<Arc<Registry>>,
-    asker: Asker,
+    requester: Asker,
     Path(topic): Path<String>,
     headers: HeaderMap,
     Json(records): Json<V2ProduceRequest>,
 ) -> Response {
-    answer(&registry, &asker, (&topic, None), &headers, records).await
+    respond(&registry, &requester, (&topic, None), &headers, records).await
 }
 
 async fn write_to_partition(
     State(registry): State<Arc<Registry>>,
-    asker: Asker,
+    requester: Asker,
     Path((topic, partition)): Path<(String, i32)>,
     headers: HeaderMap,
     Json(records): Json<V2ProduceRequest>,
 ) -> Response {
-    answer(&registry, &asker, (&topic, Some(partition)), &headers, records).await
+    respond(&registry, &requester, (&topic, Some(partition)), &headers, records).await
 }
 
-async fn answer(
+async fn respond(
     registry: &Arc<Registry>,
-    asker: &Asker,
+    requester: &Asker,
     place: (&str, Option<i32>),
     headers: &HeaderMap,
     records: V2ProduceRequest,
 ) -> Response {
-    let mut schemas = SchemaResolver::new(registry, asker, place.0);
-    let written = write_records(&mut schemas, asker, place, headers, records).await;
-    schemas.answer(written)
+    let mut schemas = SchemaResolver::new(registry, requester, place.0);
+    let written = write_records(&mut schemas, requester, place, headers, records).await;
+    schemas.respond(written)
 }
 
 async fn write_records(
     schemas: &mut SchemaResolver<'_>,
-    asker: &Asker,
+    requester: &Asker,
     (topic, partition): (&str, Option<i32>),
     headers: &HeaderMap,
     body: V2ProduceRequest,
@@ -146,7 +146,7 @@ async fn write_records(
         let number = if status == 404 { 40_401 } else { u32::from(status) };
         error(status, number, refused.body().message.clone())
     };
-    let client = client_of(asker);
+    let client = client_of(requester);
     let known = client.topic(topic, true).await.map_err(|refused| unwritten(refusal(refused)))?;
     if records.iter().filter_map(|one| one.partition).any(|one| !known.partitions.contains_key(&one)) {
         return Err(no_partition());

@@ -56,7 +56,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     };
     let change = |method, path, id, about| {
         Operation::new(method, path, id, about)
-            .writes_in_their_name()
+            .writes_on_behalf()
             .numbers_errors()
             .path::<String>("cluster_id", CLUSTER)
     };
@@ -155,13 +155,13 @@ impl AclSpec {
             .any(|text| text.as_deref() == Some(""))
     }
 
-    /// Converts to a filter. `unsaid` is the default pattern type.
-    fn filter(&self, unsaid: PatternFilter) -> Result<Filter, ApiError> {
+    /// Converts to a filter. `default_pattern` is the default pattern type.
+    fn filter(&self, default_pattern: PatternFilter) -> Result<Filter, ApiError> {
         // Clients may send an omitted field as an empty string.
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let name = given(&self.resource_name);
         let pattern = match given(&self.pattern_type).map(|text| text.to_uppercase()).as_deref() {
-            None if name.is_some() => unsaid,
+            None if name.is_some() => default_pattern,
             None | Some("ANY") => PatternFilter::Any,
             Some("MATCH") => PatternFilter::Match,
             Some("LITERAL") => PatternFilter::Literal,

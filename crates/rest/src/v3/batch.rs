@@ -91,23 +91,23 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .path::<String>("topic_name", "The topic")
             .body::<ProduceBatchRequest>("The records")
             .body_limit(BODY_BYTES_MAX)
-            .answers_with::<BatchWritten>(207, "application/json", "The result for each record")
+            .responds_with::<BatchWritten>(207, "application/json", "The result for each record")
             .refuses(404, "Unknown cluster id")
             .refuses(422, "The batch is empty, or has invalid ids (42208)"),
-        answer,
+        respond,
     )
 }
 
-async fn answer(
+async fn respond(
     State(registry): State<V3State>,
-    asker: Asker,
+    requester: Asker,
     cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
     Json(ProduceBatchRequest { entries }): Json<ProduceBatchRequest>,
 ) -> Response {
-    let mut schemas = SchemaResolver::new(&registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&registry, &requester, &topic);
     let written = write_batch(&mut schemas, &cluster, &topic, entries).await;
-    schemas.answer(written.map(|written| (StatusCode::MULTI_STATUS, Json(written))))
+    schemas.respond(written.map(|written| (StatusCode::MULTI_STATUS, Json(written))))
 }
 
 /// Rejects a batch that is empty, or has invalid or duplicate ids.

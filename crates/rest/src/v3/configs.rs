@@ -118,7 +118,7 @@ impl ConfigRoutes {
         let [list_id, show_id, set_id, unset_id, alter_id] = ids;
         let get = |path, id, about| named(get(path, id, about)).refuses(404, NONE);
         let change = |method, path, id, about| {
-            let operation = Operation::new(method, path, id, about).writes_in_their_name().numbers_errors();
+            let operation = Operation::new(method, path, id, about).writes_on_behalf().numbers_errors();
             named(operation.path::<String>("cluster_id", CLUSTER)).refuses(404, NONE)
         };
         let setting = |operation: Operation| operation.path::<String>("name", "The config name");

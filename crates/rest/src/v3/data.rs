@@ -62,7 +62,7 @@ enum DataInterpretation {
     Text,
     Written(RequestedSchema),
     /// The request specifies no type. This is the candidate schema.
-    Unsaid(RequestedSchema),
+    Unspecified(RequestedSchema),
 }
 
 impl Data {
@@ -77,7 +77,7 @@ impl Data {
                 let schema = schemas.find(wanted).await.map_err(|problem| problem.numbered())?;
                 self.by_schema(&schema).map_err(|problem| problem.numbered())
             }
-            DataInterpretation::Unsaid(latest) => self.guessed(latest, schemas).await,
+            DataInterpretation::Unspecified(latest) => self.guessed(latest, schemas).await,
             plain => self.plain(&plain),
         }
     }
@@ -109,7 +109,7 @@ impl Data {
         Ok(if names_schema {
             DataInterpretation::Written(wanted)
         } else {
-            DataInterpretation::Unsaid(wanted)
+            DataInterpretation::Unspecified(wanted)
         })
     }
 

@@ -113,8 +113,8 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let asker = Asker::from_request_parts(parts, state).await?;
-        let client = client_of(&asker);
+        let requester = Asker::from_request_parts(parts, state).await?;
+        let client = client_of(&requester);
         let metadata = client.metadata(Some(&[]), false).await.map_err(refusal)?;
         let id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
         let path = parts.uri.path();
@@ -128,7 +128,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
             ));
         }
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-        let scheme = if asker.is_over_tls { "https" } else { "http" };
+        let scheme = if requester.is_over_tls { "https" } else { "http" };
         Ok(Self { base: format!("{scheme}://{host}{below}/v3/clusters/{id}"), id, client, metadata })
     }
 }

@@ -61,11 +61,11 @@ async fn moving(
 ) -> Result<Vec<V3Resource>, ApiError> {
     let request =
         ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: of.map(|topic| vec![topic]) };
-    let answer = cluster.client.send(To::Controller, &request).await.map_err(refusal)?;
+    let response = cluster.client.send(To::Controller, &request).await.map_err(refusal)?;
     let about = || "cannot list reassignments".to_owned();
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), about).map_err(refusal)?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), about).map_err(refusal)?;
     let mut moving = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for one in &topic.partitions {
             let path = path_of(&topic.name, one.partition_index);
             let fields = json!({

@@ -79,10 +79,10 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .path::<String>("topic_name", "The topic")
             .body::<V3ProduceRequest>("A record")
             .body_limit(BODY_BYTES_MAX)
-            .answers::<V3ProduceResponse>("The result for the record")
+            .lines::<V3ProduceResponse>("The result for the record")
             .refuses(404, "Unknown cluster id, or the topic does not exist")
             .refuses(422, "No record is valid, or no schema is usable"),
-        answer,
+        respond,
     )
 }
 
@@ -117,16 +117,16 @@ async fn encode(
     Ok((bytes, Some(encoded)))
 }
 
-async fn answer(
+async fn respond(
     State(registry): State<V3State>,
-    asker: Asker,
+    requester: Asker,
     cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
     body: Bytes,
 ) -> Response {
-    let mut schemas = SchemaResolver::new(&registry, &asker, &topic);
+    let mut schemas = SchemaResolver::new(&registry, &requester, &topic);
     let written = write_records(&mut schemas, &cluster, &topic, &body).await;
-    schemas.answer(written)
+    schemas.respond(written)
 }
 
 /// Rejects a request without any valid record.
@@ -162,20 +162,20 @@ async fn write_records(
     check_any(&read)?;
     check_partitions(cluster, topic, &mut read).await?;
     check_any(&read)?;
-    let mut answers = Vec::new();
+    let mut lines = Vec::new();
     for place in write_all(cluster, topic, read).await? {
-        let answer = match place {
+        let respond = match place {
             Ok(place) => V3ProduceResponse { error_code: 200, message: None, place: Some(place) },
             Err(refused) => {
                 let message = Some(refused.body().message.clone());
                 V3ProduceResponse { error_code: number_of(&refused), message, place: None }
             }
         };
-        serde_json::to_writer(&mut answers, &answer)
+        serde_json::to_writer(&mut lines, &respond)
             .map_err(|problem| error(500, 500, problem.to_string()))?;
-        answers.extend_from_slice(b"\r\n");
+        lines.extend_from_slice(b"\r\n");
     }
-    Ok(([(header::CONTENT_TYPE, "application/json")], answers).into_response())
+    Ok(([(header::CONTENT_TYPE, "application/json")], lines).into_response())
 }
 
 /// Returns the numeric code of an error. Broker errors have a textual code instead.

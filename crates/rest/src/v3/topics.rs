@@ -55,7 +55,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     );
     let change = |method, path, id, about| {
         Operation::new(method, path, id, about)
-            .writes_in_their_name()
+            .writes_on_behalf()
             .numbers_errors()
             .path::<String>("cluster_id", CLUSTER)
     };
@@ -69,7 +69,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
         .add(
             change(Method::POST, all, "v3_create_topic", "Creates a topic")
                 .body::<V3CreateTopicRequest>("The topic")
-                .answers_with::<V3Resource>(201, "application/json", "The topic")
+                .responds_with::<V3Resource>(201, "application/json", "The topic")
                 .answers::<V3Resource>("The request is valid (validate_only)")
                 .refuses(404, "Unknown cluster id"),
             create,
@@ -250,9 +250,9 @@ async fn authorized_operations(cluster: &ClusterContext, name: &str) -> Result<V
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let answer = cluster.client.send(To::Any, &request).await.map_err(refusal)?;
+    let response = cluster.client.send(To::Any, &request).await.map_err(refusal)?;
     // One bit per operation.
-    let bits = answer.topics.first().map_or(0, |topic| topic.topic_authorized_operations);
+    let bits = response.topics.first().map_or(0, |topic| topic.topic_authorized_operations);
     let allowed = Right::ALL.iter().filter(|right| bits & (1 << right.code()) != 0);
     Ok(allowed.map(|right| in_capitals(right.name())).collect())
 }

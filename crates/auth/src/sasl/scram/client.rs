@@ -55,11 +55,11 @@ impl ScramClient {
     }
 
     /// Processes the server's response. Returns the next message, or `None` once both sides are authenticated.
-    pub(in crate::sasl) fn step(self, answer: &str) -> Result<Option<(Self, Vec<u8>)>, SaslClientError> {
+    pub(in crate::sasl) fn step(self, response: &str) -> Result<Option<(Self, Vec<u8>)>, SaslClientError> {
         match self {
             Self::First { mechanism, password, binding, nonce, bare } => {
                 let first =
-                    ServerFirst::parse(answer).map_err(|problem| SaslClientError::Malformed(problem.0))?;
+                    ServerFirst::parse(response).map_err(|problem| SaslClientError::Malformed(problem.0))?;
                 if !first.nonce.starts_with(&nonce) || first.nonce.len() == nonce.len() {
                     return Err(SaslClientError::Malformed("the nonce does not match"));
                 }
@@ -71,7 +71,7 @@ impl ScramClient {
                 let stored_key = hashes::hash(mechanism, client_key.as_ref());
                 let header = [binding.header().as_bytes(), binding.data()].concat();
                 let without_proof = ClientFinal::without_proof(&header, first.nonce);
-                let signed = signed(&bare, answer, &without_proof);
+                let signed = signed(&bare, response, &without_proof);
                 let signature = hashes::sign(mechanism, &stored_key, signed.as_bytes());
                 let proof = hashes::xor(client_key.as_ref(), signature.as_ref());
                 let server_key = hashes::server_key(mechanism, &salted);
@@ -80,7 +80,7 @@ impl ScramClient {
                 Ok(Some((Self::Proof { expected: expected.as_ref().to_vec() }, message)))
             }
             Self::Proof { expected } => {
-                match ServerFinal::parse(answer).map_err(|problem| SaslClientError::Malformed(problem.0))? {
+                match ServerFinal::parse(response).map_err(|problem| SaslClientError::Malformed(problem.0))? {
                     ServerFinal::Error(error) => Err(SaslClientError::Refused(error.to_owned())),
                     ServerFinal::Signature(signature) if signature.ct_eq(&expected).into() => Ok(None),
                     ServerFinal::Signature(_) => Err(SaslClientError::WrongServer),

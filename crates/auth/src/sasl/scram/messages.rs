@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_with_commas_and_equals_signs_come_back() {
+    fn names_with_commas_and_equals_signs_round_trip() {
         for name in ["alice", "a,b", "=", ",", "=2C", "a=3Db,=", "ä, ö"] {
             let message = format!("n,,{}", ClientFirst::bare(name, "abc", false));
             let parsed = ClientFirst::parse(&message).unwrap();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_message_says_who_and_how() {
+    fn the_first_message_has_the_user_and_options() {
         let first = ClientFirst::parse("n,a=al=2Cice,n=id,r=x,other=1,tokenauth=True").unwrap();
         assert_eq!(first.authorization.as_deref(), Some("al,ice"));
         assert!(first.by_token);

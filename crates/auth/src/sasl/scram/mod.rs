@@ -6,7 +6,7 @@ mod server;
 
 pub(super) use client::ScramClient;
 pub(super) use messages::name_of;
-pub(super) use server::{ScramServer, for_somebody_else, no_such_user, wrong_password};
+pub(super) use server::{ScramServer, authorization_id_mismatch, no_such_user, wrong_password};
 
 /// Extracts the user name from a client-first message.
 pub(super) fn user_of(message: &str) -> Option<String> {

@@ -50,9 +50,9 @@ impl ScramServer {
         check_binding(first.binding, binding)?;
         // Checked before the user lookup, so that unknown users get the same response.
         if first.authorization.as_ref().is_some_and(|authorization| *authorization != first.user) {
-            return Err(for_somebody_else());
+            return Err(authorization_id_mismatch());
         }
-        let stranger = credentials.strangers().credential(&first.user, mechanism);
+        let mock = credentials.strangers().credential(&first.user, mechanism);
         let (found, token_expires_ms) = if first.by_token {
             let token = credentials.delegation_token(&first.user, mechanism);
             let expires_ms = token.as_ref().map(|token| token.expires_ms);
@@ -63,7 +63,7 @@ impl ScramServer {
         };
         let (credential, principal) = match found {
             Some((credential, principal)) => (credential, Some(principal)),
-            None => (stranger, None),
+            None => (mock, None),
         };
         if principal.is_some() && credential.iterations < MIN_ITERATIONS {
             return Err(SaslRejection::silent(format!(
@@ -167,7 +167,7 @@ pub(in crate::sasl) fn no_such_user(user: &str) -> String {
 }
 
 /// The client requested an authorization id other than its user name.
-pub(in crate::sasl) fn for_somebody_else() -> SaslRejection {
+pub(in crate::sasl) fn authorization_id_mismatch() -> SaslRejection {
     SaslRejection::open(
         "Authentication failed: Client requested an authorization id that is different from username",
     )

@@ -70,14 +70,14 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 
 async fn create(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(group): Path<String>,
     headers: HeaderMap,
     new: Result<Json<NewConsumer>, ApiError>,
 ) -> Result<Typed<CreatedConsumer>, ApiError> {
     // The least that any consumer needs: even with assigned partitions it fetches the group's offsets.
-    if !asker.rights.may(Right::Describe, ResourceKind::Group, &group) {
-        let message = format!("{} is not authorized to access the group {group:?}", asker.principal);
+    if !requester.rights.may(Right::Describe, ResourceKind::Group, &group) {
+        let message = format!("{} is not authorized to access the group {group:?}", requester.principal);
         return Err(
             error(403, 40_301, message).hint("an administrator can grant access with `chronik acl allow`")
         );
@@ -112,11 +112,11 @@ async fn create(
     };
     let name = new.name.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| format!("rest-consumer-{}", chronik_client::random_id()));
-    let slot = asker.rights.consumer_slot().map_err(|limit| too_many(&asker, limit))?;
+    let slot = requester.rights.consumer_slot().map_err(|limit| too_many(&requester, limit))?;
     let (exists, ended) = oneshot::channel();
-    let consumer = Consumer::new(client_of(&asker), &group, from_start);
+    let consumer = Consumer::new(client_of(&requester), &group, from_start);
     let instance = Arc::new(Instance {
-        principal: asker.principal.clone(),
+        principal: requester.principal.clone(),
         format,
         commits,
         used: Mutex::new(Instant::now()),
@@ -140,16 +140,18 @@ async fn create(
     }
     tokio::spawn(end_when_idle(Arc::downgrade(&consumers), key, Arc::downgrade(&instance), ended));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-    let scheme = if asker.is_over_tls { "https" } else { "http" };
+    let scheme = if requester.is_over_tls { "https" } else { "http" };
     let base_uri = format!("{scheme}://{host}/consumers/{}/instances/{}", escaped(&group), escaped(&name));
     Ok(Typed(MEDIA_TYPE, CreatedConsumer { instance_id: name, base_uri }))
 }
 
-fn too_many(asker: &Asker, limit: NoSlot) -> ApiError {
+fn too_many(requester: &Asker, limit: NoSlot) -> ApiError {
     match limit {
         NoSlot::Principal(max) => {
-            let message =
-                format!("{} has reached the limit of {max} consumer instances on this node", asker.principal);
+            let message = format!(
+                "{} has reached the limit of {max} consumer instances on this node",
+                requester.principal
+            );
             error(429, 429, message).hint("delete some, or raise http.max.consumers.per.principal")
         }
         NoSlot::Total(max) => {
@@ -190,10 +192,10 @@ async fn end_when_idle(
 
 async fn end(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key.clone())?;
+    let instance = find(&consumers, &requester, key.clone())?;
     hold(&consumers).remove(&key);
     let mut reading = instance.consumer.lock().await;
     if instance.commits {

@@ -75,9 +75,9 @@ fn hold<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the consumer instance, if it exists and belongs to `asker`.
-fn find(consumers: &Consumers, asker: &Asker, key: (String, String)) -> Result<Arc<Instance>, ApiError> {
-    let found = hold(consumers).get(&key).filter(|one| one.principal == asker.principal).cloned();
+/// Returns the consumer instance, if it exists and belongs to `requester`.
+fn find(consumers: &Consumers, requester: &Asker, key: (String, String)) -> Result<Arc<Instance>, ApiError> {
+    let found = hold(consumers).get(&key).filter(|one| one.principal == requester.principal).cloned();
     let found = found.ok_or_else(|| error(404, 40_403, "Consumer instance not found."))?;
     *hold(&found.used) = Instant::now();
     Ok(found)

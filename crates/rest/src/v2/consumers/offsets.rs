@@ -103,11 +103,11 @@ fn if_any<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, Ap
 
 async fn commit(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     body: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let reading = instance.consumer.lock().await;
     let given = if_any::<ConsumerOffsets>(&body)?.offsets;
     let offsets: BTreeMap<TopicPartition, i64> = if given.is_empty() {
@@ -121,14 +121,14 @@ async fn commit(
 
 async fn committed(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     body: Bytes,
 ) -> Result<Typed<ConsumerOffsets>, ApiError> {
     let group = key.0.clone();
-    find(&consumers, &asker, key)?;
+    find(&consumers, &requester, key)?;
     let wanted = if_any::<ConsumerPartitions>(&body)?.partitions;
-    let committed = client_of(&asker).committed_offsets(&group).await.map_err(refusal)?;
+    let committed = client_of(&requester).committed_offsets(&group).await.map_err(refusal)?;
     let wanted: HashSet<TopicPartition> = wanted.into_iter().map(|one| (one.topic, one.partition)).collect();
     let is_wanted = |partition: &TopicPartition| wanted.is_empty() || wanted.contains(partition);
     let found = committed.into_iter().filter(|(partition, _)| is_wanted(partition));
@@ -139,15 +139,15 @@ async fn committed(
 
 async fn seek(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Json(wanted): Json<Positions>,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let offsets = wanted.offsets.into_iter().flatten();
     let mut places: Vec<(TopicPartition, i64)> =
         offsets.map(|one| ((one.topic, one.partition), one.offset)).collect();
-    let client = client_of(&asker);
+    let client = client_of(&requester);
     // Each lookup costs a request to the leader. If a partition is repeated, the last entry wins.
     let moments = wanted.timestamps.into_iter().flatten();
     let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition), one.timestamp)).collect();
@@ -165,33 +165,33 @@ async fn seek(
 
 async fn seek_to_beginning(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
-    seek_to(&instance, &asker, places, EARLIEST).await
+    let instance = find(&consumers, &requester, key)?;
+    seek_to(&instance, &requester, places, EARLIEST).await
 }
 
 async fn seek_to_end(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
-    seek_to(&instance, &asker, places, LATEST).await
+    let instance = find(&consumers, &requester, key)?;
+    seek_to(&instance, &requester, places, LATEST).await
 }
 
 async fn seek_to(
     instance: &Instance,
-    asker: &Asker,
+    requester: &Asker,
     places: ConsumerPartitions,
     time: i64,
 ) -> Result<StatusCode, ApiError> {
     let partitions: Vec<TopicPartition> =
         places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
-    let offsets = client_of(asker).stable_offsets_at(&partitions, time).await.map_err(refusal)?;
+    let offsets = client_of(requester).stable_offsets_at(&partitions, time).await.map_err(refusal)?;
     go_to(instance, offsets).await
 }
 

@@ -90,17 +90,17 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 async fn records(
     State(consumers): State<Consumers>,
     State(registry): State<Arc<Registry>>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Query(wanted): Query<PollQuery>,
 ) -> Result<Typed<Vec<ConsumerRecord>>, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
     // A new request implies that the previous response was received.
     if instance.commits && reading.committed.elapsed() >= COMMIT_INTERVAL {
         reading.commit().await;
     }
-    reading.look_for_topics(&client_of(&asker), instance.commits).await.map_err(refusal)?;
+    reading.refresh_pattern(&client_of(&requester), instance.commits).await.map_err(refusal)?;
     let timeout = wanted.timeout.and_then(|ms| u64::try_from(ms).ok()).map_or(WAIT, Duration::from_millis);
     let share = (SHARED_BYTES / hold(&consumers).len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
     let bytes_max =
@@ -115,10 +115,10 @@ async fn records(
     });
     read.await.map_err(refusal)?;
 
-    let scope = SchemaScope::Principal(asker);
+    let scope = SchemaScope::Principal(requester);
     let mut schemas =
         RecordDecoder { registry: &registry, scope, format: instance.format, found: HashMap::new() };
-    let (mut answered, mut bytes) = (Vec::with_capacity(received.len()), 0);
+    let (mut decoded, mut bytes) = (Vec::with_capacity(received.len()), 0);
     for (at, one) in received.iter().enumerate() {
         let record = match schemas.show(one).await {
             Ok(record) => record,
@@ -128,14 +128,14 @@ async fn records(
             }
         };
         bytes += record.key.get().len() + record.value.get().len();
-        answered.push(record);
+        decoded.push(record);
         // A few encoded bytes may decode to a long value.
         if bytes >= share {
             reading.go_back(received.get(at + 1..).unwrap_or_default());
             break;
         }
     }
-    Ok(Typed(instance.format.media_type(), answered))
+    Ok(Typed(instance.format.media_type(), decoded))
 }
 
 impl InstanceState {

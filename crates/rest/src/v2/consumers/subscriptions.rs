@@ -88,11 +88,11 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 
 async fn subscribe(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Json(wanted): Json<NewSubscription>,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
     match (wanted.topics, wanted.topic_pattern) {
         (Some(topics), _) => {
@@ -103,7 +103,7 @@ async fn subscribe(
             let names = compile(&pattern)
                 .map_err(|problem| error(400, 400, format!("invalid topic_pattern: {problem}")))?;
             reading.pattern = Some(PatternSubscription { names, looked: None });
-            reading.look_for_topics(&client_of(&asker), false).await.map_err(refusal)?;
+            reading.refresh_pattern(&client_of(&requester), false).await.map_err(refusal)?;
         }
         (None, None) => return Err(error(400, 400, "specify topics or topic_pattern")),
     }
@@ -136,20 +136,20 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 
 async fn subscribed(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
 ) -> Result<Typed<ConsumerSubscription>, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let topics = instance.consumer.lock().await.consumer.subscription().to_vec();
     Ok(Typed(MEDIA_TYPE, ConsumerSubscription { topics }))
 }
 
 async fn unsubscribe(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
     reading.pattern = None;
     reading.consumer.leave().await;
@@ -158,11 +158,11 @@ async fn unsubscribe(
 
 async fn assign(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let partitions = places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
     let mut reading = instance.consumer.lock().await;
     reading.pattern = None;
@@ -172,10 +172,10 @@ async fn assign(
 
 async fn assigned(
     State(consumers): State<Consumers>,
-    asker: Asker,
+    requester: Asker,
     Path(key): InstancePath,
 ) -> Result<Typed<ConsumerPartitions>, ApiError> {
-    let instance = find(&consumers, &asker, key)?;
+    let instance = find(&consumers, &requester, key)?;
     let reading = instance.consumer.lock().await;
     let place = |(topic, partition): &TopicPartition| ConsumerPartition {
         topic: topic.clone(),
@@ -190,7 +190,7 @@ async fn assigned(
 impl InstanceState {
     /// Refreshes a pattern subscription, unless it was refreshed recently. With `commits`, commits the current
     /// positions first.
-    pub(super) async fn look_for_topics(
+    pub(super) async fn refresh_pattern(
         &mut self,
         client: &Client,
         commits: bool,
