@@ -54,7 +54,7 @@ impl World {
 
     /// Alters quotas, and returns the message of each entity that was refused.
     async fn alter(&self, entries: Vec<QuotaChanges>, validate_only: bool) -> Vec<String> {
-        let answer = self.broker.ask(1, &AlterClientQuotasRequest { entries, validate_only }).await;
+        let answer = self.broker.send(1, &AlterClientQuotasRequest { entries, validate_only }).await;
         let refused = answer.entries.iter().filter(|entry| entry.error_code != 0);
         refused.map(|entry| entry.error_message.as_ref().unwrap().to_string()).collect()
     }
@@ -72,7 +72,7 @@ impl World {
         };
         let request =
             DescribeClientQuotasRequest { components: components.iter().map(component).collect(), strict };
-        let answer = self.broker.ask(1, &request).await;
+        let answer = self.broker.send(1, &request).await;
         if answer.error_code != 0 {
             return vec![answer.error_message.unwrap().to_string()];
         }
