@@ -99,12 +99,12 @@ impl AuditTopic {
     }
 
     async fn write(&self, name: &str, records: &[EncodedAuditRecord]) -> Result<(), String> {
-        let (index, leader) = match self.place(name) {
-            Some(place) => place,
+        let (index, leader) = match self.locate(name) {
+            Some(locate) => locate,
             None => {
                 let waited_ms = records.first().map_or(0, |oldest| oldest.waited_ms(self.node.now_ms()));
                 self.create(name, waited_ms).await?;
-                self.place(name).ok_or("the topic does not exist yet")?
+                self.locate(name).ok_or("the topic does not exist yet")?
             }
         };
         let batch = batch(records)?;
@@ -131,7 +131,7 @@ impl AuditTopic {
 
     /// Returns this node's partition and its leader, or `None` if the topic does not exist. A node always uses the same
     /// partition, to keep its records in order.
-    fn place(&self, name: &str) -> Option<(i32, NodeId)> {
+    fn locate(&self, name: &str) -> Option<(i32, NodeId)> {
         let image = self.metadata.image();
         let topic = image.topic(name)?;
         let index = self.node.id.checked_rem_euclid(i32::try_from(topic.partitions.len()).ok()?)?;
@@ -142,13 +142,13 @@ impl AuditTopic {
     async fn create(&self, name: &str, waited_ms: u64) -> Result<(), String> {
         let image = self.metadata.image();
         let nodes = image.brokers().count();
-        let wanted = self.settings.now().settings.default_replication_factor(nodes);
-        if nodes < wanted && waited_ms < NODES_WAIT_MS {
+        let requested = self.settings.now().settings.default_replication_factor(nodes);
+        if nodes < requested && waited_ms < NODES_WAIT_MS {
             return Err(format!(
-                "only {nodes} nodes are known so far, but the topic needs {wanted} replicas"
+                "only {nodes} nodes are known so far, but the topic needs {requested} replicas"
             ));
         }
-        let replicas = wanted.min(nodes).max(1);
+        let replicas = requested.min(nodes).max(1);
         // One partition gives a total order over the records of all nodes.
         let assignments = automatic(&image, 0, 1, replicas).map_err(|refusal| refusal.message)?;
         let command = Command::CreateTopic {

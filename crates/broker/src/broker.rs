@@ -233,14 +233,14 @@ impl Broker {
     pub async fn admit_http(
         &self,
         requester: HttpAsker,
-        wanted: Wanted,
+        required: Wanted,
     ) -> Result<AdmittedClient, Unwelcome> {
-        self.parts.access.admit_http(requester, wanted).await
+        self.parts.access.admit_http(requester, required).await
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`, which also apply to HTTP.
     pub fn http_mechanisms<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
-        self.parts.access.sign_in().enabled(listener)
+        self.parts.access.authenticator().enabled(listener)
     }
 
     /// Checks one message of a SCRAM exchange over HTTP.
@@ -253,7 +253,7 @@ impl Broker {
         server: SaslServer,
         message: Bytes,
     ) -> Result<(SaslServer, Step), String> {
-        self.parts.access.sign_in().scram_step(peer, server, message).await
+        self.parts.access.authenticator().scram_step(peer, server, message).await
     }
 
     /// Waits until the node has loaded the user, if it exists. Waits only during the first seconds after startup.

@@ -3,7 +3,7 @@
 /// Describes the quorum on the metadata leader. Each payload is a version followed by a DescribeQuorum message.
 pub(crate) const DESCRIBE_QUORUM: u8 = 48;
 /// Requests end offsets from a leader. Each payload is a version followed by a ListOffsets message.
-pub(crate) const ASK_ENDS: u8 = 49;
+pub(crate) const GET_END_OFFSETS: u8 = 49;
 /// Sends audit records to the leader of `audit.topic`. The request is a version followed by a Produce request, and the
 /// response is empty.
 pub(crate) const APPEND_AUDIT: u8 = 50;

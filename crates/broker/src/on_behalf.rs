@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_says_who_asks() {
+    fn a_forwarded_call_carries_its_principal() {
         let peer = IpAddr::from([10, 0, 0, 7]);
         for (principal, is_known) in [(Principal::user("al ice"), true), (Principal::anonymous(), false)] {
             let payload = encode(&principal, peer, true, b"request");

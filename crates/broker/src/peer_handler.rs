@@ -10,7 +10,7 @@ use chronik_peer::{Handler, InboundLink, PeerEvent, PeerInfo};
 use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
 use crate::audit_topic;
 use crate::node_calls::{
-    APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, BALANCE, BESIDE_BROKER, DESCRIBE_QUORUM, FORWARD_REQUEST,
+    APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, DESCRIBE_QUORUM, FORWARD_REQUEST, GET_END_OFFSETS,
     GET_LAG_HISTORY, JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, WRITE_MARKERS,
 };
 use crate::on_behalf;
@@ -52,7 +52,7 @@ impl Handler for PeerEar {
             DESCRIBE_QUORUM => {
                 at_once(p55_describe_quorum::handle_peer_call(&parts.node, &parts.metadata, payload))
             }
-            ASK_ENDS => at_once(p02_list_offsets::handle_peer_call(&parts.replicas, payload)),
+            GET_END_OFFSETS => at_once(p02_list_offsets::handle_peer_call(&parts.replicas, payload)),
             GET_LAG_HISTORY => at_once(Ok(parts.groups.encode_lag_history(&payload))),
             APPEND_AUDIT => Box::pin(audit_topic::append_of_node(parts.replicas.clone(), payload)),
             JOIN_TRANSACTION => p24_add_partitions_to_txn::handle_peer_call(&parts.transactions, payload),

@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_timed_where_nobody_asks() {
+    fn nothing_is_timed_without_slow_logging_or_tracing() {
         let requests =
             |slow_ms| Requests::new(crate::node::tests::node(), [ApiKey::Produce].into_iter(), slow_ms);
         assert!(requests(0).stages(Instant::now()).is_none());
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_each_stage_is_told() {
+    fn the_time_of_each_stage_is_reported() {
         let text = Spent([100, 1_100, 1_100, 21_100, 21_100, 21_200]).to_string();
         assert_eq!(
             text,

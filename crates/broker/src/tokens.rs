@@ -87,26 +87,29 @@ impl Tokens {
     }
 
     /// Creates a token, and returns it with its HMAC.
-    pub(crate) async fn create(&self, wanted: TokenRequest) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
+    pub(crate) async fn create(
+        &self,
+        requested: TokenRequest,
+    ) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
         let own =
-            image.tokens().filter(|token| token.requester == wanted.requester && is_alive(token, now_ms));
-        let (mut count, mut bytes) = (0, names_bytes(&wanted.owner, &wanted.renewers));
+            image.tokens().filter(|token| token.requester == requested.requester && is_alive(token, now_ms));
+        let (mut count, mut bytes) = (0, names_bytes(&requested.owner, &requested.renewers));
         for token in own {
             count += 1;
             bytes += names_bytes(&token.owner, &token.renewers);
         }
-        if count >= TOKENS_MAX || wanted.renewers.len() > RENEWERS_MAX || bytes > NAMES_BYTES_MAX {
-            tracing::info!(principal = ?wanted.requester.to_string(), max_tokens = TOKENS_MAX, max_renewers = RENEWERS_MAX, max_name_bytes = NAMES_BYTES_MAX, "rejected a delegation token that exceeds the limit on tokens per user, renewers per token or total bytes of names");
+        if count >= TOKENS_MAX || requested.renewers.len() > RENEWERS_MAX || bytes > NAMES_BYTES_MAX {
+            tracing::info!(principal = ?requested.requester.to_string(), max_tokens = TOKENS_MAX, max_renewers = RENEWERS_MAX, max_name_bytes = NAMES_BYTES_MAX, "rejected a delegation token that exceeds the limit on tokens per user, renewers per token or total bytes of names");
             return Err(ErrorCode::PolicyViolation);
         }
-        let max_ms = now_ms.saturating_add(shorter(self.max_lifetime_ms, wanted.max_lifetime_ms));
+        let max_ms = now_ms.saturating_add(shorter(self.max_lifetime_ms, requested.max_lifetime_ms));
         let token = DelegationToken {
             id: random::uuid(),
-            owner: wanted.owner,
-            requester: wanted.requester,
-            renewers: wanted.renewers,
+            owner: requested.owner,
+            requester: requested.requester,
+            renewers: requested.renewers,
             issued_ms: now_ms,
             expires_ms: max_ms.min(now_ms.saturating_add(self.renewal_ms)),
             max_ms,
@@ -123,7 +126,7 @@ impl Tokens {
     /// Renews a token and returns its new expiry.
     pub(crate) async fn renew(
         &self,
-        who: &Principal,
+        requester: &Principal,
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<Timestamp, ErrorCode> {
@@ -131,7 +134,7 @@ impl Tokens {
         if !is_alive(&token, now_ms) {
             return Err(ErrorCode::DelegationTokenExpired);
         }
-        check_renewer(&token, who)?;
+        check_renewer(&token, requester)?;
         let expires_ms = token.max_ms.min(now_ms.saturating_add(shorter(self.renewal_ms, period_ms)));
         self.commit(vec![Command::RenewToken { id: token.id, expires_ms }]).await?;
         Ok(expires_ms)
@@ -140,12 +143,12 @@ impl Tokens {
     /// Expires a token after a period, or immediately if that is negative. Returns the expiry.
     pub(crate) async fn expire(
         &self,
-        who: &Principal,
+        requester: &Principal,
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<Timestamp, ErrorCode> {
         let (token, now_ms) = (self.find(hmac).await?, self.node.wall_ms());
-        check_renewer(&token, who)?;
+        check_renewer(&token, requester)?;
         if period_ms < 0 {
             self.commit(vec![Command::DeleteTokens { ids: vec![token.id] }]).await?;
             return Ok(now_ms);
@@ -232,7 +235,7 @@ fn is_alive(token: &DelegationToken, now_ms: Timestamp) -> bool {
     token.expires_ms > now_ms && token.max_ms > now_ms
 }
 
-fn check_renewer(token: &DelegationToken, who: &Principal) -> Result<(), ErrorCode> {
-    let may = token.owner == *who || token.renewers.contains(who);
+fn check_renewer(token: &DelegationToken, requester: &Principal) -> Result<(), ErrorCode> {
+    let may = token.owner == *requester || token.renewers.contains(requester);
     if may { Ok(()) } else { Err(ErrorCode::DelegationTokenOwnerMismatch) }
 }

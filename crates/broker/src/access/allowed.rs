@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_count_until_the_lists_change() {
+    fn cached_authorizations_are_valid_until_the_acls_change() {
         let (first, second) = (Arc::new(Security::default()), Arc::new(Security::default()));
         let mut allowed = AuthorizationCache::default();
         let knows = |allowed: &AuthorizationCache, by, name: &str| {

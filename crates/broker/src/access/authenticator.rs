@@ -510,7 +510,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_check_keeps_its_place_when_its_client_leaves() {
+    async fn a_password_check_keeps_its_permit_when_its_client_disconnects() {
         let places = Arc::new(Semaphore::new(1));
         let (end, ended) = std::sync::mpsc::channel::<()>();
         let check = run_with_permit(&places, move || ended.recv());

@@ -57,24 +57,24 @@ pub enum Unwelcome {
 impl Access {
     /// Returns a user's stored credentials, so that long-lived sessions can detect a password change.
     pub(crate) fn passwords_of(&self, user: &str) -> Passwords {
-        self.sign_in.passwords_of(user)
+        self.authenticator.passwords_of(user)
     }
 
     /// Returns whether a bearer token is still valid.
     pub(crate) fn is_valid(&self, token: &Secret) -> bool {
-        self.sign_in.is_valid(token)
+        self.authenticator.is_valid(token)
     }
 
     /// Waits until a node that has just started has loaded the user.
     pub(crate) async fn wait_for_user(&self, user: &str) {
-        self.sign_in.wait_for_user(user).await;
+        self.authenticator.wait_for_user(user).await;
     }
 
     /// Authenticates and authorizes an HTTP request.
     pub(crate) async fn admit_http(
         &self,
         requester: HttpAsker,
-        wanted: Wanted,
+        required: Wanted,
     ) -> Result<AdmittedClient, Unwelcome> {
         let anonymous = || Arc::new(Principal::anonymous());
         let HttpAsker { path, peer, listener, certified, proof } = requester;
@@ -86,9 +86,9 @@ impl Access {
         }
         let authenticated = match proof {
             Some(HttpProof::Password(user, password)) => {
-                Some(self.sign_in.check_password(peer, listener, user, password).await)
+                Some(self.authenticator.check_password(peer, listener, user, password).await)
             }
-            Some(HttpProof::Token(token)) => Some(self.sign_in.check_token(peer, &token).await),
+            Some(HttpProof::Token(token)) => Some(self.authenticator.check_token(peer, &token).await),
             None => None,
         };
         let authenticated = authenticated.transpose().map_err(Unwelcome::Unknown)?;
@@ -119,7 +119,7 @@ impl Access {
                 principal.to_string()
             )))
         };
-        match wanted {
+        match required {
             Wanted::Entry => Ok(()),
             Wanted::SeeCluster => may(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME),
             Wanted::ChangeCluster => may(Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME),

@@ -47,7 +47,7 @@ pub(crate) struct Access {
     /// Whether ACLs also apply to unauthenticated clients.
     is_for_all: bool,
     rules: Rules,
-    sign_in: Authenticator,
+    authenticator: Authenticator,
     audit: Arc<Audit>,
     unknown: BurstLimit,
 }
@@ -79,11 +79,11 @@ impl Access {
         proofs: CredentialSources,
     ) -> Arc<Self> {
         let config = &settings.fixed;
-        let sign_in = Authenticator::new(node.clone(), metadata.clone(), settings, proofs);
+        let authenticator = Authenticator::new(node.clone(), metadata.clone(), settings, proofs);
         let signs_in =
             |listener: &chronik_config::Listener| listener.protocol.is_some_and(Protocol::signs_in);
         let any_requires_sasl = settings.now().settings.listeners().iter().any(signs_in);
-        let super_users = config.super_users.0.iter().cloned().chain(sign_in.administrator());
+        let super_users = config.super_users.0.iter().cloned().chain(authenticator.administrator());
         Arc::new(Self {
             node,
             metadata,
@@ -94,7 +94,7 @@ impl Access {
                 super_users: super_users.collect(),
                 allow_without_acl: config.allow_everyone_if_no_acl_found,
             },
-            sign_in,
+            authenticator,
             audit,
             unknown: BurstLimit::new(UNKNOWN_LINES),
         })
@@ -106,8 +106,8 @@ impl Access {
     }
 
     /// Returns the authenticator.
-    pub(crate) fn sign_in(&self) -> &Authenticator {
-        &self.sign_in
+    pub(crate) fn authenticator(&self) -> &Authenticator {
+        &self.authenticator
     }
 
     /// Admits a request on `connection`, or returns the reason for closing the connection.
@@ -175,7 +175,7 @@ impl Access {
 
     /// Writes the authentication metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
-        self.sign_in.write_metrics(page);
+        self.authenticator.write_metrics(page);
     }
 }
 
@@ -309,12 +309,12 @@ impl<'a> RequestContext<'a> {
 
     /// Returns whether `principal` is the built-in administrator, whose name is reserved.
     pub(crate) fn is_reserved(self, principal: &Principal) -> bool {
-        self.access.sign_in.is_reserved(principal)
+        self.access.authenticator.is_reserved(principal)
     }
 
     /// Returns whether this node reads the password of `user` from `admin.password.file`.
     pub(crate) fn has_password_file(self, user: &str) -> bool {
-        self.access.sign_in.administrator().is_some_and(|administrator| administrator.name() == user)
+        self.access.authenticator.administrator().is_some_and(|administrator| administrator.name() == user)
     }
 
     fn host(self) -> IpAddr {

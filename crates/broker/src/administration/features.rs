@@ -29,12 +29,12 @@ pub(crate) struct FeatureLevelUpdate {
 
 /// Returns the command that applies all updates, or `None` if nothing changes.
 pub(crate) fn plan(updates: &[FeatureLevelUpdate], image: &Image) -> Result<Option<Command>, RequestError> {
-    let mut wanted = BTreeMap::new();
+    let mut requested = BTreeMap::new();
     for update in updates {
         let (feature, level) = checked(update, image).map_err(|reason| invalid(update, &reason))?;
-        wanted.insert(feature.name, level);
+        requested.insert(feature.name, level);
     }
-    let level_of = |name: &str| wanted.get(name).copied().unwrap_or_else(|| image.feature(name));
+    let level_of = |name: &str| requested.get(name).copied().unwrap_or_else(|| image.feature(name));
     for update in updates {
         let Some(feature) = Feature::find(&update.feature) else { continue };
         if let Some((other, level)) = feature.lacks(level_of(feature.name), level_of) {
@@ -44,7 +44,7 @@ pub(crate) fn plan(updates: &[FeatureLevelUpdate], image: &Image) -> Result<Opti
     }
     let is_new = |(name, level): &(&str, Level)| *level != image.feature(name);
     let levels: Vec<_> =
-        wanted.into_iter().filter(is_new).map(|(name, level)| (name.to_owned(), level)).collect();
+        requested.into_iter().filter(is_new).map(|(name, level)| (name.to_owned(), level)).collect();
     if levels.is_empty() {
         return Ok(None);
     }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_is_refused_with_all_the_rest() {
+    fn an_invalid_update_rejects_the_whole_request() {
         let good = update(METADATA_LEVEL, LEVEL as i16, Direction::Up);
         let unknown = FeatureLevelUpdate { direction: None, ..good.clone() };
         for (bad, reason) in [

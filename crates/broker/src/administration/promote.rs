@@ -178,7 +178,7 @@ mod tests {
     use chronik_base::Uuid;
 
     #[test]
-    fn it_is_told_beforehand_what_is_led_and_what_is_lost() {
+    fn a_dry_run_reports_led_and_lost_partitions() {
         let mut image = image(2, &[]);
         // One that only the voter has, and one of which this node's replica is behind.
         for (name, id, replicas) in [("only", 1, vec![1]), ("behind", 2, vec![1, 2])] {

@@ -55,19 +55,19 @@ pub(super) struct Altered {
 pub(super) fn alter<B: Encode + Send + 'static>(
     call: &Call<'_>,
     administration: &Arc<Administration>,
-    wanted: Vec<impl ConfigAlteration>,
+    requested: Vec<impl ConfigAlteration>,
     validate_only: bool,
     build_response: impl FnOnce(Vec<Altered>) -> B + Send + 'static,
 ) -> Outcome {
     let (administration, requester) = (administration.clone(), call.requester.later());
     call.spawn(async move {
         let to_compute: Result<(), RequestError> = Err(MetaError::SettingsChanged.into());
-        let mut outcomes = vec![to_compute; wanted.len()];
+        let mut outcomes = vec![to_compute; requested.len()];
         for _ in 0..ROUNDS {
             administration.catch_up().await;
-            let mut planned = plan_all(requester.now(), &administration, &wanted);
+            let mut planned = plan_all(requester.now(), &administration, &requested);
             if validate_only {
-                return build_response(altered(&wanted, planned.into_iter().map(|plan| plan.map(|_| ()))));
+                return build_response(altered(&requested, planned.into_iter().map(|plan| plan.map(|_| ()))));
             }
             for (plan, outcome) in planned.iter_mut().zip(&outcomes) {
                 if !is_overtaken(outcome) {
@@ -84,7 +84,7 @@ pub(super) fn alter<B: Encode + Send + 'static>(
                 break;
             }
         }
-        build_response(altered(&wanted, outcomes.into_iter()))
+        build_response(altered(&requested, outcomes.into_iter()))
     })
 }
 
@@ -97,13 +97,13 @@ fn is_overtaken(outcome: &Result<(), RequestError>) -> bool {
 fn plan_all(
     requester: RequestContext<'_>,
     administration: &Administration,
-    wanted: &[impl ConfigAlteration],
+    requested: &[impl ConfigAlteration],
 ) -> Vec<Result<Option<Command>, RequestError>> {
     let image = administration.image();
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> =
-        wanted.iter().map(ConfigAlteration::resource).filter(|resource| !seen.insert(*resource)).collect();
-    let plans = wanted.iter().map(|one| {
+        requested.iter().map(ConfigAlteration::resource).filter(|resource| !seen.insert(*resource)).collect();
+    let plans = requested.iter().map(|one| {
         let (kind, name) = one.resource();
         if repeated.contains(&(kind, name)) {
             let message = "Each resource must appear at most once.";
@@ -145,7 +145,7 @@ fn check_settings(settings: &[(&str, bool)]) -> Result<(), RequestError> {
 
 /// Returns the audit entries for the resources, each with its error.
 pub(super) fn changes(
-    wanted: &[impl ConfigAlteration],
+    requested: &[impl ConfigAlteration],
     errors: impl Iterator<Item = i16>,
 ) -> Vec<AuditEntry> {
     let change = |(one, error): (_, i16)| {
@@ -160,7 +160,7 @@ pub(super) fn changes(
             _ => AuditEntry::of_cluster(Operation::AlterConfigs, error, format!("broker {name}: {what}")),
         }
     };
-    wanted.iter().zip(errors).map(change).collect()
+    requested.iter().zip(errors).map(change).collect()
 }
 
 /// Formats a config for the audit log. The value is included only if it is known not to be secret. A missing value
@@ -209,10 +209,10 @@ async fn commit(
 }
 
 fn altered(
-    wanted: &[impl ConfigAlteration],
+    requested: &[impl ConfigAlteration],
     outcomes: impl Iterator<Item = Result<(), RequestError>>,
 ) -> Vec<Altered> {
-    let all = wanted.iter().zip(outcomes).map(|(one, outcome)| {
+    let all = requested.iter().zip(outcomes).map(|(one, outcome)| {
         let (resource_type, resource_name) = one.resource();
         let (error_code, error_message) = outcome_of(&outcome);
         Altered { error_code, error_message, resource_type, resource_name: resource_name.clone() }

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_find_their_partitions() {
+    fn results_are_matched_to_their_partitions() {
         let result = |name, partitions| PendingTopicResult {
             name: Str::from(name),
             topic_id: TopicId::ZERO,

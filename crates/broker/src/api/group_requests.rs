@@ -26,10 +26,10 @@ pub(super) fn forward<B: Encode + Send + 'static>(
 /// Responds with the coordinators' replies.
 pub(super) fn respond<K: CoordinatorKind, B: Encode + Send + 'static>(
     call: &Call<'_>,
-    answers: CoordinatorResponses<K>,
+    replies: CoordinatorResponses<K>,
     into: impl FnOnce(Vec<K::Response>) -> B + Send + 'static,
 ) -> Outcome {
-    let responses = match answers {
+    let responses = match replies {
         CoordinatorResponses::Ready(responses) => return call.ready(&into(responses)),
         CoordinatorResponses::Later(responses) => responses,
     };

@@ -183,7 +183,7 @@ impl ProduceContext<'_> {
             ..ProduceResponse::default()
         };
         for (topic, found) in request.topic_data.into_iter().zip(topics) {
-            let mut answer = TopicProduceResponse {
+            let mut reply = TopicProduceResponse {
                 name: topic.name,
                 topic_id: topic.topic_id,
                 partition_responses: Vec::with_capacity(topic.partition_data.len()),
@@ -223,10 +223,10 @@ impl ProduceContext<'_> {
                     result.record_errors.shrink_to_fit();
                     record_errors_left -= result.record_errors.len();
                 }
-                answer.partition_responses.push(result);
+                reply.partition_responses.push(result);
                 slot += 1;
             }
-            response.responses.push(answer);
+            response.responses.push(reply);
         }
         if acks == Acks::All {
             replicas.request_flush();
@@ -273,9 +273,9 @@ impl ProduceContext<'_> {
                 node.replicas.counters.ack_wait.observe_us(waited_us);
             }
             redirect(&node.cluster, &node.replicas, &connection, &mut response, version);
-            let answer = responder.frame(&response);
+            let reply = responder.frame(&response);
             node.requests.produced(responder, arrived, &connection, wait.stages());
-            answer
+            reply
         }))
     }
 }

@@ -70,8 +70,11 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
     let version = call.version;
     let hidden = hidden(call.requester, &request);
     // Lookups by timestamp may read from disk, so they run off the connection's task.
-    let by_time =
-        request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp));
+    let by_time = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|requested| is_by_time(requested.timestamp));
     let unflushed = unflushed(&replicas, &request);
     if !by_time && unflushed.is_empty() {
         return call.ready(&build_response(&replicas, &request, version, &hidden));
@@ -88,10 +91,11 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
     let mut waiting = Vec::new();
     for topic in &request.topics {
         let Some(found) = replicas.topics.by_name(&topic.name) else { continue };
-        let at_end =
-            |wanted: &&ListOffsetsPartition| wanted.timestamp == LATEST || is_by_time(wanted.timestamp);
+        let at_end = |requested: &&ListOffsetsPartition| {
+            requested.timestamp == LATEST || is_by_time(requested.timestamp)
+        };
         let partitions = topic.partitions.iter().filter(at_end);
-        for partition in partitions.filter_map(|wanted| found.led(wanted.partition_index).ok()) {
+        for partition in partitions.filter_map(|requested| found.led(requested.partition_index).ok()) {
             if partition.has_unflushed() {
                 waiting.push((partition.clone(), partition.log.written_offset()));
             }
@@ -107,7 +111,12 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
 pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<ListOffsetsRequest>(payload).map_err(|error| error.to_string())?;
-    if request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp)) {
+    if request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|requested| is_by_time(requested.timestamp))
+    {
         return Err("offset lookup by timestamp is not supported between nodes".to_owned());
     }
     Ok(encode_payload(&build_response(replicas, &request, version, &BTreeSet::new()), version))
@@ -128,35 +137,35 @@ fn build_response(
     let read_committed = request.isolation_level == 1;
     // How often each partition is named, or 0 once it has been reported.
     let mut named: BTreeMap<(&str, i32), usize> = BTreeMap::new();
-    for (topic, wanted) in
+    for (topic, requested) in
         request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)))
     {
-        *named.entry((&topic.name, wanted.partition_index)).or_default() += 1;
+        *named.entry((&topic.name, requested.partition_index)).or_default() += 1;
     }
     let topics = request.topics.iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.name);
-        let partitions = topic.partitions.iter().filter_map(|wanted| {
-            let times = std::mem::take(named.get_mut(&(&*topic.name, wanted.partition_index))?);
+        let partitions = topic.partitions.iter().filter_map(|requested| {
+            let times = std::mem::take(named.get_mut(&(&*topic.name, requested.partition_index))?);
             let partition = match times {
                 _ if hidden.contains(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
                 0 => return None,
-                1 if !is_known(wanted.timestamp, version) => Err(ErrorCode::UnsupportedVersion),
+                1 if !is_known(requested.timestamp, version) => Err(ErrorCode::UnsupportedVersion),
                 1 => found.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition),
                 _ => Err(ErrorCode::InvalidRequest),
             };
             let partition = partition
-                .and_then(|found| found.led_for(wanted.partition_index, wanted.current_leader_epoch));
-            let response = partition.and_then(|partition| look_up(partition, wanted, read_committed));
+                .and_then(|found| found.led_for(requested.partition_index, requested.current_leader_epoch));
+            let response = partition.and_then(|partition| look_up(partition, requested, read_committed));
             Some(match response {
                 Ok(place) => ListOffsetsPartitionResponse {
-                    partition_index: wanted.partition_index,
+                    partition_index: requested.partition_index,
                     timestamp: place.timestamp,
                     offset: place.offset,
                     leader_epoch: place.leader_epoch,
                     ..ListOffsetsPartitionResponse::default()
                 },
                 Err(error) => ListOffsetsPartitionResponse {
-                    partition_index: wanted.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: code_in(ApiKey::ListOffsets, version, error.code()),
                     ..ListOffsetsPartitionResponse::default()
                 },
@@ -171,10 +180,10 @@ fn build_response(
 
 fn look_up(
     partition: &Partition,
-    wanted: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     read_committed: bool,
 ) -> Result<TimestampAndOffset, ErrorCode> {
-    let error = partition.check_leader_epoch(wanted.current_leader_epoch);
+    let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
         return Err(error);
     }
@@ -191,7 +200,7 @@ fn look_up(
         tracing::warn!(topic = %partition.topic, partition = partition.index, %error, "offset lookup by timestamp failed");
         ErrorCode::KafkaStorageError
     };
-    match wanted.timestamp {
+    match requested.timestamp {
         LATEST => latest.map(|_| at(end, partition.leader_epoch())),
         EARLIEST | EARLIEST_LOCAL => {
             let (start, epoch) = partition.log.log_start();

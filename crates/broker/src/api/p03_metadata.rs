@@ -183,8 +183,8 @@ impl Creation {
 
 /// Returns the topics to auto-create before responding.
 fn missing(administration: &Administration, request: &MetadataRequest, version: i16) -> Vec<Str> {
-    let wanted = version < 4 || request.allow_auto_topic_creation;
-    if !wanted || !administration.settings().config.auto_create_topics_enable {
+    let requested = version < 4 || request.allow_auto_topic_creation;
+    if !requested || !administration.settings().config.auto_create_topics_enable {
         return Vec::new();
     }
     let image = administration.image();
@@ -225,7 +225,7 @@ fn build_response(
                 |topic: &&Arc<Topic>| requester.sees(Operation::Describe, ResourceKind::Topic, &topic.name);
             image.topics().filter(seen).map(|topic| view.found(topic)).collect()
         }
-        Some(wanted) => wanted.iter().map(|topic| view.one(topic)).collect(),
+        Some(requested) => requested.iter().map(|topic| view.one(topic)).collect(),
     };
     let shown = cluster.shown_brokers(&image);
     let addresses = shown.filter_map(|other| cluster.address_of(other, requester.connection()));
@@ -247,15 +247,15 @@ fn build_response(
 }
 
 impl TopicDescriber<'_> {
-    fn one(&self, wanted: &MetadataRequestTopic) -> MetadataResponseTopic {
-        let by_id = !wanted.topic_id.is_zero();
-        let topic = match &wanted.name {
-            _ if by_id => self.image.topic_by_id(&wanted.topic_id),
+    fn one(&self, requested: &MetadataRequestTopic) -> MetadataResponseTopic {
+        let by_id = !requested.topic_id.is_zero();
+        let topic = match &requested.name {
+            _ if by_id => self.image.topic_by_id(&requested.topic_id),
             Some(name) => self.image.topic(name),
             None => None,
         };
-        let name = topic.map(|topic| &*topic.name).or(wanted.name.as_deref());
-        let error = match (&topic, &wanted.name) {
+        let name = topic.map(|topic| &*topic.name).or(requested.name.as_deref());
+        let error = match (&topic, &requested.name) {
             _ if name.is_some_and(|name| !self.may_see(name)) => ErrorCode::TopicAuthorizationFailed,
             (Some(topic), _) => return self.found(topic),
             (None, _) if by_id => ErrorCode::UnknownTopicId,
@@ -268,8 +268,8 @@ impl TopicDescriber<'_> {
         MetadataResponseTopic {
             error_code: error.code(),
             // The name stays null for a lookup by id. Versions before 12 cannot carry a null name.
-            name: if by_id { None } else { Some(wanted.name.clone().unwrap_or_default()) },
-            topic_id: if by_id { wanted.topic_id } else { Uuid::ZERO },
+            name: if by_id { None } else { Some(requested.name.clone().unwrap_or_default()) },
+            topic_id: if by_id { requested.topic_id } else { Uuid::ZERO },
             topic_authorized_operations: name
                 .filter(|_| is_reported)
                 .map_or(i32::MIN, |name| self.operations(name)),

@@ -42,8 +42,8 @@ pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<AuditExtractor<Of
         let parts = topics.iter().zip(&response.topics).flat_map(|(topic, result)| {
             let name =
                 if topic.name.is_empty() { topic.topic_id.to_string() } else { topic.name.to_string() };
-            topic.partitions.iter().zip(&result.partitions).map(move |(wanted, result)| {
-                let part = format!("{name}-{} to {}", wanted.partition_index, wanted.committed_offset);
+            topic.partitions.iter().zip(&result.partitions).map(move |(requested, result)| {
+                let part = format!("{name}-{} to {}", requested.partition_index, requested.committed_offset);
                 (result.error_code, part)
             })
         });

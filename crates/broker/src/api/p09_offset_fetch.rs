@@ -81,14 +81,14 @@ pub(crate) fn handle(
     let refused_by = (refused.clone(), replicas.clone(), call.requester.later());
     let outcome = forward(call, groups, requests, move |responses| {
         let mut responses = responses.into_iter();
-        let answers = requested_groups.into_iter().map(|group| {
+        let results = requested_groups.into_iter().map(|group| {
             let response = match refused.get(&group.group_id) {
                 Some(error) => refuse(*error),
                 None => responses.next().unwrap_or_else(|| refuse(ErrorCode::CoordinatorNotAvailable)),
             };
             build_response(requester.now(), &replicas, group, response, version)
         });
-        whole(answers.collect(), version)
+        whole(results.collect(), version)
     });
     if own.is_empty() {
         return outcome;
@@ -99,11 +99,11 @@ pub(crate) fn handle(
             return None;
         }
         let (refused, replicas, requester) = refused_by;
-        let answers = refused_groups.into_iter().map(|group| {
+        let results = refused_groups.into_iter().map(|group| {
             let error = refused.get(&group.group_id).copied().unwrap_or(ErrorCode::NotCoordinator);
             build_response(requester.now(), &replicas, group, refuse(error), version)
         });
-        Some(responder.frame(&whole(answers.collect(), version)))
+        Some(responder.frame(&whole(results.collect(), version)))
     })
 }
 
@@ -309,8 +309,8 @@ fn partition(
 }
 
 /// Builds the response for versions before 8.
-fn flat(answers: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResponse {
-    let Some(group) = answers.into_iter().next() else {
+fn flat(results: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResponse {
+    let Some(group) = results.into_iter().next() else {
         return OffsetFetchResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..OffsetFetchResponse::default()

@@ -48,7 +48,7 @@ pub(crate) fn handle(
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let version = call.version;
-    let places = CoordinatorLookup {
+    let lookup = CoordinatorLookup {
         cluster: cluster.clone(),
         groups: groups.clone(),
         transactions: transactions.clone(),
@@ -59,16 +59,16 @@ pub(crate) fn handle(
         _ => true,
     };
     if is_there {
-        let response = build_response(&places, call.requester, request, version, Ok(()));
+        let response = build_response(&lookup, call.requester, request, version, Ok(()));
         return Outcome::Ready(call.responder.frame_of(&response));
     }
     let (requester, responder) = (call.requester.later(), call.responder);
     call.spawn_response(async move {
         let created = match request.key_type {
-            GROUP => places.groups.create_topic().await,
-            _ => places.transactions.create_topic().await,
+            GROUP => lookup.groups.create_topic().await,
+            _ => lookup.transactions.create_topic().await,
         };
-        responder.frame_of(&build_response(&places, requester.now(), request, version, created))
+        responder.frame_of(&build_response(&lookup, requester.now(), request, version, created))
     })
 }
 
@@ -80,25 +80,25 @@ struct CoordinatorLookup {
 }
 
 fn build_response(
-    places: &CoordinatorLookup,
+    lookup: &CoordinatorLookup,
     requester: RequestContext<'_>,
     request: FindCoordinatorRequest,
     version: i16,
     created: Result<(), ErrorCode>,
 ) -> MaybeLastResponse<FindCoordinatorResponse> {
     let key_type = request.key_type;
-    let one = |key| find(places, requester, key, key_type, created);
+    let one = |key| find(lookup, requester, key, key_type, created);
     let is_missing = |found: &Coordinator| found.error_code == ErrorCode::CoordinatorNotAvailable.code();
     if version >= KEYS_FROM {
         let coordinators: Vec<Coordinator> = request.coordinator_keys.into_iter().map(one).collect();
-        let last = coordinators.iter().any(is_missing) && places.cluster.is_cut_off();
+        let last = coordinators.iter().any(is_missing) && lookup.cluster.is_cut_off();
         return MaybeLastResponse {
             body: FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() },
             last,
         };
     }
     let found = one(request.key);
-    let last = is_missing(&found) && places.cluster.is_cut_off();
+    let last = is_missing(&found) && lookup.cluster.is_cut_off();
     let body = FindCoordinatorResponse {
         error_code: found.error_code,
         error_message: found.error_message,
@@ -111,7 +111,7 @@ fn build_response(
 }
 
 fn find(
-    places: &CoordinatorLookup,
+    lookup: &CoordinatorLookup,
     requester: RequestContext<'_>,
     key: Str,
     key_type: i8,
@@ -125,14 +125,14 @@ fn find(
         (TRANSACTION, _) if !may(ResourceKind::TransactionalId) => {
             Err((ErrorCode::TransactionalIdAuthorizationFailed, "Not authorized to access transactional id"))
         }
-        (TRANSACTION, _) if !places.transactions.are_served() => Err((
+        (TRANSACTION, _) if !lookup.transactions.are_served() => Err((
             ErrorCode::TransactionalIdAuthorizationFailed,
             "a node in this cluster does not support transactions: upgrade every node first",
         )),
         (GROUP | TRANSACTION, Err(error)) => Err((error, "cannot create the coordinator's internal topic")),
-        (GROUP, Ok(())) if places.groups.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
-        (TRANSACTION, Ok(())) if places.transactions.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
-        (GROUP | TRANSACTION, Ok(())) => leader(places, requester, key_type, &key)
+        (GROUP, Ok(())) if lookup.groups.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
+        (TRANSACTION, Ok(())) if lookup.transactions.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
+        (GROUP | TRANSACTION, Ok(())) => leader(lookup, requester, key_type, &key)
             .ok_or((ErrorCode::CoordinatorNotAvailable, "the coordinator's partition has no leader")),
         _ => Err((ErrorCode::InvalidRequest, "share groups are not supported yet")),
     };
@@ -153,16 +153,16 @@ fn find(
 
 /// Returns the address of the leader of the key's partition.
 fn leader(
-    places: &CoordinatorLookup,
+    lookup: &CoordinatorLookup,
     requester: RequestContext<'_>,
     key_type: i8,
     name: &str,
 ) -> Option<Address> {
     let (topic, partition) = match key_type {
-        GROUP => (OFFSETS_TOPIC, places.groups.partition_of(name)?),
-        _ => (TRANSACTIONS_TOPIC, places.transactions.partition_of(name)?),
+        GROUP => (OFFSETS_TOPIC, lookup.groups.partition_of(name)?),
+        _ => (TRANSACTIONS_TOPIC, lookup.transactions.partition_of(name)?),
     };
-    let image = places.cluster.image();
+    let image = lookup.cluster.image();
     let leader = image.broker(image.partition(topic, partition)?.leader)?;
-    if leader.fenced { None } else { places.cluster.address_of(leader, requester.connection()) }
+    if leader.fenced { None } else { lookup.cluster.address_of(leader, requester.connection()) }
 }

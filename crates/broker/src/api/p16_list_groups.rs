@@ -22,7 +22,7 @@ const GROUP_TYPE: &str = "classic";
 
 /// Returns a short filter that matches the same `known` names, because every coordinator gets a copy.
 fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
-    let is_wanted = |name: &&str| filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name));
+    let is_wanted = |name: &&str| filter.iter().any(|requested| requested.eq_ignore_ascii_case(name));
     // Always keep the first entry: an empty filter matches everything.
     filter
         .first()
@@ -43,31 +43,30 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
         types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
     });
     group_requests::respond(call, groups.submit_to_all(&request), move |responses| {
-        let mut answer = build_response(responses);
+        let mut body = build_response(responses);
         let requester = requester.now();
         if !requester.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
-            answer
-                .groups
+            body.groups
                 .retain(|group| requester.sees(Operation::Describe, ResourceKind::Group, &group.group_id));
         }
-        answer
+        body
     })
 }
 
 fn build_response(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
-    let mut answer = ListGroupsResponse::default();
+    let mut body = ListGroupsResponse::default();
     for response in responses {
         let coordinator::Response::ListGroups(response) = response else { continue };
         // A partition that another node coordinates is not an error. That node lists its groups.
         if !matches!(response.error, ErrorCode::None | ErrorCode::NotCoordinator) {
-            answer.error_code = response.error.code();
+            body.error_code = response.error.code();
         }
-        answer.groups.extend(response.groups.into_iter().map(|group| ListedGroup {
+        body.groups.extend(response.groups.into_iter().map(|group| ListedGroup {
             group_id: text(&group.group_id),
             protocol_type: text(&group.protocol_type),
             group_state: text(group.state.name()),
             group_type: Str::from_static(GROUP_TYPE),
         }));
     }
-    answer
+    body
 }

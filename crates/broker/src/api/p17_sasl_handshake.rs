@@ -16,11 +16,11 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 
 pub(crate) fn handle(call: &Call<'_>, request: SaslHandshakeRequest, access: &Arc<Access>) -> Outcome {
-    let sign_in = access.sign_in();
+    let authenticator = access.authenticator();
     let connection = call.requester.connection();
-    let begun = sign_in.begin(connection, &request.mechanism, call.version == 0);
+    let begun = authenticator.begin(connection, &request.mechanism, call.version == 0);
     let error = begun.err().unwrap_or(ErrorCode::None);
-    let mechanisms = sign_in.mechanisms(connection).iter();
+    let mechanisms = authenticator.mechanisms(connection).iter();
     let mechanisms = mechanisms.map(|mechanism| Str::from_static(mechanism.name())).collect();
     let response = SaslHandshakeResponse { error_code: error.code(), mechanisms };
     if error == ErrorCode::UnsupportedSaslMechanism { call.last(&response) } else { call.ready(&response) }

@@ -48,11 +48,11 @@ const TOPICS_MAX: usize = 10_000;
 pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<AuditExtractor<CreateTopicsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |response| {
-        let wanted: BTreeMap<&str, &CreatableTopic> =
+        let requested: BTreeMap<&str, &CreatableTopic> =
             topics.iter().map(|topic| (&*topic.name, topic)).collect();
         let changes = response.topics.iter().map(|made| {
             let what =
-                wanted.get(&*made.name).map(|topic| describe_for_audit(topic, made)).unwrap_or_default();
+                requested.get(&*made.name).map(|topic| describe_for_audit(topic, made)).unwrap_or_default();
             AuditEntry::new(Operation::Create, ResourceKind::Topic, &made.name, made.error_code, what)
         });
         unless_checked_only(is_checked_only, changes.collect())

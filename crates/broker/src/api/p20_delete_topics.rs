@@ -52,7 +52,7 @@ pub(crate) fn handle(
     quotas: &QuotaManager,
 ) -> Outcome {
     let timeout_ms = request.timeout_ms;
-    let wanted = if call.version >= 6 {
+    let requested = if call.version >= 6 {
         request.topics
     } else {
         let by_name = |name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO };
@@ -60,7 +60,7 @@ pub(crate) fn handle(
     };
     let administration = administration.clone();
     let enabled = administration.settings().config.delete_topic_enable;
-    let found = find_all(call, &administration.image(), quotas, &wanted, enabled);
+    let found = find_all(call, &administration.image(), quotas, &requested, enabled);
     let commands: Vec<Command> = found
         .iter()
         .filter_map(|found| found.outcome.as_ref().ok())
@@ -95,22 +95,23 @@ fn find_all(
     call: &Call<'_>,
     image: &Image,
     quotas: &QuotaManager,
-    wanted: &[DeleteTopicState],
+    requested: &[DeleteTopicState],
     enabled: bool,
 ) -> Vec<TopicDeletion> {
-    let refuse = |wanted: &DeleteTopicState, code: ErrorCode, message: &str| TopicDeletion {
-        name: wanted.name.clone(),
-        topic_id: wanted.topic_id,
+    let refuse = |requested: &DeleteTopicState, code: ErrorCode, message: &str| TopicDeletion {
+        name: requested.name.clone(),
+        topic_id: requested.topic_id,
         outcome: Err(RequestError::new(code, message)),
     };
     if !enabled {
         let message = "Topic deletion is disabled (delete.topic.enable).";
-        let all = wanted.iter().map(|wanted| refuse(wanted, ErrorCode::TopicDeletionDisabled, message));
+        let all =
+            requested.iter().map(|requested| refuse(requested, ErrorCode::TopicDeletionDisabled, message));
         return all.collect();
     }
     let requester = call.requester;
     let mut times: BTreeMap<(Option<&str>, TopicId), usize> = BTreeMap::new();
-    for topic in wanted {
+    for topic in requested {
         *times.entry((topic.name.as_deref(), topic.topic_id)).or_default() += 1;
     }
     let named_once = times.iter().filter(|(_, times)| **times == 1).map(|(named, _)| named);
@@ -120,9 +121,9 @@ fn find_all(
         .filter(|id| times.contains_key(&(None::<&str>, *id)))
         .collect();
     let may_delete_all = requester.sees(Operation::Delete, ResourceKind::Cluster, CLUSTER_NAME);
-    let find = |wanted: &DeleteTopicState| {
-        let topic = find(image, wanted);
-        let name = topic.as_ref().ok().map(|topic| &*topic.name).or(wanted.name.as_deref());
+    let find = |requested: &DeleteTopicState| {
+        let topic = find(image, requested);
+        let name = topic.as_ref().ok().map(|topic| &*topic.name).or(requested.name.as_deref());
         if let Some(name) = name
             && !may_delete_all
             && let is_seen = requester.sees(Operation::Describe, ResourceKind::Topic, name)
@@ -132,8 +133,8 @@ fn find_all(
         {
             return Some(TopicDeletion {
                 // A name that was not in the request is revealed only to clients that may describe the topic.
-                name: wanted.name.clone().or_else(|| is_seen.then(|| Str::from(name))),
-                topic_id: wanted.topic_id,
+                name: requested.name.clone().or_else(|| is_seen.then(|| Str::from(name))),
+                topic_id: requested.topic_id,
                 outcome: Err(RequestError::new(
                     ErrorCode::TopicAuthorizationFailed,
                     "Topic authorization failed.",
@@ -148,7 +149,7 @@ fn find_all(
             }
             Ok(topic) if named_both_ways.contains(&topic.id) => {
                 // The entry with the topic's name carries the error.
-                wanted.name.as_ref()?;
+                requested.name.as_ref()?;
                 let message = "The provided topic name maps to an ID that was already supplied.";
                 Err(RequestError::new(ErrorCode::InvalidRequest, message))
             }
@@ -156,21 +157,21 @@ fn find_all(
         };
         let topic = topic.ok();
         Some(TopicDeletion {
-            name: topic.map(|topic| Str::from(&*topic.name)).or_else(|| wanted.name.clone()),
-            topic_id: topic.map_or(wanted.topic_id, |topic| topic.id),
+            name: topic.map(|topic| Str::from(&*topic.name)).or_else(|| requested.name.clone()),
+            topic_id: topic.map_or(requested.topic_id, |topic| topic.id),
             outcome,
         })
     };
-    let found = wanted.iter().filter_map(|wanted| {
-        let invalid = |message| Some(refuse(wanted, ErrorCode::InvalidRequest, message));
-        match (&wanted.name, wanted.topic_id.is_zero()) {
+    let found = requested.iter().filter_map(|requested| {
+        let invalid = |message| Some(refuse(requested, ErrorCode::InvalidRequest, message));
+        match (&requested.name, requested.topic_id.is_zero()) {
             (Some(_), false) => return invalid("You may not specify both topic name and topic id."),
             (None, true) => return invalid("Neither topic name nor id were specified."),
             _ => {}
         }
-        match times.remove(&(wanted.name.as_deref(), wanted.topic_id))? {
-            1 => find(wanted),
-            _ if wanted.name.is_some() => invalid("Duplicate topic name."),
+        match times.remove(&(requested.name.as_deref(), requested.topic_id))? {
+            1 => find(requested),
+            _ if requested.name.is_some() => invalid("Duplicate topic name."),
             _ => invalid("Duplicate topic id."),
         }
     });
@@ -178,10 +179,10 @@ fn find_all(
 }
 
 /// Looks up a topic by name or id.
-fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, RequestError> {
-    let found = match &wanted.name {
+fn find<'a>(image: &'a Image, requested: &DeleteTopicState) -> Result<&'a Topic, RequestError> {
+    let found = match &requested.name {
         Some(name) => image.topic(name).ok_or_else(RequestError::unknown_topic),
-        None => image.topic_by_id(&wanted.topic_id).ok_or_else(|| {
+        None => image.topic_by_id(&requested.topic_id).ok_or_else(|| {
             RequestError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
         }),
     };

@@ -47,9 +47,9 @@ pub(crate) fn changes(request: &DeleteRecordsRequest) -> Option<AuditExtractor<D
     let topics = each_once(request.topics.clone());
     Some(Box::new(move |response| {
         let changes = topics.iter().zip(&response.topics).flat_map(|(topic, result)| {
-            let parts = topic.partitions.iter().zip(&result.partitions).map(|(wanted, result)| {
-                let before = if result.error_code == 0 { result.low_watermark } else { wanted.offset };
-                let part = format!("records of partition {} before {before}", wanted.partition_index);
+            let parts = topic.partitions.iter().zip(&result.partitions).map(|(requested, result)| {
+                let before = if result.error_code == 0 { result.low_watermark } else { requested.offset };
+                let part = format!("records of partition {} before {before}", requested.partition_index);
                 (result.error_code, part)
             });
             let changes = by_error((Operation::Delete, ResourceKind::Topic, &topic.name), parts);
@@ -112,7 +112,8 @@ async fn once_durable(
 fn each_once(topics: Vec<DeleteRecordsTopic>) -> Vec<DeleteRecordsTopic> {
     let mut named: BTreeMap<Str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in topics {
-        let offsets = topic.partitions.into_iter().map(|wanted| (wanted.partition_index, wanted.offset));
+        let offsets =
+            topic.partitions.into_iter().map(|requested| (requested.partition_index, requested.offset));
         named.entry(topic.name).or_default().extend(offsets);
     }
     let once = named.into_iter().map(|(name, offsets)| {
@@ -127,10 +128,11 @@ fn unflushed(replicas: &Replicas, request: &DeleteRecordsRequest) -> Vec<(Arc<Pa
     let mut waiting = Vec::new();
     for topic in &request.topics {
         let Some(found) = replicas.topics.by_name(&topic.name) else { continue };
-        for wanted in &topic.partitions {
-            let Ok(partition) = found.led(wanted.partition_index) else { continue };
+        for requested in &topic.partitions {
+            let Ok(partition) = found.led(requested.partition_index) else { continue };
             let written = partition.log.written_offset();
-            let needed = if wanted.offset == HIGH_WATERMARK { written } else { wanted.offset.min(written) };
+            let needed =
+                if requested.offset == HIGH_WATERMARK { written } else { requested.offset.min(written) };
             if partition.has_unflushed() && partition.high_watermark() < needed {
                 waiting.push((partition.clone(), needed));
             }
@@ -148,21 +150,21 @@ fn build_response(
     let mut deleted = Vec::new();
     let topics = request.topics.iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.name);
-        let partitions = topic.partitions.iter().map(|wanted| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let partition = found
                 .as_ref()
                 .ok_or(ErrorCode::UnknownTopicOrPartition)
-                .and_then(|topic| topic.led(wanted.partition_index));
+                .and_then(|topic| topic.led(requested.partition_index));
             let outcome = match partition {
                 _ if denied.contains(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
                 Err(error) => Err(error),
                 Ok(_) if is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
                 Ok(partition) => {
-                    delete(replicas, partition, wanted).inspect(|_| deleted.push(partition.clone()))
+                    delete(replicas, partition, requested).inspect(|_| deleted.push(partition.clone()))
                 }
             };
             DeleteRecordsPartitionResult {
-                partition_index: wanted.partition_index,
+                partition_index: requested.partition_index,
                 low_watermark: outcome.unwrap_or(-1),
                 error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
             }
@@ -177,14 +179,14 @@ fn build_response(
 fn delete(
     replicas: &Replicas,
     partition: &Arc<Partition>,
-    wanted: &DeleteRecordsPartition,
+    requested: &DeleteRecordsPartition,
 ) -> Result<i64, ErrorCode> {
     let cleanup = partition.settings().log_options.cleanup;
     if cleanup.compact && !cleanup.delete {
         return Err(ErrorCode::PolicyViolation);
     }
     let end = partition.high_watermark();
-    let before = if wanted.offset == HIGH_WATERMARK { end } else { wanted.offset };
+    let before = if requested.offset == HIGH_WATERMARK { end } else { requested.offset };
     if !(0..=end).contains(&before) {
         return Err(ErrorCode::OffsetOutOfRange);
     }

@@ -49,9 +49,11 @@ fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Ve
     let mut found = Vec::new();
     for topic in &request.topics {
         let Some(known) = replicas.topics.by_name(&topic.topic) else { continue };
-        let led =
-            topic.partitions.iter().filter_map(|wanted| Some((wanted, known.led(wanted.partition).ok()?)));
-        let later = led.filter(|(wanted, partition)| wanted.leader_epoch > partition.leader_epoch());
+        let led = topic
+            .partitions
+            .iter()
+            .filter_map(|requested| Some((requested, known.led(requested.partition).ok()?)));
+        let later = led.filter(|(requested, partition)| requested.leader_epoch > partition.leader_epoch());
         found.extend(later.map(|(_, partition)| (partition.key(), partition.leader_epoch())));
     }
     found
@@ -67,21 +69,21 @@ fn build_response(
     let topics = request.topics.into_iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.topic);
         let may_see = sees_all || requester.may(Operation::Describe, ResourceKind::Topic, &topic.topic);
-        let partitions = topic.partitions.iter().map(|wanted| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let partition = found
                 .as_ref()
                 .ok_or(ErrorCode::UnknownTopicOrPartition)
-                .and_then(|found| found.led_for(wanted.partition, wanted.current_leader_epoch));
+                .and_then(|found| found.led_for(requested.partition, requested.current_leader_epoch));
             let outcome = match may_see {
                 true => partition.and_then(|partition| match replaced.contains(&partition.key()) {
                     true => Err(ErrorCode::NotLeaderOrFollower),
-                    false => end_of_epoch(partition, wanted),
+                    false => end_of_epoch(partition, requested),
                 }),
                 false => Err(ErrorCode::TopicAuthorizationFailed),
             };
             let (leader_epoch, end_offset) = outcome.unwrap_or((-1, -1));
             let error_code = outcome.err().unwrap_or(ErrorCode::None).code();
-            EpochEndOffset { error_code, partition: wanted.partition, leader_epoch, end_offset }
+            EpochEndOffset { error_code, partition: requested.partition, leader_epoch, end_offset }
         });
         OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: topic.topic.clone() }
     });
@@ -89,12 +91,15 @@ fn build_response(
     OffsetForLeaderEpochResponse { topics, ..OffsetForLeaderEpochResponse::default() }
 }
 
-fn end_of_epoch(partition: &Partition, wanted: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
-    let error = partition.check_leader_epoch(wanted.current_leader_epoch);
+fn end_of_epoch(
+    partition: &Partition,
+    requested: &OffsetForLeaderPartition,
+) -> Result<(i32, i64), ErrorCode> {
+    let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
         return Err(error);
     }
-    let epoch = wanted.leader_epoch;
+    let epoch = requested.leader_epoch;
     Ok(if epoch < 0 || epoch > partition.leader_epoch() {
         (-1, -1)
     } else if epoch == partition.leader_epoch() {

@@ -49,8 +49,8 @@ pub(crate) fn handle(
         if let Some(refused) = refuse_unknown(transactions, &requested) {
             return call.ready(&refused);
         }
-        let answers = transactions.submit(requested.iter().map(to_coordinator).collect());
-        return respond(call, answers, move |responses| results(&requested, responses));
+        let replies = transactions.submit(requested.iter().map(to_coordinator).collect());
+        return respond(call, replies, move |responses| results(&requested, responses));
     }
     let (id, version) = (request.v3_and_below_transactional_id, call.version);
     let topics = request.v3_and_below_topics;
@@ -103,9 +103,9 @@ pub(crate) fn handle_peer_call(
     if let Some(refused) = refuse_unknown(transactions, &request.transactions) {
         return Box::pin(std::future::ready(Ok(encode_payload(&refused, version))));
     }
-    let answers = transactions.submit(request.transactions.iter().map(to_coordinator).collect());
+    let replies = transactions.submit(request.transactions.iter().map(to_coordinator).collect());
     Box::pin(async move {
-        let responses = match answers {
+        let responses = match replies {
             CoordinatorResponses::Ready(responses) => responses,
             CoordinatorResponses::Later(responses) => responses.await.ok_or("the node is shutting down")?,
         };

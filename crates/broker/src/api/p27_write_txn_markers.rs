@@ -84,14 +84,14 @@ async fn write(
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         let partitions: Vec<TopicPartition> = partitions(&marker).collect();
-        let wanted = TransactionMarker {
+        let requested = TransactionMarker {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
             commit: marker.transaction_result,
             coordinator_epoch: marker.coordinator_epoch,
             version: i16::from(marker.transaction_version),
         };
-        let mut codes = write_markers(replicas, groups, &wanted, &partitions).await.into_iter();
+        let mut codes = write_markers(replicas, groups, &requested, &partitions).await.into_iter();
         markers.push(result(&marker, |_| codes.next().unwrap_or(ErrorCode::UnknownServerError)));
     }
     WriteTxnMarkersResponse { markers }

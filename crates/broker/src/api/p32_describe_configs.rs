@@ -48,12 +48,13 @@ pub(crate) fn handle(
     let result = |resource: &DescribeConfigsResource| {
         let described = describe(call.requester, administration, &image, resource);
         let (error_code, error_message) = outcome_of(&described);
-        let wanted = resource.configuration_keys.as_ref().filter(|names| !names.is_empty());
-        let wanted: Option<BTreeSet<&str>> = wanted.map(|names| names.iter().map(|name| &**name).collect());
+        let requested = resource.configuration_keys.as_ref().filter(|names| !names.is_empty());
+        let requested: Option<BTreeSet<&str>> =
+            requested.map(|names| names.iter().map(|name| &**name).collect());
         let configs = described
             .unwrap_or_default()
             .into_iter()
-            .filter(|described| wanted.as_ref().is_none_or(|names| names.contains(described.name)))
+            .filter(|described| requested.as_ref().is_none_or(|names| names.contains(described.name)))
             .map(|described| entry(described, &request));
         DescribeConfigsResult {
             error_code,
@@ -87,10 +88,11 @@ fn describe(
     requester: RequestContext<'_>,
     administration: &Administration,
     image: &Image,
-    wanted: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
 ) -> Result<Vec<Described>, RequestError> {
-    may_configure(requester, Operation::DescribeConfigs, wanted.resource_type, &wanted.resource_name)?;
-    let resource = ConfigTarget::find(administration, image, wanted.resource_type, &wanted.resource_name)?;
+    may_configure(requester, Operation::DescribeConfigs, requested.resource_type, &requested.resource_name)?;
+    let resource =
+        ConfigTarget::find(administration, image, requested.resource_type, &requested.resource_name)?;
     let current = resource.current(image);
     let settings = &administration.settings().settings;
     Ok(match resource {

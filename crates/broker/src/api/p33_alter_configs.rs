@@ -26,8 +26,8 @@ use crate::refusal::RequestError;
 /// Returns the audit entries.
 pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<AuditExtractor<AlterConfigsResponse>> {
     let (resources, is_checked_only) = (request.resources.clone(), request.validate_only);
-    Some(Box::new(move |answer| {
-        let errors = answer.responses.iter().map(|response| response.error_code);
+    Some(Box::new(move |body| {
+        let errors = body.responses.iter().map(|response| response.error_code);
         unless_checked_only(is_checked_only, alter_settings::changes(&resources, errors))
     }))
 }
@@ -70,8 +70,8 @@ impl ConfigAlteration for AlterConfigsResource {
     ) -> Result<Option<Command>, RequestError> {
         let mut changes: BTreeMap<String, Option<String>> =
             resource.current(image).keys().map(|name| (name.clone(), None)).collect();
-        let wanted = self.configs.iter();
-        changes.extend(wanted.map(|one| (one.name.to_string(), one.value.as_ref().map(Str::to_string))));
+        let requested = self.configs.iter();
+        changes.extend(requested.map(|one| (one.name.to_string(), one.value.as_ref().map(Str::to_string))));
         let changes: Vec<ConfigChange> = changes.into_iter().collect();
         resource.command(administration, image, changes)
     }

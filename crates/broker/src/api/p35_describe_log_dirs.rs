@@ -54,7 +54,7 @@ pub(crate) fn log_dir(node: &Node) -> String {
 }
 
 fn topics(replicas: &Replicas, request: &DescribeLogDirsRequest) -> Vec<DescribeLogDirsTopic> {
-    let Some(wanted) = &request.topics else {
+    let Some(requested) = &request.topics else {
         let mut all = replicas.topics.all();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         let topics = all.iter().map(|topic| DescribeLogDirsTopic {
@@ -63,12 +63,12 @@ fn topics(replicas: &Replicas, request: &DescribeLogDirsRequest) -> Vec<Describe
         });
         return topics.collect();
     };
-    let found = wanted.iter().filter_map(|wanted| {
-        let topic = replicas.topics.by_name(&wanted.topic)?;
-        let indexes: BTreeSet<i32> = wanted.partitions.iter().copied().collect();
+    let found = requested.iter().filter_map(|requested| {
+        let topic = replicas.topics.by_name(&requested.topic)?;
+        let indexes: BTreeSet<i32> = requested.partitions.iter().copied().collect();
         let partitions = indexes.into_iter().filter_map(|index| topic.hosted(index));
         let partitions: Vec<_> = partitions.map(|partition| entry(partition)).collect();
-        (!partitions.is_empty()).then(|| DescribeLogDirsTopic { name: wanted.topic.clone(), partitions })
+        (!partitions.is_empty()).then(|| DescribeLogDirsTopic { name: requested.topic.clone(), partitions })
     });
     found.collect()
 }

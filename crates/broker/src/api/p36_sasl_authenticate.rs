@@ -29,7 +29,7 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
         ));
     };
     Outcome::Later(Box::pin(async move {
-        Outcome::Ready(match access.sign_in().step(&connection, exchange, request.auth_bytes).await {
+        Outcome::Ready(match access.authenticator().step(&connection, exchange, request.auth_bytes).await {
             Ok(response) => responder.frame(&SaslAuthenticateResponse {
                 error_message: None,
                 auth_bytes: response.bytes.into(),
@@ -58,7 +58,7 @@ pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, m
     };
     let (access, connection) = (parts.access.clone(), connection.clone());
     Outcome::Later(Box::pin(async move {
-        Outcome::Ready(match access.sign_in().step(&connection, exchange, message).await {
+        Outcome::Ready(match access.authenticator().step(&connection, exchange, message).await {
             Ok(response) => {
                 let mut frame = BytesMut::with_capacity(4 + response.bytes.len());
                 frame.put_u32(u32::try_from(response.bytes.len()).unwrap_or(0));

@@ -107,11 +107,11 @@ fn plan_all(
 
 fn plan(
     image: &Image,
-    wanted: &CreatePartitionsTopic,
+    requested: &CreatePartitionsTopic,
     promised: usize,
     limit: usize,
 ) -> Result<(Command, usize), RequestError> {
-    let topic = image.topic(&wanted.name).ok_or_else(RequestError::unknown_topic)?;
+    let topic = image.topic(&requested.name).ok_or_else(RequestError::unknown_topic)?;
     if is_internal(&topic.name) {
         let message =
             format!("Cannot change the partition count of {}: it maps groups to coordinators.", topic.name);
@@ -119,13 +119,13 @@ fn plan(
     }
     let current = topic.partitions.len();
     let refuse = |message| Err(RequestError::new(ErrorCode::InvalidPartitions, message));
-    let count = match usize::try_from(wanted.count) {
+    let count = match usize::try_from(requested.count) {
         Ok(count) if count > current => count,
         Ok(count) if count == current => return refuse(format!("Topic already has {current} partition(s).")),
         _ => {
             return refuse(format!(
                 "The topic {} currently has {current} partition(s); {} would not be an increase.",
-                topic.name, wanted.count
+                topic.name, requested.count
             ));
         }
     };
@@ -133,7 +133,7 @@ fn plan(
     check_room(image, promised, additional, limit)?;
     // During a reassignment, the replica list also includes the brokers being removed.
     let replicas = topic.partitions.get(0).map_or(1, |partition| partition.target().count());
-    let assignments = match &wanted.assignments {
+    let assignments = match &requested.assignments {
         None => automatic_uncordoned(image, current, additional, replicas)?,
         Some(lists) => {
             let lists: Vec<Vec<i32>> = lists.iter().map(|list| list.broker_ids.clone()).collect();
@@ -178,8 +178,8 @@ mod tests {
         }
         assert_eq!(*image.partition("t", 0).unwrap().replicas, [2, 1], "it is on its way from 1 to 2");
         for assignments in [None, Some(vec![CreatePartitionsAssignment { broker_ids: vec![3] }])] {
-            let wanted = CreatePartitionsTopic { name: Str::from("t"), count: 2, assignments };
-            let (command, _) = plan(&image, &wanted, 0, 10).unwrap();
+            let requested = CreatePartitionsTopic { name: Str::from("t"), count: 2, assignments };
+            let (command, _) = plan(&image, &requested, 0, 10).unwrap();
             let has_one = |assignments: &[Vec<i32>]| assignments.iter().all(|replicas| replicas.len() == 1);
             assert!(
                 matches!(&command, Command::CreatePartitions { assignments, .. } if has_one(assignments)),

@@ -67,9 +67,9 @@ pub(crate) fn handle(
     };
     let (tokens, max_lifetime_ms) = (tokens.clone(), request.max_lifetime_ms);
     call.spawn(async move {
-        let wanted =
+        let requested =
             TokenRequest { owner: owner.clone(), requester: requester.clone(), renewers, max_lifetime_ms };
-        match tokens.create(wanted).await {
+        match tokens.create(requested).await {
             Ok((token, hmac)) => CreateDelegationTokenResponse {
                 issue_timestamp_ms: token.issued_ms,
                 expiry_timestamp_ms: token.expires_ms,

@@ -90,26 +90,26 @@ pub(crate) fn handle(
         return call.ready(&ElectLeadersResponse { error_code, ..ElectLeadersResponse::default() });
     }
     let planned = match &request.topic_partitions {
-        Some(wanted) => named(&image, wanted, unclean),
+        Some(requested) => named(&image, requested, unclean),
         None => all(&image, unclean),
     };
-    let (places, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+    let (keys, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
     if plans.iter().all(Result::is_err) {
-        return call.ready(&build_response(places, plans.into_iter().map(|plan| plan.map(|_| ())).collect()));
+        return call.ready(&build_response(keys, plans.into_iter().map(|plan| plan.map(|_| ())).collect()));
     }
     let administration = administration.clone();
     call.spawn(async move {
         let outcomes = administration.commit_planned(plans, request.timeout_ms).await;
-        build_response(places, outcomes)
+        build_response(keys, outcomes)
     })
 }
 
 /// The partitions of the request, each with its command or error.
 type PlannedElections = Vec<((Str, i32), Result<Command, RequestError>)>;
 
-fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> PlannedElections {
+fn named(image: &Image, requested: &[TopicPartitions], unclean: bool) -> PlannedElections {
     let mut planned = PlannedElections::new();
-    for topic in wanted {
+    for topic in requested {
         for index in &topic.partitions {
             planned.push(((topic.topic.clone(), *index), plan(image, &topic.topic, *index, unclean)));
         }
@@ -147,9 +147,9 @@ fn all(image: &Image, unclean: bool) -> PlannedElections {
     planned
 }
 
-fn build_response(places: Vec<(Str, i32)>, outcomes: Vec<Result<(), RequestError>>) -> ElectLeadersResponse {
+fn build_response(keys: Vec<(Str, i32)>, outcomes: Vec<Result<(), RequestError>>) -> ElectLeadersResponse {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
-    for ((topic, partition_id), outcome) in places.into_iter().zip(outcomes) {
+    for ((topic, partition_id), outcome) in keys.into_iter().zip(outcomes) {
         let (error_code, error_message) = outcome_of(&outcome);
         let result = PartitionResult { partition_id, error_code, error_message };
         match results.last_mut() {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn who_can_be_elected() {
+    fn elections_require_an_eligible_replica() {
         let mut image = image(2, &[1]);
         let code = |image: &Image, index, unclean| {
             let checked = plan(image, "t", index, unclean).and_then(|command| Ok(image.check(&command)?));

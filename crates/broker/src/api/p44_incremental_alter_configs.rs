@@ -32,8 +32,8 @@ pub(crate) fn changes(
     request: &IncrementalAlterConfigsRequest,
 ) -> Option<AuditExtractor<IncrementalAlterConfigsResponse>> {
     let (resources, is_checked_only) = (request.resources.clone(), request.validate_only);
-    Some(Box::new(move |answer| {
-        let errors = answer.responses.iter().map(|response| response.error_code);
+    Some(Box::new(move |body| {
+        let errors = body.responses.iter().map(|response| response.error_code);
         unless_checked_only(is_checked_only, alter_settings::changes(&resources, errors))
     }))
 }

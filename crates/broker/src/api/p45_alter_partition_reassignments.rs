@@ -31,8 +31,8 @@ pub(crate) fn refused(
     request: &AlterPartitionReassignmentsRequest,
     error: ErrorCode,
 ) -> AlterPartitionReassignmentsResponse {
-    let partition = |wanted: &ReassignablePartition| ReassignablePartitionResponse {
-        partition_index: wanted.partition_index,
+    let partition = |requested: &ReassignablePartition| ReassignablePartitionResponse {
+        partition_index: requested.partition_index,
         error_code: error.code(),
         ..ReassignablePartitionResponse::default()
     };
@@ -57,9 +57,9 @@ pub(crate) fn changes(
             return vec![AuditEntry::of_cluster(Operation::Alter, response.error_code, "reassignments")];
         }
         let changes = topics.iter().zip(&response.responses).flat_map(|(topic, result)| {
-            let parts = topic.partitions.iter().zip(&result.partitions).map(|(wanted, result)| {
-                let place = format!("{}-{}", topic.name, wanted.partition_index);
-                let what = match &wanted.replicas {
+            let parts = topic.partitions.iter().zip(&result.partitions).map(|(requested, result)| {
+                let place = format!("{}-{}", topic.name, requested.partition_index);
+                let what = match &requested.replicas {
                     Some(replicas) => format!("{place} to {replicas:?}"),
                     None => format!("{place} reassignment cancelled"),
                 };
@@ -88,7 +88,7 @@ pub(crate) fn handle(
         });
     }
     let partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|wanted| plan(&image, &topic.name, wanted, may_resize))
+        topic.partitions.iter().map(|requested| plan(&image, &topic.name, requested, may_resize))
     });
     let plans: Vec<Result<Command, RequestError>> = partitions.collect();
     if plans.iter().all(Result::is_err) {
@@ -105,13 +105,13 @@ pub(crate) fn handle(
 fn plan(
     image: &Image,
     name: &str,
-    wanted: &ReassignablePartition,
+    requested: &ReassignablePartition,
     may_resize: bool,
 ) -> Result<Command, RequestError> {
-    let index = wanted.partition_index;
+    let index = requested.partition_index;
     let topic = image.topic(name).ok_or_else(RequestError::unknown_topic)?;
     let partition = topic.partitions.get(index).ok_or_else(RequestError::unknown_topic)?;
-    if let Some(replicas) = &wanted.replicas {
+    if let Some(replicas) = &requested.replicas {
         check_manual(image, std::slice::from_ref(replicas), None)?;
         check_cordons(image, replicas.iter().filter(|id| !partition.replicas.contains(id)))?;
         let (before, after) = (size(partition), replicas.len());
@@ -121,7 +121,7 @@ fn plan(
         }
     }
     // The quorum decides whether there is a reassignment to cancel, since this node's image may be behind.
-    Ok(Command::Reassign { topic: topic.id, partition: index, target: wanted.replicas.clone() })
+    Ok(Command::Reassign { topic: topic.id, partition: index, target: requested.replicas.clone() })
 }
 
 /// Returns the replication factor, or the target's during a reassignment.
@@ -134,10 +134,10 @@ fn build_response(
     mut outcomes: impl Iterator<Item = Result<(), RequestError>>,
 ) -> AlterPartitionReassignmentsResponse {
     let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(&mut outcomes).map(|(wanted, outcome)| {
+        let partitions = topic.partitions.iter().zip(&mut outcomes).map(|(requested, outcome)| {
             let (error_code, error_message) = outcome_of(&outcome);
             ReassignablePartitionResponse {
-                partition_index: wanted.partition_index,
+                partition_index: requested.partition_index,
                 error_code,
                 error_message,
             }
@@ -159,12 +159,12 @@ mod tests {
     use crate::metadata::tests::image;
 
     fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, RequestError> {
-        let wanted = ReassignablePartition { partition_index: 0, replicas };
-        plan(image, "t", &wanted, may_resize)
+        let requested = ReassignablePartition { partition_index: 0, replicas };
+        plan(image, "t", &requested, may_resize)
     }
 
     #[test]
-    fn moves_are_checked_and_taken_back() {
+    fn reassignments_are_validated_and_cancelled() {
         let mut image = image(3, &[]);
         let code = |outcome: Result<Command, RequestError>| outcome.unwrap_err().code;
         let nothing = image.check(&to(&image, None, true).unwrap()).unwrap_err();
@@ -189,9 +189,9 @@ mod tests {
 
     #[test]
     fn a_partition_that_is_not_there_is_unknown() {
-        let wanted = ReassignablePartition { partition_index: 4, replicas: Some(vec![1]) };
+        let requested = ReassignablePartition { partition_index: 4, replicas: Some(vec![1]) };
         for name in ["t", "u"] {
-            let refusal = plan(&image(1, &[]), name, &wanted, true).unwrap_err();
+            let refusal = plan(&image(1, &[]), name, &requested, true).unwrap_err();
             assert_eq!(refusal.code, ErrorCode::UnknownTopicOrPartition);
         }
     }

@@ -37,11 +37,11 @@ pub(crate) fn handle(
     let image = cluster.image();
     let topics = match &request.topics {
         None => image.topics().filter_map(|topic| ongoing(topic, topic.partitions.iter())).collect(),
-        Some(wanted) => wanted
+        Some(requested) => requested
             .iter()
-            .filter_map(|wanted| {
-                let topic = image.topic(&wanted.name)?;
-                let indexes: BTreeSet<i32> = wanted.partition_indexes.iter().copied().collect();
+            .filter_map(|requested| {
+                let topic = image.topic(&requested.name)?;
+                let indexes: BTreeSet<i32> = requested.partition_indexes.iter().copied().collect();
                 let found = |index| Some((index, topic.partitions.get(index)?));
                 ongoing(topic, indexes.into_iter().filter_map(found))
             })

@@ -26,12 +26,12 @@ use crate::util::text::arc;
 /// Returns the audit entries.
 pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<AuditExtractor<OffsetDeleteResponse>> {
     let group = request.group_id.clone();
-    Some(Box::new(move |answer| {
+    Some(Box::new(move |reply| {
         let resource = (Operation::Delete, ResourceKind::Group, &*group);
-        if answer.error_code != 0 {
-            return by_error(resource, [(answer.error_code, "offsets".to_owned())].into_iter());
+        if reply.error_code != 0 {
+            return by_error(resource, [(reply.error_code, "offsets".to_owned())].into_iter());
         }
-        let parts = answer.topics.iter().flat_map(|topic| {
+        let parts = reply.topics.iter().flat_map(|topic| {
             let name = &topic.name;
             let part = move |index| format!("offset of {name}-{index}");
             topic.partitions.iter().map(move |result| (result.error_code, part(result.partition_index)))
@@ -85,28 +85,28 @@ fn exists(replicas: &Replicas, topic: &OffsetDeleteRequestTopic, index: i32) -> 
 }
 
 fn build_response(
-    wanted: Vec<OffsetDeleteRequestTopic>,
+    requested: Vec<OffsetDeleteRequestTopic>,
     response: coordinator::OffsetDeleteResponse,
     denied: &BTreeSet<Str>,
 ) -> OffsetDeleteResponse {
     if !response.error.is_ok() {
         return OffsetDeleteResponse { error_code: response.error.code(), ..OffsetDeleteResponse::default() };
     }
-    let topics = wanted.into_iter().zip(response.topics).map(|(wanted, result)| {
+    let topics = requested.into_iter().zip(response.topics).map(|(requested, result)| {
         let mut result = result.partitions.into_iter().peekable();
-        let is_denied = denied.contains(&wanted.name);
-        let partitions = wanted.partitions.into_iter().map(|partition| {
+        let is_denied = denied.contains(&requested.name);
+        let partitions = requested.partitions.into_iter().map(|partition| {
             let index = partition.partition_index;
             // The coordinator received only the partitions that exist, in this order.
-            let answer = result.next_if(|(result, _)| *result == index);
-            let error = match answer {
+            let reply = result.next_if(|(result, _)| *result == index);
+            let error = match reply {
                 _ if is_denied => ErrorCode::TopicAuthorizationFailed,
                 Some((_, error)) => error,
                 None => ErrorCode::UnknownTopicOrPartition,
             };
             OffsetDeleteResponsePartition { partition_index: index, error_code: error.code() }
         });
-        OffsetDeleteResponseTopic { name: wanted.name, partitions: partitions.collect() }
+        OffsetDeleteResponseTopic { name: requested.name, partitions: partitions.collect() }
     });
     OffsetDeleteResponse { topics: topics.collect(), ..OffsetDeleteResponse::default() }
 }

@@ -79,7 +79,7 @@ impl<'a> Filter<'a> {
             })?;
             let also =
                 |name: &str| invalid(format!("Request specified {name}, but also specified a match string."));
-            let wanted = match (match_type, match_name) {
+            let requested = match (match_type, match_name) {
                 (0, Some(name)) => EntityMatch::This(Some(name)),
                 (0, None) => {
                     let message = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
@@ -91,7 +91,7 @@ impl<'a> Filter<'a> {
                 (2, Some(_)) => return Err(also("MATCH_TYPE_SPECIFIED")),
                 (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
             };
-            if components.insert(kind, wanted).is_some() {
+            if components.insert(kind, requested).is_some() {
                 let message =
                     format!("Entity type {entity_type} cannot appear more than once in the filter.");
                 return Err(invalid(message));
@@ -105,11 +105,12 @@ impl<'a> Filter<'a> {
     }
 
     fn fits(&self, entity: &QuotaEntity) -> bool {
-        let is_wanted = |(kind, wanted): (&EntityKind, &EntityMatch<'_>)| match (entity.get(kind), wanted) {
-            (Some(name), EntityMatch::This(wanted)) => name.as_deref() == *wanted,
-            (Some(_), EntityMatch::Any) => true,
-            (None, _) => false,
-        };
+        let is_wanted =
+            |(kind, requested): (&EntityKind, &EntityMatch<'_>)| match (entity.get(kind), requested) {
+                (Some(name), EntityMatch::This(requested)) => name.as_deref() == *requested,
+                (Some(_), EntityMatch::Any) => true,
+                (None, _) => false,
+            };
         (!self.is_strict || entity.len() == self.components.len()) && self.components.iter().all(is_wanted)
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn changes(
 ) -> Option<AuditExtractor<AlterClientQuotasResponse>> {
     let (entries, is_checked_only) = (request.entries.clone(), request.validate_only);
     Some(Box::new(move |response| {
-        let wanted: BTreeMap<EntityComponents, &QuotaChanges> =
+        let requested: BTreeMap<EntityComponents, &QuotaChanges> =
             entries.iter().map(|entry| (named(&entry.entity), entry)).collect();
         let changes = response.entries.iter().map(|changed| {
             let entity = named(&changed.entity);
@@ -52,7 +52,7 @@ pub(crate) fn changes(
                 true => format!("{} removed", change.key),
                 false => format!("{}={}", change.key, change.value),
             };
-            let limits = wanted.get(&entity).into_iter().flat_map(|entry| entry.ops.iter().map(limit));
+            let limits = requested.get(&entity).into_iter().flat_map(|entry| entry.ops.iter().map(limit));
             let who = entity
                 .iter()
                 .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("(default)")));

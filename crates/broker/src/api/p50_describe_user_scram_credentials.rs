@@ -38,15 +38,15 @@ pub(crate) fn handle(
         let iterations = i32::try_from(credential.iterations).unwrap_or(i32::MAX);
         known.entry(user).or_default().push(ScramCredential { mechanism: mechanism.code(), iterations });
     }
-    let mut wanted: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut requested: BTreeMap<&str, usize> = BTreeMap::new();
     let named = request.users.unwrap_or_default();
     for user in &named {
-        *wanted.entry(&user.name).or_default() += 1;
+        *requested.entry(&user.name).or_default() += 1;
     }
-    if wanted.is_empty() {
-        wanted = known.keys().map(|user| (*user, 1)).collect();
+    if requested.is_empty() {
+        requested = known.keys().map(|user| (*user, 1)).collect();
     }
-    let results = wanted.into_iter().map(|(user, times)| {
+    let results = requested.into_iter().map(|(user, times)| {
         let (error, message) = match (times, known.remove(user)) {
             (1, Some(credential_infos)) => {
                 return ScramUser { user: Str::from(user), credential_infos, ..ScramUser::default() };

@@ -77,13 +77,13 @@ pub(crate) fn handle(
     }
     let requester = call.requester.later();
     respond(call, transactions.submit_to_all(&TransactionRequest::List(filter)), move |responses| {
-        let mut answer = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
+        let mut body = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
         for response in responses {
             let listed = match response {
                 TransactionResponse::List(Ok(listed)) => listed,
                 // As in Kafka, a coordinator that is still loading makes the client retry.
                 response => {
-                    answer.error_code = response.error().unwrap_or(ErrorCode::UnknownServerError).code();
+                    body.error_code = response.error().unwrap_or(ErrorCode::UnknownServerError).code();
                     continue;
                 }
             };
@@ -93,16 +93,16 @@ pub(crate) fn handle(
             let seen = listed
                 .into_iter()
                 .filter(|one| matches(&one.transactional_id) && may_see(&one.transactional_id));
-            answer.transaction_states.extend(seen.map(|one| ListedTransaction {
+            body.transaction_states.extend(seen.map(|one| ListedTransaction {
                 transactional_id: text(&one.transactional_id),
                 producer_id: one.producer_id,
                 transaction_state: Str::from_static(one.state.name()),
             }));
         }
-        if answer.error_code != 0 {
-            answer.transaction_states.clear();
+        if body.error_code != 0 {
+            body.transaction_states.clear();
         }
-        answer
+        body
     })
 }
 

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_follow_each_other() {
+    fn pages_follow_each_other() {
         assert_eq!(walk(&[], 2000), [vec![ok("a", 3), ok("b", 1), ok("c", 4)]]);
         assert_eq!(
             walk(&[], 2),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn eligible_and_offline_replicas_are_told() {
+    fn eligible_and_offline_replicas_are_reported() {
         let mut image = crate::metadata::tests::image(3, &[]);
         let id = image.topic("t").unwrap().id;
         let two = vec![("min.insync.replicas".to_owned(), Some("2".to_owned()))];

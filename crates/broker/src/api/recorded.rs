@@ -51,7 +51,7 @@ fn read<A: Decode>(
     changes: AuditExtractor<A>,
 ) -> Vec<AuditEntry> {
     match decode_response(response, key, version) {
-        Some(answer) => changes(&answer),
+        Some(body) => changes(&body),
         None => {
             let (error, what) = (ErrorCode::UnknownServerError, "outcome unknown: see the log");
             vec![AuditEntry::of_cluster(Operation::Alter, error.code(), what)]

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_new_is_always_answered() {
+    fn a_first_occurrence_is_always_allowed() {
         let mut repeats = Repeats::new();
         let allowed = (0..50).filter(|_| repeats.allow(false)).count();
         assert_eq!(allowed, REPEATS_MAX);

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
+    fn long_texts_are_truncated_at_character_boundaries() {
         let change = AuditEntry::of_cluster(Operation::Alter, 0, "ä".repeat(5_000));
         assert_eq!(change.what().unwrap().chars().count(), AuditEntry::TEXT_MAX + 1);
     }

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_too_long_goes_first() {
+    fn expired_records_are_dropped_first() {
         let mut queue = OutboxQueue::default();
         for since_ms in [0, 5, 10] {
             assert!(queue.put(record(1, since_ms), false));

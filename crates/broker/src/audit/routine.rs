@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_are_news_and_those_after_a_pause() {
+    fn the_first_occurrences_are_audited_and_again_after_a_pause() {
         let (mut routine, group) = (Routine::default(), reading(ResourceKind::Group));
         let news = |routine: &mut Routine, connection, times: std::ops::Range<u64>| {
             times.filter(|at| routine.should_record(&client(connection), &group, at * 5_000)).count()
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_news_after_the_group_of_its_name() {
+    fn a_topic_is_audited_separately_from_a_group_of_the_same_name() {
         let mut routine = Routine::default();
         let mut should_record = |kind| routine.should_record(&client(1), &reading(kind), 0);
         assert_eq!((0..10).filter(|_| should_record(ResourceKind::Group)).count(), 5);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn the_tracked_entries_are_bounded() {
         let (mut routine, group) = (Routine::default(), reading(ResourceKind::Group));
         assert!((0..5_000).all(|connection| routine.should_record(&client(connection), &group, 0)));
         assert!(routine.seen.len() <= KEPT);

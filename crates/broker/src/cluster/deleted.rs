@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deletion_is_told_once_and_only_for_a_moment() {
+    fn a_deletion_is_reported_once_and_then_expires() {
         let (deleted, names) = (RecentDeletions::default(), [Str::from("a"), Str::from("b")]);
         deleted.note("a", 100);
         assert_eq!(deleted.take(&names, 200), [Str::from("a")]);

@@ -294,7 +294,7 @@ mod tests {
     use super::partition_for;
 
     #[test]
-    fn names_lie_where_kafka_looks_for_them() {
+    fn keys_map_to_the_same_partitions_as_in_kafka() {
         // "console-consumer-1".hashCode() and the like, as Java computes them.
         assert_eq!(partition_for("", 50), Some(0));
         assert_eq!(partition_for("a", 50), Some(97 % 50));

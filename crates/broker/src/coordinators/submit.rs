@@ -23,10 +23,10 @@ enum PendingResponse<R> {
 }
 
 impl<R> PendingResponse<R> {
-    fn new(mut answer: oneshot::Receiver<R>) -> Self {
-        match answer.try_recv() {
+    fn new(mut receiver: oneshot::Receiver<R>) -> Self {
+        match receiver.try_recv() {
             Ok(response) => PendingResponse::Ready(response),
-            Err(_) => PendingResponse::Waiting(answer),
+            Err(_) => PendingResponse::Waiting(receiver),
         }
     }
 }
@@ -104,7 +104,7 @@ async fn wait<R>(pending: Vec<PendingResponse<R>>) -> Option<Vec<R>> {
     for pending in pending {
         responses.push(match pending {
             PendingResponse::Ready(response) => response,
-            PendingResponse::Waiting(answer) => answer.await.ok()?,
+            PendingResponse::Waiting(receiver) => receiver.await.ok()?,
         });
     }
     Some(responses)

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_come_back() {
+    fn offsets_round_trip() {
         let record =
             |value| Record::OffsetCommit { group: "g".into(), topic: "t".into(), partition: 7, value };
         let with_id = OffsetCommitRecord { topic_id: TopicId::from_random([1; 16]), ..offset() };
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_come_back() {
+    fn groups_round_trip() {
         let member = MemberRecord {
             member_id: "c-1".into(),
             group_instance_id: Some("i".into()),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn other_kinds_of_keys_are_passed_over() {
+    fn unknown_key_types_are_skipped() {
         let (key, _) = encode(&Record::GroupMetadata { group: "g".into(), value: None });
         let mut key = key.to_vec();
         key[1] = 3;

@@ -18,7 +18,7 @@ use chronik_protocol::{Str, decode_payload, encode_payload};
 
 use super::Groups;
 use crate::metric_families as families;
-use crate::node_calls::ASK_ENDS;
+use crate::node_calls::GET_END_OFFSETS;
 
 /// How long a metrics scrape waits for other nodes. Partitions whose leader does not respond in time are omitted.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
@@ -67,11 +67,11 @@ impl Groups {
     }
 
     /// Returns the high watermarks of these partitions that are known locally or that their leaders report in time.
-    pub(super) fn ends<'a>(&self, places: impl Iterator<Item = &'a (Arc<str>, i32)>) -> ByPartition<i64> {
+    pub(super) fn ends<'a>(&self, keys: impl Iterator<Item = &'a (Arc<str>, i32)>) -> ByPartition<i64> {
         let image = self.metadata.image();
         let mut ends = ByPartition::new();
         let mut elsewhere: BTreeMap<NodeId, ByPartition<()>> = BTreeMap::new();
-        for place in places {
+        for place in keys {
             if let Some(partition) = self.replicas.topics.partition(&place.0, place.1) {
                 ends.insert(place.clone(), partition.high_watermark());
             } else if let Some(partition) =
@@ -82,10 +82,10 @@ impl Groups {
         }
         let deadline = Instant::now() + LEADER_WAIT;
         let (responses, receiver) = mpsc::channel();
-        for (leader, places) in elsewhere {
+        for (leader, keys) in elsewhere {
             let (peers, responses) = (self.kind.peers.clone(), responses.clone());
             self.runtime.spawn(async move {
-                match peers.call(leader, ASK_ENDS, list_offsets_request(&places), LEADER_WAIT).await {
+                match peers.call(leader, GET_END_OFFSETS, list_offsets_request(&keys), LEADER_WAIT).await {
                     // The caller may have timed out.
                     Ok(payload) => drop(responses.send((leader, payload))),
                     Err(error) => {
@@ -107,17 +107,17 @@ impl Groups {
     }
 }
 
-fn list_offsets_request(places: &ByPartition<()>) -> Bytes {
+fn list_offsets_request(keys: &ByPartition<()>) -> Bytes {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for (topic, partition) in places.keys() {
-        let wanted = ListOffsetsPartition {
+    for (topic, partition) in keys.keys() {
+        let requested = ListOffsetsPartition {
             partition_index: *partition,
             timestamp: LATEST,
             ..ListOffsetsPartition::default()
         };
         match topics.last_mut() {
-            Some(last) if *last.name == **topic => last.partitions.push(wanted),
-            _ => topics.push(ListOffsetsTopic { name: Str::from(&**topic), partitions: vec![wanted] }),
+            Some(last) if *last.name == **topic => last.partitions.push(requested),
+            _ => topics.push(ListOffsetsTopic { name: Str::from(&**topic), partitions: vec![requested] }),
         }
     }
     encode_payload(&ListOffsetsRequest { topics, ..ListOffsetsRequest::default() }, VERSION)

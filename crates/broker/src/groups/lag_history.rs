@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_hour_is_kept_and_told() {
+    fn the_history_covers_one_hour() {
         let (history, start) = (LagHistory::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let group: Arc<str> = Arc::from("billing");

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_too_much_is_waited_for() {
+    fn excess_usage_is_throttled() {
         let mut limiter = limiter(100.0, 10.0);
         assert_eq!(limiter.most(KEY, ALICE), Some(1_000.0));
         assert_eq!(limiter.charge(0, KEY, ALICE, 1_000.0), 0, "one window's worth at once");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn who_took_too_much_is_refused_until_it_is_made_up_for() {
+    fn a_client_over_its_quota_is_rejected_until_it_recovers() {
         let mut limiter = limiter(1.0, 5.0);
         let key = QuotaKey::ControllerMutationRate;
         assert_eq!(limiter.take(0, key, ALICE, 8.0), Ok(()));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn allowances_that_are_whole_again_are_forgotten() {
+    fn full_allowances_are_evicted() {
         let mut limiter = limiter(100.0, 10.0);
         let entity = QuotaEntity::from([(EntityKind::ClientId, None)]);
         limiter.set(&[(entity, Quotas::from([(KEY, 10.0.into())]))].into());
@@ -212,7 +212,7 @@ mod tests {
     proptest! {
         /// Several connections of one user, each of which sends when it is not held back.
         #[test]
-        fn nobody_gets_more_than_the_quota_and_one_window(
+        fn no_client_gets_more_than_the_quota_plus_one_window(
             rate in 1.0..1e6f64,
             window_s in 1.0..20.0f64,
             steps in prop::collection::vec((0..4usize, 0..3_000u64, 0.0..3.0f64), 1..120),
@@ -245,7 +245,7 @@ mod tests {
         }
 
         #[test]
-        fn who_stays_within_the_quota_is_never_held_back(
+        fn a_client_within_its_quota_is_never_throttled(
             rate in 1.0..1e6f64,
             steps in prop::collection::vec((1..5_000u64, 0.0..1.0f64), 1..100),
         ) {

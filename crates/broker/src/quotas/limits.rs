@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_quota_holds() {
+    fn the_most_specific_quota_applies() {
         let alice = QuotaClient { user: "alice", client_id: "app" };
         for first in 0..ORDER.len() {
             let (limit, owner) = limits(&ORDER[first..]).find(KEY, alice).unwrap();

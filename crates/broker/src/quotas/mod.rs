@@ -87,14 +87,14 @@ impl QuotaManager {
         if !call.is_limited {
             return Ok(());
         }
-        let (who, key) = (OwnedQuotaClient::of(call), QuotaKey::ControllerMutationRate);
+        let (requester, key) = (OwnedQuotaClient::of(call), QuotaKey::ControllerMutationRate);
         let (now_ms, amount) = (self.node.now_ms(), partitions as f64);
         if !knows_quota_error(call) {
-            let wait_ms = self.limiter.hold().charge(now_ms, key, who.client(), amount);
+            let wait_ms = self.limiter.hold().charge(now_ms, key, requester.client(), amount);
             call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             return Ok(());
         }
-        self.limiter.hold().take(now_ms, key, who.client(), amount).map_err(|wait_ms| {
+        self.limiter.hold().take(now_ms, key, requester.client(), amount).map_err(|wait_ms| {
             // Producers and consumers send Metadata on their data connections, which must not be throttled for this.
             if call.responder.key != ApiKey::Metadata {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
@@ -150,14 +150,14 @@ impl QuotaManager {
         request_bytes: usize,
         outcome: Outcome,
     ) -> Outcome {
-        let who = OwnedQuotaClient::of(call);
+        let requester = OwnedQuotaClient::of(call);
         let owes = call.responder.key == ApiKey::Produce && {
             let (now_ms, bytes) = (self.node.now_ms(), request_bytes as f64);
-            self.limiter.hold().charge(now_ms, QuotaKey::ProducerByteRate, who.client(), bytes) > 0
+            self.limiter.hold().charge(now_ms, QuotaKey::ProducerByteRate, requester.client(), bytes) > 0
         };
         let served = RequestUsage {
             quotas: self.clone(),
-            who,
+            requester,
             responder: call.responder,
             owes,
             spent: call.began.elapsed(),
@@ -203,7 +203,7 @@ impl OwnedQuotaClient {
 /// A request's usage, to be charged with its response. Produced bytes are charged earlier.
 struct RequestUsage {
     quotas: Arc<QuotaManager>,
-    who: OwnedQuotaClient,
+    requester: OwnedQuotaClient,
     responder: Responder,
     /// Whether the request exceeded the client's produce quota.
     owes: bool,
@@ -224,7 +224,7 @@ impl RequestUsage {
             Outcome::Ready(response) => Outcome::Ready(self.charge_response(response)),
             Outcome::Pending(mut work) => {
                 let owes = self.owes;
-                let answer = async move {
+                let charged = async move {
                     let mut served = self;
                     let response = poll_fn(|cx| {
                         let began = Instant::now();
@@ -236,8 +236,8 @@ impl RequestUsage {
                     served.charge_response(response)
                 };
                 match owes {
-                    true => Outcome::Later(Box::pin(async { Outcome::Ready(answer.await) })),
-                    false => Outcome::Pending(Box::pin(answer)),
+                    true => Outcome::Later(Box::pin(async { Outcome::Ready(charged.await) })),
+                    false => Outcome::Pending(Box::pin(charged)),
                 }
             }
             Outcome::Later(work) => Outcome::Later(Box::pin(async move { self.throttle(work.await) })),
@@ -246,7 +246,7 @@ impl RequestUsage {
     }
 
     fn charge_response(self, mut response: Response) -> Response {
-        let (now_ms, client, key) = (self.quotas.node.now_ms(), self.who.client(), self.responder.key);
+        let (now_ms, client, key) = (self.quotas.node.now_ms(), self.requester.client(), self.responder.key);
         let mut limiter = self.quotas.limiter.hold();
         let percent = self.spent.as_secs_f64() * 100.0;
         let request_ms = limiter.charge(now_ms, QuotaKey::RequestPercentage, client, percent);

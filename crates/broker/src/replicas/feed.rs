@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_does_not_wait_until_old_records_are_read() {
+    fn writers_are_not_blocked_by_reads_of_old_records() {
         let world = World::new();
         let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
         state.hold().followed.insert(key, followed(&world));
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_is_asked_for_only_where_no_frame_has_done_it() {
+    fn a_flush_is_requested_only_if_no_frame_requested_it() {
         let world = World::new();
         let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
         let one = followed(&world);
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_is_asked_for_where_a_record_was_sent_before_its_producer_was_known_to_wait() {
+    fn a_flush_is_requested_for_a_record_sent_before_its_producer_waited() {
         let world = World::leading();
         let partition = &world.partition;
         let mut one = FeedPartition { epoch: partition.leader_epoch(), ..followed(&world) };

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_added_again_and_again_takes_no_more_room() {
+    fn a_watcher_that_is_added_repeatedly_takes_no_more_space() {
         let watchers = Watchers::default();
         let waits = [(); 3].map(|()| Arc::new(FetchWait::default()));
         waits.iter().cycle().take(10_000).for_each(|wait| watchers.add(wait));

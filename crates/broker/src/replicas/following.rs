@@ -25,7 +25,7 @@ use crate::util::sync::Hold;
 #[derive(Default)]
 pub(super) struct Subscriptions {
     /// Partitions that need a subscription.
-    wanted: Mutex<HashSet<PartitionKey>>,
+    pending: Mutex<HashSet<PartitionKey>>,
     added: Notify,
     /// The stream counter of this process.
     streams: AtomicU64,
@@ -54,7 +54,7 @@ fn subscribe_again_after(earlier_failures: u32) -> Duration {
 impl Subscriptions {
     /// Queues a partition for subscription.
     pub(super) fn want(&self, key: PartitionKey) {
-        if self.wanted.hold().insert(key) {
+        if self.pending.hold().insert(key) {
             self.added.notify_one();
         }
     }
@@ -89,8 +89,8 @@ impl Subscriptions {
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            let wanted: Vec<PartitionKey> = strong.following.wanted.hold().drain().collect();
-            if wanted.is_empty() {
+            let pending: Vec<PartitionKey> = strong.following.pending.hold().drain().collect();
+            if pending.is_empty() {
                 let added = strong.following.added.notified();
                 tokio::select! {
                     () = added => {}
@@ -98,28 +98,28 @@ impl Subscriptions {
                 }
                 continue;
             }
-            let later = strong.following.subscribe(&strong, wanted);
+            let later = strong.following.subscribe(&strong, pending);
             strong.want_later(later);
         }
     }
 
     /// Subscribes to the given partitions. Returns those that must be retried.
-    fn subscribe(&self, replicas: &Replicas, wanted: Vec<PartitionKey>) -> Vec<PartitionKey> {
+    fn subscribe(&self, replicas: &Replicas, pending: Vec<PartitionKey>) -> Vec<PartitionKey> {
         // A leader must not count records that are about to be dropped.
         let is_repairing = replicas.metadata.quorum().is_repairing();
         let Some(broker_epoch) = replicas.metadata.broker_epoch().filter(|_| !is_repairing) else {
-            return wanted;
+            return pending;
         };
         // If a leader added this replica to the ISR, its producers would wait for a disk that rejects writes.
         let takes_writes = replicas.storage.takes_writes();
         let is_unable = |partition: Arc<Partition>| !(takes_writes || partition.log.is_using_reserve());
-        let (mut later, wanted): (Vec<_>, Vec<_>) =
-            wanted.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
+        let (mut later, pending): (Vec<_>, Vec<_>) =
+            pending.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
         if !later.is_empty() {
             self.refuse_to_follow(replicas, broker_epoch, &later);
         }
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, Subscription)>> = HashMap::new();
-        for key in wanted {
+        for key in pending {
             let number = self.streams.fetch_add(1, Ordering::Relaxed);
             let Some(partition) = replicas.hosted(key) else { continue };
             let is_trusted = !replicas.is_to_be_restored(&partition);
@@ -149,9 +149,9 @@ impl Subscriptions {
 
     /// Notifies leaders that this node cannot write their partitions. It is called often, and sends at most once per
     /// second.
-    fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, wanted: &[PartitionKey]) {
+    fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, pending: &[PartitionKey]) {
         let now_ms = replicas.node.now_ms();
-        self.unable_pending.hold().extend(wanted);
+        self.unable_pending.hold().extend(pending);
         if now_ms.saturating_sub(self.unable_notified_ms.load(Ordering::Relaxed)) < UNABLE_INTERVAL_MS {
             return;
         }
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_leader_is_asked_again_soon_and_then_less_and_less_often() {
+    fn subscription_retries_back_off_exponentially() {
         let waits: Vec<u128> = (0..8).map(|vain| subscribe_again_after(vain).as_millis()).collect();
         assert_eq!(waits, [2, 4, 8, 16, 32, 64, 100, 100]);
         assert_eq!(subscribe_again_after(u32::MAX), SUBSCRIBE_AGAIN_MAX);

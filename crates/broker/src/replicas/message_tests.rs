@@ -81,7 +81,7 @@ pub(super) async fn connected() -> (Peers, Peers, InboundLink) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_sides_begin_anew_where_a_message_has_no_room() {
+async fn the_connection_is_reset_when_a_control_message_does_not_fit() {
     let (follower, leader, first) = connected().await;
 
     // The follower would wait for records of a stream that is over.

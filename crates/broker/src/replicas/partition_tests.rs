@@ -283,7 +283,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn everybody_sees_what_the_role_says(events in proptest::collection::vec(event(), 1..100)) {
+    fn the_published_state_matches_the_role(events in proptest::collection::vec(event(), 1..100)) {
         let mut world = World::new();
         for event in &events {
             world.happen(event);
@@ -295,7 +295,7 @@ proptest! {
 }
 
 #[test]
-fn who_waits_for_the_leader_alone_hears_of_no_timeout() {
+fn an_acks_1_wait_never_times_out() {
     let mut world = World::new();
     world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
     let (partition, wait, mut wakers) = (&world.partition, ProduceWait::new(1), Wakers::default());
@@ -341,7 +341,7 @@ fn finish_truncation(world: &World, end: i64) {
 }
 
 #[test]
-fn a_follower_ends_a_cut_that_failed_although_the_leader_asks_for_none() {
+fn a_follower_completes_a_failed_truncation_even_if_the_leader_requires_none() {
     let mut world = after_a_failed(BACK_TO_1, true);
     world.stream += 1;
     let (stream, mut wakers) = (world.stream(), Wakers::default());
@@ -355,7 +355,7 @@ fn a_follower_ends_a_cut_that_failed_although_the_leader_asks_for_none() {
 }
 
 #[test]
-fn a_replica_whose_cut_failed_leads_only_after_it() {
+fn a_replica_leads_only_after_completing_a_failed_truncation() {
     for (truncation, end) in [(BACK_TO_1, 1), (ANEW_AT_7, 7)] {
         let mut world = after_a_failed(truncation, true);
         world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
@@ -373,7 +373,7 @@ fn a_replica_whose_cut_failed_leads_only_after_it() {
 }
 
 #[test]
-fn a_replica_whose_log_could_not_begin_anew_leads_with_what_it_has() {
+fn a_replica_whose_log_reset_failed_leads_with_its_existing_records() {
     let mut world = after_a_failed(ANEW_AT_7, false);
     world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
     assert!(world.partition.is_leader());

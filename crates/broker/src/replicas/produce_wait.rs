@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_owes_nothing_is_open_and_shut() {
+    fn a_wait_without_partitions_completes_immediately() {
         assert!(ProduceWait::new(0).opened());
     }
 }

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holds_back_what_is_over_the_rate_and_no_longer_than_needed() {
+    fn throttles_above_the_rate_and_no_longer_than_needed() {
         let throttle = ReplicationThrottle::new(1_000_000);
         assert_eq!(throttle.wait(10_000), None, "a full second's worth is there at first");
         throttle.spend(1_500_000);

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_comes_back_as_it_was_sent() {
+    fn all_messages_round_trip() {
         let subscription =
             Subscription { epoch: 2, stream: STREAM, log_end: 3, flushed_end: 2, last_epoch: -1 };
         let subscribe = [(key(1), subscription)];

@@ -164,22 +164,22 @@ impl SchemaChecks {
         let Some(schemas) = self.schemas.get() else {
             return SchemaValidation::Now(refuse_all(&batches, "this node has no schema registry"));
         };
-        let mut wanted: Vec<(SchemaName, SchemaSubjects)> = Vec::new();
+        let mut requested: Vec<(SchemaName, SchemaSubjects)> = Vec::new();
         for (_, named) in &batches {
             let schemas_of = named.by_schema.keys().map(|(part, schema)| (*schema, named.subjects(*part)));
             let unknown = schemas_of.filter(|(schema, subjects)| !schemas.has(*schema, subjects));
-            wanted.extend(unknown.map(|(schema, subjects)| (schema, subjects.clone())));
+            requested.extend(unknown.map(|(schema, subjects)| (schema, subjects.clone())));
         }
-        if wanted.is_empty() {
+        if requested.is_empty() {
             return SchemaValidation::Now(refusals(&batches, |_, _| true));
         }
-        wanted.sort();
-        wanted.dedup();
-        let found = schemas.find(wanted.clone());
+        requested.sort();
+        requested.dedup();
+        let found = schemas.find(requested.clone());
         SchemaValidation::Later(Box::pin(async move {
             match found.await {
                 Ok(found) => {
-                    let mut found = wanted.iter().zip(found);
+                    let mut found = requested.iter().zip(found);
                     let missing: Vec<_> =
                         found.by_ref().filter(|(_, is_there)| !is_there).map(|(one, _)| one).collect();
                     refusals(&batches, |schema, subjects| {

@@ -37,11 +37,10 @@ impl Schemas for Known {
         is_in(&self.now, schema, subjects)
     }
 
-    fn find(&self, wanted: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>> {
-        let found =
-            self.later.as_ref().map_err(|problem| (*problem).to_owned()).map(|known| {
-                wanted.iter().map(|(schema, subjects)| is_in(known, *schema, subjects)).collect()
-            });
+    fn find(&self, requested: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>> {
+        let found = self.later.as_ref().map_err(|problem| (*problem).to_owned()).map(|known| {
+            requested.iter().map(|(schema, subjects)| is_in(known, *schema, subjects)).collect()
+        });
         Box::pin(std::future::ready(found))
     }
 }

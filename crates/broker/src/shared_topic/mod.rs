@@ -94,16 +94,16 @@ impl SharedTopic {
     /// # Errors
     /// The leader is unavailable.
     pub async fn read(&self, from: Bookmark) -> Result<SharedRead, SharedTopicError> {
-        let place = match self.place()? {
+        let locate = match self.locate()? {
             None => {
                 // Another node may have just created it.
                 let caught_up = self.metadata.quorum().catch_up().await;
                 caught_up.map_err(|error| self.unavailable(error))?;
-                self.place()?
+                self.locate()?
             }
-            place => place,
+            locate => locate,
         };
-        let Some((topic, leader)) = place else { return Ok(SharedRead::Missing) };
+        let Some((topic, leader)) = locate else { return Ok(SharedRead::Missing) };
         if from.offset > 0 && from.topic != topic {
             return Ok(SharedRead::Changed);
         }
@@ -122,7 +122,7 @@ impl SharedTopic {
     /// # Errors
     /// See [`SharedTopicError`].
     pub async fn append(&self, at: Bookmark, batch: Bytes) -> Result<(), SharedTopicError> {
-        let leader = match self.place()? {
+        let leader = match self.locate()? {
             Some((topic, leader)) if topic == at.topic => leader,
             _ => return Err(SharedTopicError::Overtaken),
         };
@@ -171,7 +171,7 @@ impl SharedTopic {
     }
 
     /// Returns the topic's id and leader, or `None` if it does not exist.
-    fn place(&self) -> Result<Option<(TopicId, NodeId)>, SharedTopicError> {
+    fn locate(&self) -> Result<Option<(TopicId, NodeId)>, SharedTopicError> {
         let image = self.metadata.image();
         let Some(topic) = image.topic(self.name) else { return Ok(None) };
         let count = topic.partitions.len();

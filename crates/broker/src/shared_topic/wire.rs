@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_arrive_as_they_were_given() {
+    fn responses_round_trip() {
         let next = Bookmark { topic: Uuid([7; 16]), epoch: 3, offset: 1 << 40 };
         let batches = SharedRead::Batches { bytes: Bytes::from_static(b"abc"), next, at_end: true };
         let text = || "why".to_owned();

@@ -242,7 +242,7 @@ impl StatusReporter {
         let mut totals: BTreeMap<NodeId, FollowerTotal> = BTreeMap::new();
         let mut listed = Vec::new();
         for found in self.replicas.topics.all() {
-            if topic.is_some_and(|wanted| *found.name != *wanted) {
+            if topic.is_some_and(|requested| *found.name != *requested) {
                 continue;
             }
             for partition in found.partitions().filter(|partition| partition.is_leader()) {
@@ -448,7 +448,7 @@ mod tests {
     use chronik_meta::Command;
 
     #[test]
-    fn what_is_wrong_is_counted_and_listed_worst_first() {
+    fn unhealthy_partitions_are_counted_and_listed_worst_first() {
         let mut image = image(3, &[]);
         let create = |name: &str, id, replicas: Vec<i32>, min: &str| Command::CreateTopic {
             name: name.to_owned(),

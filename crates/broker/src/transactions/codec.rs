@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_come_back() {
+    fn records_round_trip() {
         let value = TransactionValue {
             producer_id: 7,
             previous_producer_id: -1,

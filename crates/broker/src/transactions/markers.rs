@@ -79,15 +79,15 @@ impl TransactionCompletion {
         let mut failed = Vec::new();
         let mut pause_over = pin!(tokio::time::sleep(pause));
         loop {
-            let answer = tokio::select! {
-                Some(answer) = calls.join_next() => answer.unwrap_or_default(),
+            let reply = tokio::select! {
+                Some(reply) = calls.join_next() => reply.unwrap_or_default(),
                 () = &mut pause_over, if !failed.is_empty() => return failed,
                 else => return failed,
             };
             let Some(transactions) = transactions.upgrade() else { return Vec::new() };
             let had_failed = !failed.is_empty();
             let mut marked = Vec::new();
-            for (partition, error) in answer {
+            for (partition, error) in reply {
                 match error {
                     // A producer with a later epoch there started after this transaction ended.
                     ErrorCode::None | ErrorCode::InvalidProducerEpoch => marked.push(partition),
@@ -175,14 +175,14 @@ async fn call_leader(
     }];
     let payload = encode_payload(&WriteTxnMarkersRequest { markers }, VERSION);
     let is_dead = |image: &Image| image.broker(leader).is_none_or(|broker| broker.fenced);
-    let answer = tokio::select! {
+    let reply = tokio::select! {
         biased;
         () = transactions.metadata.quorum().wait_for(is_dead) => Err("the leader is fenced".to_owned()),
-        answer = transactions.kind.peers.call(leader, WRITE_MARKERS, payload, CALL_TIMEOUT) => {
-            answer.map_err(|error| error.to_string())
+        reply = transactions.kind.peers.call(leader, WRITE_MARKERS, payload, CALL_TIMEOUT) => {
+            reply.map_err(|error| error.to_string())
         }
     };
-    let codes = answer.map(codes_of).unwrap_or_else(|problem| {
+    let codes = reply.map(codes_of).unwrap_or_else(|problem| {
         tracing::debug!(leader, error = %problem, "failed to write transaction markers; retrying");
         BTreeMap::new()
     });
@@ -190,8 +190,8 @@ async fn call_leader(
     partitions.iter().map(code_of).collect()
 }
 
-fn codes_of(answer: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
-    let Ok((_, response)) = decode_payload::<WriteTxnMarkersResponse>(answer) else { return BTreeMap::new() };
+fn codes_of(reply: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
+    let Ok((_, response)) = decode_payload::<WriteTxnMarkersResponse>(reply) else { return BTreeMap::new() };
     let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
     let partitions = topics.flat_map(|topic| {
         let name = arc(&topic.name);

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_comes_early_waits_for_the_offset() {
+    fn an_early_response_waits_for_the_offset() {
         let opened = AppendResultSlot::default();
         let (acknowledge, acknowledged) = std::sync::mpsc::channel();
         let answer = std::thread::spawn({

@@ -119,7 +119,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn topics_are_seen_and_written_by_those_who_may() {
+async fn acls_control_describing_and_writing_topics() {
     let world = World::new(&[]).await;
     let denied = ErrorCode::TopicAuthorizationFailed;
     assert_eq!(world.seen(&[]).await, []);
@@ -145,7 +145,7 @@ async fn topics_are_seen_and_written_by_those_who_may() {
 
 /// Clients ask for a topic that is missing again and again.
 #[tokio::test]
-async fn topics_that_are_not_created_on_the_way_use_up_no_quota() {
+async fn topics_that_are_not_auto_created_use_no_quota() {
     let world = World::new(&[]).await;
     world.allow("seen", LITERAL, DESCRIBE).await;
     world.allow("own", PREFIXED, DESCRIBE).await;
@@ -240,8 +240,8 @@ async fn details_are_as_in_kafka() {
     assert_eq!((elected.error_code, of_partition), (refused, refused));
 
     // Some rights to the cluster are rights to every topic.
-    let wanted = OffsetForLeaderTopic { topic: Str::from("b"), partitions: vec![Default::default()] };
-    let epochs = OffsetForLeaderEpochRequest { topics: vec![wanted], ..Default::default() };
+    let requested = OffsetForLeaderTopic { topic: Str::from("b"), partitions: vec![Default::default()] };
+    let epochs = OffsetForLeaderEpochRequest { topics: vec![requested], ..Default::default() };
     let of_epoch = async || broker.send_on(alice, 4, &epochs).await.topics[0].partitions[0].error_code;
     assert_eq!(of_epoch().await, denied);
     world.allow_of(CLUSTER, CLUSTER_NAME, LITERAL, CLUSTER_ACTION).await;
@@ -252,14 +252,14 @@ async fn details_are_as_in_kafka() {
 }
 
 #[tokio::test]
-async fn a_refusal_over_http_names_no_topic_that_is_hidden() {
+async fn an_http_denial_does_not_reveal_hidden_topics() {
     let world = World::new(&[]).await;
     world.allow("a", LITERAL, READ).await;
-    let refusal = async |wanted: Wanted| {
+    let refusal = async |requested: Wanted| {
         let certified = Some(world.alice.principal());
         let requester =
             HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified, proof: None };
-        match world.broker.broker.admit_http(requester, wanted).await {
+        match world.broker.broker.admit_http(requester, requested).await {
             Err(Unwelcome::Forbidden(reason)) => reason,
             other => panic!("{other:?}"),
         }

@@ -185,7 +185,7 @@ async fn topics_are_made_described_and_deleted() {
 /// Some clients' tests delete a topic and then ask for its partitions, with `auto.create.topics.enable` as it
 /// is by default.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_looks_whether_a_deleted_topic_is_gone_finds_no_partitions() {
+async fn metadata_of_a_just_deleted_topic_has_no_partitions() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let look = async |name: &str| {
@@ -209,7 +209,7 @@ async fn who_looks_whether_a_deleted_topic_is_gone_finds_no_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_that_are_created_on_the_way_keep_to_the_limit() {
+async fn auto_created_topics_respect_the_limit() {
     let directory = tempfile::tempdir().unwrap();
     let settings = [("max.partitions.per.node", "5"), ("num.partitions", "2")];
     let broker = TestBroker::start(directory.path(), &settings).await;
@@ -226,7 +226,7 @@ async fn topics_that_are_created_on_the_way_keep_to_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_made_is_there_after_a_restart() {
+async fn created_topics_survive_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let made =
@@ -332,7 +332,7 @@ async fn replicas_stay_in_the_only_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_settings_is_listed() {
+async fn config_resources_are_listed() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     create(&broker, vec![topic("t", 1)], false).await;
@@ -418,7 +418,7 @@ async fn settings_are_altered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_with_long_texts_are_answered_soon() {
+async fn configs_with_long_values_are_handled_quickly() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let began = Instant::now();
@@ -458,7 +458,7 @@ async fn switches_are_on_however_they_are_written() {
 
 /// What MirrorMaker sends for each setting that has its default at the source.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_knows_can_be_deleted_and_not_set() {
+async fn unknown_configs_can_be_deleted_but_not_set() {
     const DELETE: i8 = 1;
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
@@ -498,7 +498,7 @@ async fn what_nobody_knows_can_be_deleted_and_not_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_without_effect_are_taken_and_answered() {
+async fn configs_without_effect_are_accepted_and_described() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let made = create(&broker, vec![with_config("t", "local.retention.ms", "1000")], false).await;
@@ -517,7 +517,7 @@ async fn settings_without_effect_are_taken_and_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_makes_a_topic_where_kafka_keeps_its_own() {
+async fn reserved_topic_names_cannot_be_created() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     for name in ["__share_group_state", "__cluster_metadata"] {
@@ -553,7 +553,7 @@ async fn nobody_makes_a_topic_where_kafka_keeps_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acls_are_answered_as_without_an_authorizer() {
+async fn acl_requests_report_that_there_is_no_authorizer() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let disabled = ErrorCode::SecurityDisabled.code();
@@ -575,7 +575,7 @@ async fn acls_are_answered_as_without_an_authorizer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_get_ids_that_nobody_had() {
+async fn producers_get_unique_ids() {
     let directory = tempfile::tempdir().unwrap();
     let mut seen = std::collections::BTreeSet::new();
     let idempotent = InitProducerIdRequest { transactional_id: None, ..Default::default() };
@@ -736,7 +736,7 @@ async fn a_broker_is_not_described_without_end_however_its_number_is_written() {
 
 /// ksqlDB makes as many replicas of it, and none of -1.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_tells_how_many_replicas_new_topics_get() {
+async fn a_broker_reports_the_effective_default_replication_factor() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let name = "default.replication.factor";

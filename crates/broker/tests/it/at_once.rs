@@ -32,7 +32,7 @@ async fn alter(broker: Arc<TestBroker>, operation: i8, value: String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_add_to_a_list_and_take_off_at_once_is_all_done() {
+async fn concurrent_list_appends_and_subtracts_all_apply() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Arc::new(TestBroker::start(directory.path(), &[]).await);
     assert_eq!(create(&broker, "t", &[1]).await, 0);

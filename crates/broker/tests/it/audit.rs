@@ -315,7 +315,7 @@ async fn settings_without_their_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_quotas_and_the_cluster() {
+async fn acls_quotas_and_the_cluster() {
     let mut world = World::new().await;
     let (done, denied) = ("kafka-cluster done", "kafka-cluster denied, CLUSTER_AUTHORIZATION_FAILED");
     let creation = AclCreation {
@@ -517,7 +517,7 @@ async fn purges_of_repartition_topics_only_the_first_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_reading_only_what_is_refused() {
+async fn reads_are_audited_only_when_denied() {
     let mut world = World::new().await;
     let topic = ListOffsetsTopic { name: s("t"), partitions: Vec::new() };
     let request = ListOffsetsRequest { topics: vec![topic], ..ListOffsetsRequest::default() };
@@ -558,7 +558,7 @@ async fn many_changes_at_once_fit_a_topic_of_small_batches() {
 
 /// The change itself is answered at once all the same.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_written_is_counted() {
+async fn dropped_audit_records_are_counted() {
     let folder = tempfile::tempdir().unwrap();
     let settings = [("audit.topic", AUDIT), ("broker.session.timeout.ms", "600000")];
     let broker = TestBroker::start(folder.path(), &settings).await;

@@ -134,7 +134,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn nobody_is_served_before_signing_in() {
+async fn no_client_is_served_before_authenticating() {
     let world = World::new(&[("security", "required")]).await;
     let client = connection();
     assert_eq!(world.closed(&client), Some("the client did not sign in"));
@@ -174,8 +174,8 @@ async fn users_are_created_changed_and_removed() {
 
     let admin = world.admin().await;
     let named = |name| ScramUserName { name: Str::from_static(name) };
-    let wanted = DescribeUserScramCredentialsRequest { users: Some(vec![named("alice"), named("bob")]) };
-    let described = world.broker.send_on(&admin, 0, &wanted).await.results;
+    let requested = DescribeUserScramCredentialsRequest { users: Some(vec![named("alice"), named("bob")]) };
+    let described = world.broker.send_on(&admin, 0, &requested).await.results;
     assert_eq!(described[0].credential_infos[0].iterations, 4096);
     assert_eq!(described[1].error_code, ErrorCode::ResourceNotFound.code());
     let all = DescribeUserScramCredentialsRequest { users: None };
@@ -193,7 +193,7 @@ async fn users_are_created_changed_and_removed() {
 }
 
 #[tokio::test]
-async fn a_session_ends_unless_the_same_user_signs_in_again() {
+async fn a_session_expires_unless_the_same_user_reauthenticates() {
     let world = World::new(&[("security", "required"), ("connections.max.reauth.ms", "300")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha512, "one").await, ErrorCode::None);
     let client = world.admin().await;
@@ -210,7 +210,7 @@ async fn a_session_ends_unless_the_same_user_signs_in_again() {
 }
 
 #[tokio::test]
-async fn who_signs_in_may_not_do_what_the_certificate_allowed() {
+async fn sasl_authentication_drops_the_permissions_of_the_certificate() {
     let world = World::new(&[("security", "required")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha256, "one").await, ErrorCode::None);
     let client = crate::common::connection("admin");
@@ -240,7 +240,7 @@ async fn old_clients_send_bare_messages() {
 /// Else one client could have thousands of passwords checked at once. And who signs in with a token and with a
 /// password at the same time would be taken for the token's owner, by a password.
 #[tokio::test]
-async fn nothing_else_is_taken_while_a_client_signs_in() {
+async fn no_other_request_is_processed_during_authentication() {
     let world = World::new(&[("security", "required")]).await;
     let client = connection();
     world.choose(&client, Mechanism::Plain).await.unwrap();
@@ -297,7 +297,7 @@ async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
 }
 
 #[tokio::test]
-async fn while_a_cluster_is_moved_both_kinds_are_served() {
+async fn mixed_mode_serves_authenticated_and_anonymous_clients() {
     let world = World::new(&[("security", "mixed")]).await;
     let (anonymous, alice) = (connection(), connection());
     assert_eq!(world.closed(&anonymous), None);
@@ -334,7 +334,7 @@ async fn make_token(
 }
 
 #[tokio::test]
-async fn a_token_signs_in_for_its_owner_until_it_ends() {
+async fn a_token_authenticates_its_owner_until_it_expires() {
     let world = World::new(&[("security", "required"), ("delegation.token.secret.key", "key")]).await;
     assert_eq!(world.set_password("alice", ScramMechanism::Sha512, "one").await, ErrorCode::None);
     assert_eq!(world.set_password("bob", ScramMechanism::Sha512, "two").await, ErrorCode::None);
@@ -365,8 +365,8 @@ async fn a_token_signs_in_for_its_owner_until_it_ends() {
     assert_eq!(refused, code(ErrorCode::DelegationTokenAuthorizationFailed));
     assert_eq!(make_token(&world, &world.admin().await, Some("alice"), -1).await.error_code, 0);
     let all = DescribeDelegationTokenRequest { owners: None };
-    for (who, seen) in [(&alice, 2), (&bob, 2), (&world.admin().await, 2)] {
-        let listed = world.broker.send_on(who, 3, &all).await;
+    for (requester, seen) in [(&alice, 2), (&bob, 2), (&world.admin().await, 2)] {
+        let listed = world.broker.send_on(requester, 3, &all).await;
         assert_eq!((listed.error_code, listed.tokens.len()), (0, seen));
         assert!(listed.tokens.iter().any(|one| one.hmac == token.hmac));
     }

@@ -227,7 +227,7 @@ async fn brokers_and_replicas_are_shown_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_without_the_listener_of_a_client_are_left_out() {
+async fn nodes_without_the_listener_of_a_client_are_omitted() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(create(&broker, "t", &[OTHER, 1]).await, 0);
@@ -333,7 +333,7 @@ async fn clients_are_sent_to_the_leader() {
 
 /// Kafka's tools look for hanging transactions in all partitions that a broker has a replica of.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_tells_of_producers() {
+async fn a_follower_describes_producers() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(create(&broker, "here", &[OTHER, 1]).await, 0);
@@ -372,7 +372,7 @@ async fn a_follower_is_in_the_epoch_of_its_leader_before_it_has_a_record_of_it()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_fetch_hears_that_the_leader_is_another_one() {
+async fn a_waiting_fetch_learns_of_a_leader_change() {
     let directory = tempfile::tempdir().unwrap();
     let broker = std::sync::Arc::new(start(directory.path()).await);
     assert_eq!(create(&broker, "t", &[1, OTHER]).await, 0);
@@ -398,7 +398,7 @@ async fn a_waiting_fetch_hears_that_the_leader_is_another_one() {
 
 /// Waiting would not bring it more.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_whose_answer_is_full_does_not_wait_for_min_bytes() {
+async fn a_full_fetch_response_does_not_wait_for_min_bytes() {
     let directory = tempfile::tempdir().unwrap();
     let settings = [("log.segment.bytes", "100")];
     let broker = TestBroker::start(directory.path(), &settings).await;
@@ -437,7 +437,7 @@ async fn a_reader_whose_answer_is_full_does_not_wait_for_min_bytes() {
 
 /// The second topic's batch does not fit behind the first one's. In the next answer it comes first.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_is_too_large_for_an_answer_is_not_held_up_by_min_bytes() {
+async fn an_oversized_batch_is_not_delayed_by_min_bytes() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let mut topics = Vec::new();
@@ -483,7 +483,7 @@ async fn groups_are_sent_to_their_coordinator() {
 
 /// What the coordinator before wrote is not known to be committed, since the other replica is never heard of.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heartbeat_is_answered_while_the_groups_load() {
+async fn heartbeats_are_handled_while_the_groups_load() {
     let directory = tempfile::tempdir().unwrap();
     let broker = std::sync::Arc::new(start(directory.path()).await);
     assert_eq!(create(&broker, "t", &[1]).await, 0);
@@ -584,7 +584,7 @@ async fn partitions_move_and_leaders_are_elected() {
 
 /// With all partitions looked at for each of these names, the answer would take long.
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_are_looked_up_where_they_are_asked_for() {
+async fn reassignments_are_listed_for_the_requested_partitions() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     let create = Command::CreateTopic {
@@ -596,12 +596,12 @@ async fn moves_are_looked_up_where_they_are_asked_for() {
     };
     decide(&broker, create).await;
     decide(&broker, Command::Reassign { topic: Uuid([9; 16]), partition: 7, target: Some(vec![1]) }).await;
-    let wanted = |partition_indexes: &[i32]| ListPartitionReassignmentsTopics {
+    let requested = |partition_indexes: &[i32]| ListPartitionReassignmentsTopics {
         name: Str::from("t"),
         partition_indexes: partition_indexes.to_vec(),
     };
-    let mut topics = vec![wanted(&[8]); 300_000];
-    topics.push(wanted(&[10_000, 7, -1, 7]));
+    let mut topics = vec![requested(&[8]); 300_000];
+    topics.push(requested(&[10_000, 7, -1, 7]));
     let request = ListPartitionReassignmentsRequest { topics: Some(topics), ..Default::default() };
     let began = std::time::Instant::now();
     let found = broker.send(0, &request).await.topics;
@@ -629,7 +629,7 @@ async fn a_broker_that_is_gone_is_forgotten_once_it_holds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_of_another_node_are_altered_here_and_told_there() {
+async fn configs_of_another_node_are_altered_here_and_described_there() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(alter(&broker, (BROKER, "2"), "log.retention.ms", "77").await, 0);
@@ -742,7 +742,7 @@ async fn a_new_leader_waits_for_what_a_producer_sent_to_the_leader_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_lag_and_metrics_tell_what_is_wrong() {
+async fn status_lag_and_metrics_report_problems() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(create(&broker, "t", &[1, OTHER]).await, 0);

@@ -342,10 +342,10 @@ async fn commits_that_come_while_the_groups_load_keep_their_order() {
         responses.extend(commits.map(|commit| broker.handle(&client, None, 8, &commit)));
     }
     broker.broker.end_of_read();
-    for answer in responses {
-        match answer {
+    for body in responses {
+        match body {
             Outcome::Ready(_) => {}
-            Outcome::Pending(answer) => drop(answer.await),
+            Outcome::Pending(body) => drop(body.await),
             _ => panic!("a commit has an answer"),
         }
     }
@@ -413,22 +413,22 @@ async fn each_topic_has_its_own_offsets_even_if_another_one_goes_meanwhile() {
     let broker = start(directory.path()).await;
     create_topic(&broker, "short-lived").await;
     let (gone, stays) = (topic_id(&broker, "short-lived").await, topic_id(&broker, "t").await);
-    let wanted = |topic_id, partition| OffsetFetchRequestTopics {
+    let requested = |topic_id, partition| OffsetFetchRequestTopics {
         topic_id,
         partition_indexes: vec![partition],
         ..OffsetFetchRequestTopics::default()
     };
-    let topics = Some(vec![wanted(gone, 0), wanted(stays, 1)]);
+    let topics = Some(vec![requested(gone, 0), requested(stays, 1)]);
     let group = OffsetFetchRequestGroup { group_id: s("g"), topics, ..OffsetFetchRequestGroup::default() };
     let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-    let Outcome::Pending(answer) = broker.handle(&connection("alice"), None, 10, &request) else {
+    let Outcome::Pending(body) = broker.handle(&connection("alice"), None, 10, &request) else {
         panic!("the first one waits for a coordinator")
     };
     let topic = DeleteTopicState { name: Some(s("short-lived")), ..DeleteTopicState::default() };
     let request =
         DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..DeleteTopicsRequest::default() };
     assert_eq!(broker.send(6, &request).await.responses[0].error_code, 0);
-    let response = decode_response::<OffsetFetchRequest>(10, &answer.await);
+    let response = decode_response::<OffsetFetchRequest>(10, &body.await);
     let topics = response.groups[0].topics.iter();
     let partitions: Vec<_> =
         topics.map(|topic| (topic.topic_id, topic.partitions[0].partition_index)).collect();
@@ -556,7 +556,7 @@ async fn lag_is_a_metric() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_waits_is_answered_when_the_node_ends() {
+async fn a_waiting_member_gets_a_response_at_shutdown() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[("group.initial.rebalance.delay.ms", "60000")]).await;
     let reported = broker.send(9, &join_request("g", &Str::default())).await;
@@ -565,8 +565,8 @@ async fn a_member_that_waits_is_answered_when_the_node_ends() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         ending.begin_shutdown();
     });
-    let answer = broker.send(9, &join_request("g", &reported.member_id)).await;
-    assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
+    let body = broker.send(9, &join_request("g", &reported.member_id)).await;
+    assert_eq!(body.error_code, ErrorCode::NotCoordinator.code());
     broker.stop().await;
 }
 

@@ -10,7 +10,7 @@ use chronik_protocol::messages::offset_for_leader_epoch::{
 use crate::cluster::{OTHER, create, hand_over, image, start};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_tells_of_another_epoch_before_it_sends_clients_to_the_leader() {
+async fn a_follower_reports_an_epoch_mismatch_before_not_leader() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     assert_eq!(create(&broker, "t", &[1, OTHER]).await, 0);

@@ -54,8 +54,8 @@ impl World {
 
     /// Alters quotas, and returns the message of each entity that was refused.
     async fn alter(&self, entries: Vec<QuotaChanges>, validate_only: bool) -> Vec<String> {
-        let answer = self.broker.send(1, &AlterClientQuotasRequest { entries, validate_only }).await;
-        let refused = answer.entries.iter().filter(|entry| entry.error_code != 0);
+        let body = self.broker.send(1, &AlterClientQuotasRequest { entries, validate_only }).await;
+        let refused = body.entries.iter().filter(|entry| entry.error_code != 0);
         refused.map(|entry| entry.error_message.as_ref().unwrap().to_string()).collect()
     }
 
@@ -72,11 +72,11 @@ impl World {
         };
         let request =
             DescribeClientQuotasRequest { components: components.iter().map(component).collect(), strict };
-        let answer = self.broker.send(1, &request).await;
-        if answer.error_code != 0 {
-            return vec![answer.error_message.unwrap().to_string()];
+        let body = self.broker.send(1, &request).await;
+        if body.error_code != 0 {
+            return vec![body.error_message.unwrap().to_string()];
         }
-        let entries = answer.entries.unwrap().into_iter().map(|entry| {
+        let entries = body.entries.unwrap().into_iter().map(|entry| {
             let name = |name: &Option<Str>| name.as_deref().unwrap_or("*").to_owned();
             let entity =
                 entry.entity.iter().map(|one| format!("{}={}", one.entity_type, name(&one.entity_name)));
@@ -101,8 +101,8 @@ impl World {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.broker.respond(by, None, version, &request).await;
-        let answer = decode_response::<CreateTopicsRequest>(version, &response);
-        (answer.topics[0].error_code, answer.throttle_time_ms, response.hold_back_ms)
+        let body = decode_response::<CreateTopicsRequest>(version, &response);
+        (body.topics[0].error_code, body.throttle_time_ms, response.hold_back_ms)
     }
 
     async fn produce(&self, by: &Arc<ConnectionContext>, client_id: &str, bytes: usize) -> Response {
@@ -200,11 +200,11 @@ async fn quotas_that_make_no_sense_are_refused() {
 }
 
 #[tokio::test]
-async fn producers_are_answered_and_held_back() {
+async fn producers_get_a_response_and_are_throttled() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     let reported =
-        |response: &Response| reported::<ProduceRequest>(9, response, |answer| answer.throttle_time_ms);
+        |response: &Response| reported::<ProduceRequest>(9, response, |body| body.throttle_time_ms);
     assert_eq!(reported(&world.produce(&world.alice, "app", 10_000).await), 0);
     world.limit(&[("user", Some("alice")), ("client-id", Some("app"))], "producer_byte_rate", 1_000.0).await;
     let response = world.produce(&world.alice, "app", 10_000).await;
@@ -229,7 +229,7 @@ async fn producers_are_answered_and_held_back() {
 /// Producers send on without an answer: else all that is under way would be through before the first answer
 /// says how long to wait.
 #[tokio::test]
-async fn who_owes_is_answered_before_the_next_request_is_taken() {
+async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     let produce = |by, bytes| world.broker.handle(by, None, 9, &produce(-1, bytes));
@@ -240,15 +240,15 @@ async fn who_owes_is_answered_before_the_next_request_is_taken() {
     };
     assert!(matches!(produce(&world.bob, 500_000), Outcome::Pending(_)));
     world.broker.broker.end_of_read();
-    let Outcome::Ready(answer) = first.await else { panic!("no answer") };
-    assert!((1..=210).contains(&answer.hold_back_ms), "{}", answer.hold_back_ms);
+    let Outcome::Ready(body) = first.await else { panic!("no answer") };
+    assert!((1..=210).contains(&body.hold_back_ms), "{}", body.hold_back_ms);
     world.broker.stop().await;
 }
 
 /// Requests over HTTP have no connection that goes on: what they wrote must be on its way before the answer is
 /// waited for.
 #[tokio::test]
-async fn who_owes_is_answered_over_http_too() {
+async fn a_producer_over_quota_gets_a_response_over_http_too() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     world.limit(&[("user", Some("alice"))], "producer_byte_rate", 100_000.0).await;
@@ -261,12 +261,12 @@ async fn who_owes_is_answered_over_http_too() {
     let request = joined(&request_frame(9, 7, None, &produce(-1, 110_000))).split_off(4);
     let requested =
         world.broker.broker.on_behalf_of(admitted).ask(None, request, Duration::from_secs(5)).await;
-    assert!(requested.is_ok_and(|answer| !answer.is_empty()));
+    assert!(requested.is_ok_and(|body| !body.is_empty()));
     world.broker.stop().await;
 }
 
 #[tokio::test]
-async fn consumers_get_a_window_at_most_and_are_held_back() {
+async fn consumers_get_at_most_one_window_and_are_throttled() {
     let world = World::new().await;
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     for _ in 0..10 {
@@ -282,8 +282,7 @@ async fn consumers_get_a_window_at_most_and_are_held_back() {
         ..FetchRequest::default()
     };
     let fetch = async |by| world.broker.respond(by, None, 11, &request).await;
-    let reported =
-        |response: &Response| reported::<FetchRequest>(11, response, |answer| answer.throttle_time_ms);
+    let reported = |response: &Response| reported::<FetchRequest>(11, response, |body| body.throttle_time_ms);
     world.limit(&[("user", None)], "consumer_byte_rate", 25_000.0).await;
     let first = fetch(&world.alice).await;
     assert!((10_000..=30_500).contains(&first.len()), "{}", first.len());
@@ -296,7 +295,7 @@ async fn consumers_get_a_window_at_most_and_are_held_back() {
 }
 
 #[tokio::test]
-async fn changes_of_topics_are_refused_while_the_client_owes() {
+async fn topic_mutations_are_rejected_while_the_client_is_over_quota() {
     let world = World::new().await;
     world.limit(&[("user", Some("alice"))], "controller_mutation_rate", 0.1).await;
     assert_eq!(world.create(&world.alice, 7, "a", 5).await, (0, 0, 0));
@@ -316,7 +315,7 @@ async fn changes_of_topics_are_refused_while_the_client_owes() {
     let missing = ErrorCode::UnknownTopicOrPartition.code();
     let response = world.broker.respond(&world.alice, None, 12, &request).await;
     assert_eq!(decode_response::<MetadataRequest>(12, &response).topics[0].error_code, missing);
-    let reported_ms = reported::<MetadataRequest>(12, &response, |answer| answer.throttle_time_ms);
+    let reported_ms = reported::<MetadataRequest>(12, &response, |body| body.throttle_time_ms);
     assert_eq!(reported_ms, 0, "who writes to other topics by the same connection goes on");
     assert_eq!(world.broker.send_on(&world.bob, 12, &request).await.topics[0].error_code, 0);
     // A client that does not know the error is held back instead.
@@ -326,12 +325,12 @@ async fn changes_of_topics_are_refused_while_the_client_owes() {
 }
 
 #[tokio::test]
-async fn time_of_processors_and_connections_are_limited() {
+async fn cpu_time_and_connections_are_limited() {
     let world = World::new().await;
     let heartbeat = HeartbeatRequest { group_id: Str::from("g"), ..HeartbeatRequest::default() };
     world.limit(&[("client-id", None)], "request_percentage", 1e-6).await;
     let response = world.broker.respond(&world.alice, Some("app"), 4, &heartbeat).await;
-    let wait_ms = reported::<HeartbeatRequest>(4, &response, |answer| answer.throttle_time_ms);
+    let wait_ms = reported::<HeartbeatRequest>(4, &response, |body| body.throttle_time_ms);
     assert_eq!(wait_ms, 1_000, "one window at most, so that members of groups stay in them");
 
     let (here, there) = ("10.0.0.7".parse().unwrap(), "10.0.0.8".parse().unwrap());

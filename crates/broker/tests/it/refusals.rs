@@ -69,7 +69,7 @@ async fn of_a_new_topic_the_name_is_checked_first_and_then_settings_replicas_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_only_checked_is_answered_like_a_new_one() {
+async fn validate_only_responds_like_a_real_creation() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[("log.retention.hours", "24")]).await;
     for validate_only in [true, false] {

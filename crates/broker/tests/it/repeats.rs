@@ -95,7 +95,7 @@ async fn offsets_of_a_partition_are_refused_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_that_join_no_transaction_are_answered_once() {
+async fn partitions_rejected_from_a_transaction_are_listed_once() {
     let (broker, _, _directory) = start().await;
     let topic = |name| AddPartitionsToTxnTopic { name, partitions: vec![0, 0] };
     let request = AddPartitionsToTxnRequest {
@@ -115,7 +115,7 @@ async fn partitions_that_join_no_transaction_are_answered_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_error_of_a_user_is_told() {
+async fn the_first_error_of_a_user_is_reported() {
     let (broker, _, _directory) = start().await;
     let deletion = ScramCredentialDeletion { name: Str::from_static("nobody"), mechanism: 1 };
     let request = AlterUserScramCredentialsRequest { deletions: vec![deletion; 2], upsertions: Vec::new() };

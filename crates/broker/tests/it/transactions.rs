@@ -334,7 +334,7 @@ async fn a_rejected_batch_leaves_no_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_answer_opens_no_later_transaction() {
+async fn a_late_verification_does_not_open_a_later_transaction() {
     let directory = tempfile::tempdir().unwrap();
     let mut coordinator = OtherNode::start(2).await;
     let topics: [(&str, &[&[NodeId]]); 2] = [("__transaction_state", &[&[2]]), ("t", &[&[1]])];
@@ -440,7 +440,7 @@ async fn no_partition_joins_that_its_coordinator_does_not_know() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_names_no_transactional_id_writes_into_no_transaction() {
+async fn a_transactional_batch_requires_a_transactional_id() {
     let directory = tempfile::tempdir().unwrap();
     let mut coordinator = OtherNode::start(2).await;
     let topics: [(&str, &[&[NodeId]]); 2] = [("__transaction_state", &[&[2]]), ("t", &[&[1]])];
@@ -485,7 +485,7 @@ async fn described(broker: &TestBroker) -> Vec<i64> {
 
 /// `kafka-transactions.sh` finds hanging transactions by it.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_a_transaction_open_is_described_however_long_ago_it_wrote() {
+async fn an_idle_producer_with_an_open_transaction_is_described() {
     let directory = tempfile::tempdir().unwrap();
     let mut coordinator = OtherNode::start(2).await;
     let topics: [(&str, &[&[NodeId]]); 2] = [("__transaction_state", &[&[2]]), ("t", &[&[1]])];
@@ -505,7 +505,7 @@ async fn who_has_a_transaction_open_is_described_however_long_ago_it_wrote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_producer_beyond_the_limit_is_told_the_setting() {
+async fn the_producer_id_limit_error_names_the_setting() {
     let directory = tempfile::tempdir().unwrap();
     let settings = [("max.producer.ids.per.node", "2")];
     let broker = start_with(directory.path(), &settings, &[], &[("t", &[&[1]])]).await;

@@ -79,7 +79,7 @@ async fn api_versions(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_looks_for_another_node_is_sent_back() {
+async fn a_client_that_expects_another_node_must_rebootstrap() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     let here = broker.broker.quorum().image().cluster_id().to_string();
@@ -105,7 +105,7 @@ async fn who_looks_for_another_node_is_sent_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn features_say_which_kafka_this_is_like() {
+async fn features_match_the_emulated_kafka_version() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     // The cluster takes to it once it has heard from all of its nodes.
@@ -143,7 +143,7 @@ async fn features_say_which_kafka_this_is_like() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_asked_to_authenticate() {
+async fn an_open_node_does_not_offer_authentication() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     let response = broker.send(1, &SaslHandshakeRequest { mechanism: Str::from("PLAIN") }).await;
@@ -228,7 +228,7 @@ async fn timestamps_below_zero_mean_something_from_a_version_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_named_often_is_told_of_once() {
+async fn a_duplicate_topic_is_listed_once() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     let send = async |version: i16, topics: Vec<MetadataRequestTopic>| {
@@ -252,7 +252,7 @@ async fn a_topic_that_is_named_often_is_told_of_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_wants_no_bytes_does_not_wait() {
+async fn a_fetch_with_zero_min_bytes_does_not_wait() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     let began = Instant::now();
@@ -265,7 +265,7 @@ async fn who_wants_no_bytes_does_not_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_names_a_thousand_refused_records_and_no_more() {
+async fn a_response_lists_at_most_a_thousand_rejected_records() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[("cleanup.policy", "compact")]).await;
     let mut batch = BatchBuilder::new(BatchOptions::default());
@@ -295,7 +295,7 @@ async fn zstd_is_given_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_storage_error_is_told_so_that_old_consumers_understand_it() {
+async fn a_storage_error_is_mapped_for_old_consumers() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
     produce(&broker, &[1]).await;
