@@ -214,12 +214,7 @@ mod tests {
         assert_eq!(refusal.code, ErrorCode::InvalidReplicationFactor);
         assert!(refusal.message.contains("only 2 broker(s) are registered"));
         assert!(check_room(&image(), 3, 4, 7).is_ok());
-        assert!(
-            check_room(&image(), 3, 4, 6)
-                .unwrap_err()
-                .message
-                .contains("max.partitions.per.node, which is 6")
-        );
+        assert!(check_room(&image(), 3, 4, 6).unwrap_err().message.contains("max.partitions.per.node (6)"));
         assert!(automatic(&image(), 0, usize::MAX, 1).is_err());
     }
 }

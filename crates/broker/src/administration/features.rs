@@ -145,7 +145,7 @@ mod tests {
         let good = update(METADATA_LEVEL, LEVEL as i16, Direction::Up);
         let unknown = FeatureLevelUpdate { direction: None, ..good.clone() };
         for (bad, reason) in [
-            (update("no.such", 1, Direction::Up), "does not know this feature"),
+            (update("no.such", 1, Direction::Up), "does not support this feature"),
             (update("metadata.version", 34, Direction::Up), "versions 29-33"),
             (update("metadata.version", -1, Direction::Up), "less than 0"),
             (update(METADATA_LEVEL, LEVEL as i16, Direction::Down), "Can't downgrade to a newer version"),

@@ -93,8 +93,8 @@ fn a_record_names_its_schema_in_front_or_in_a_header() {
     );
     let without: Vec<_> = named.without.iter().map(|issue| (issue.batch_index, &*issue.message)).collect();
     assert_eq!(without[0].0, 4);
-    assert!(without[0].1.starts_with("the key names no schema: it begins with 0x74"), "{without:?}");
-    assert!(without[1].1.starts_with("the value names no schema: it is empty"), "{without:?}");
+    assert!(without[0].1.starts_with("the key has no schema id: it begins with 0x74"), "{without:?}");
+    assert!(without[1].1.starts_with("the value has no schema id: it is empty"), "{without:?}");
     assert_eq!((without.len(), without[2].0), (3, 5));
 }
 
@@ -142,5 +142,9 @@ fn a_batch_has_only_so_many_schemas() {
     let records: Vec<Fields<'_>> = values.iter().map(|value| (None, Some(&value[..]), &[][..])).collect();
     let named = read(false, true, &records);
     assert_eq!((named.by_schema.len(), named.without.len()), (1_000, 1));
-    assert!(named.without[0].message.starts_with("schema 1001 is one too many"), "{:?}", named.without);
+    assert!(
+        named.without[0].message.starts_with("schema 1001 exceeds the limit of 1000 distinct schemas"),
+        "{:?}",
+        named.without
+    );
 }

@@ -267,7 +267,7 @@ async fn an_http_denial_does_not_reveal_hidden_topics() {
     let named = refusal(Wanted::ReadTopics(vec!["a".to_owned(), "b".to_owned()])).await;
     assert!(named.ends_with("it takes Read for the Topic \"b\""), "{named}");
     let all = refusal(Wanted::ReadAllTopics).await;
-    assert!(all.ends_with("it takes Read for every topic"), "{all}");
+    assert!(all.ends_with("this requires Read on every topic"), "{all}");
     world.broker.stop().await;
 }
 

@@ -233,7 +233,7 @@ async fn topics_and_their_settings() {
         allow_auto_topic_creation: true,
         ..MetadataRequest::default()
     };
-    let on_the_way = "with the defaults, because a client asked for it";
+    let on_the_way = "auto-created with the defaults";
     assert_eq!(
         world.by_admin(12, &requested).await,
         [format!("User:admin Metadata: Create Topic auto done, {on_the_way}")]

@@ -137,7 +137,7 @@ impl World {
 async fn no_client_is_served_before_authenticating() {
     let world = World::new(&[("security", "required")]).await;
     let client = connection();
-    assert_eq!(world.closed(&client), Some("the client did not sign in"));
+    assert_eq!(world.closed(&client), Some("authentication required"));
     assert_eq!(world.broker.send_on(&client, 0, &ApiVersionsRequest::default()).await.error_code, 0);
     for mechanism in [SHA_256, SHA_512, Mechanism::Plain] {
         let client = connection();
@@ -150,7 +150,7 @@ async fn no_client_is_served_before_authenticating() {
             let client = connection();
             let refused = world.authenticate(&client, mechanism, user, password).await;
             assert_eq!(refused, Err(ErrorCode::SaslAuthenticationFailed));
-            assert_eq!(world.closed(&client), Some("the client did not sign in"));
+            assert_eq!(world.closed(&client), Some("authentication required"));
         }
     }
     let unknown = world.authenticate(&connection(), Mechanism::OauthBearer, "a", "b").await;
@@ -203,7 +203,7 @@ async fn a_session_expires_unless_the_same_user_reauthenticates() {
     assert!((1..=300).contains(&response.session_lifetime_ms), "{}", response.session_lifetime_ms);
     tokio::time::sleep(Duration::from_millis(150)).await;
     assert_eq!(world.closed(&client), None);
-    assert_eq!(world.closed(&other), Some("the session is over"));
+    assert_eq!(world.closed(&other), Some("SASL session expired"));
     assert!(world.authenticate(&client, SHA_512, "alice", "one").await.is_err(), "another user");
     assert_eq!(client.principal().to_string(), "User:admin");
     world.broker.stop().await;

@@ -773,7 +773,7 @@ async fn status_lag_and_metrics_report_problems() {
     assert_eq!(status.partitions[0].name(), "gone-0");
     assert!(status.problems[0].what.contains("gone-0"), "{:?}", status.problems);
     let refused = broker.broker.promote(PromoteRequest::default()).await.unwrap_err();
-    assert_eq!(refused.error, "this node is the voter already");
+    assert_eq!(refused.error, "this node is already the voter");
 
     let mut page = chronik_metrics::Page::new();
     broker.broker.write_metrics(&mut page);

@@ -115,7 +115,7 @@ async fn append_does_not_grow_a_setting_without_limit() {
     assert_eq!(append(3 << 20).await.error_code, 0);
     let rejected = append(2 << 20).await;
     assert_eq!(rejected.error_code, ErrorCode::InvalidConfig.code());
-    assert!(rejected.error_message.unwrap().contains("a value can have 4194304"));
+    assert!(rejected.error_message.unwrap().contains("exceeds the limit of 4194304"));
     broker.stop().await;
 }
 
