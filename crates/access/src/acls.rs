@@ -206,7 +206,7 @@ mod tests {
 
     const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-    /// What the rules say, one ACL after the other: slow, and plain to see.
+    /// The reference implementation: a slow but obviously correct linear scan.
     fn by_hand(
         acls: &Acls,
         rules: &Rules,

@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(of("a", 4096, b""), "the salt is empty");
         assert_eq!(
             credential_of_salted(&[0; 32], ScramMechanism::Sha512, 4096, b"salt").unwrap_err().to_string(),
-            "a salted password of SCRAM-SHA-512 has 64 bytes, and this has 32"
+            "a salted password for SCRAM-SHA-512 must be 64 bytes, but is 32"
         );
     }
 }

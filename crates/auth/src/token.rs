@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_delegation_token_authenticates_with_its_hmac() {
         let key = TokenKey::new(b"secret");
-        // What `openssl dgst -sha512 -hmac secret` says of `id`.
+        // The output of `openssl dgst -sha512 -hmac secret` for `id`.
         let hmac = key.hmac("id");
         assert_eq!(BASE64_STANDARD.encode(&hmac), EXPECTED);
         assert!(key.is_hmac_of(&hmac, "id") && !key.is_hmac_of(&hmac, "other"));

@@ -230,12 +230,12 @@ mod tests {
     fn errors_name_what_was_tried() {
         let tried = Unreachable(vec![
             ("a:1".into(), "connection refused".into()),
-            ("b:2".into(), "no answer in 5s".into()),
+            ("b:2".into(), "timed out after 5s".into()),
         ]);
         assert_eq!(
             ClientError::NoBootstrap(tried).to_string(),
-            "no broker can be reached (a:1: connection refused; b:2: no answer in 5s); is it running, and are these \
-             its addresses?"
+            "cannot connect to any broker (a:1: connection refused; b:2: timed out after 5s); check that the cluster \
+             is running and that the addresses are correct"
         );
         let refused = ClientError::check(36, Some("it is there"), || "topic orders".into()).unwrap_err();
         assert_eq!(refused.to_string(), "topic orders: TOPIC_ALREADY_EXISTS (it is there)");

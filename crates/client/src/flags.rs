@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn missing_and_empty_files_are_rejected() {
         let flags = SecurityFlags { command_config: Some("/no/such"), ..SecurityFlags::default() };
-        assert!(refused(flags).starts_with("can't read /no/such: "));
+        assert!(refused(flags).starts_with("cannot read /no/such: "));
         let user =
             SecurityFlags { user: Some("a"), user_password_file: Some("/dev/null"), ..Default::default() };
         assert!(refused(user).contains("/dev/null is empty"));

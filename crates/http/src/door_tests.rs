@@ -1,4 +1,4 @@
-//! What requests pass, whatever they are for: with routes made for it.
+//! Tests the middleware with dedicated routes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -77,7 +77,7 @@ async fn send(options: Options, request: Request) -> (u16, String, axum::http::H
     (parts.status.as_u16(), String::from_utf8(body.to_vec()).unwrap(), parts.headers)
 }
 
-/// Remembers what is recorded.
+/// Collects audit events.
 #[derive(Default)]
 struct Memory(Mutex<Vec<(&'static str, u16)>>);
 
@@ -227,7 +227,7 @@ fn the_document_describes_all_routes() {
     assert_eq!((&place["schema"]["minimum"], &place["schema"]["maximum"]), (&0.into(), &65_535.into()));
     let number = &document["components"]["schemas"]["Numbered"]["properties"]["number"];
     assert_eq!(number["maximum"], u32::MAX);
-    // Every reference leads somewhere.
+    // Every reference resolves.
     let text = document.to_string();
     for name in text.split("#/components/schemas/").skip(1).filter_map(|rest| rest.split('"').next()) {
         assert!(document["components"]["schemas"].get(name).is_some(), "{name}");

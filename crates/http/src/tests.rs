@@ -39,7 +39,7 @@ impl NodeStatus for Fake {
         ClusterStatus { node_id: 7, ..ClusterStatus::default() }
     }
 
-    /// Gives back what was asked for.
+    /// Echoes the parameters.
     fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport {
         let partitions_left_out = limit as u64;
         let named = chronik_status::PartitionLag {
@@ -99,7 +99,7 @@ async fn other_requests_get_json_responses() {
     assert_eq!(call(Fake::default(), "GET", "/metrics").await, (200, String::new()));
     assert!(call(Fake::default(), "GET", "/").await.1.contains("/v1/cluster/status"));
     let (status, body) = call(Fake::default(), "GET", "/nothing").await;
-    let hint = "what is served is described at /v1/openapi.json";
+    let hint = "the API is described at /v1/openapi.json";
     let expected =
         format!(r#"{{"code":"not_found","message":"there is nothing at /nothing","hint":"{hint}"}}"#);
     assert_eq!((status, body), (404, expected));
@@ -144,7 +144,7 @@ async fn promotion_requires_a_json_body() {
         (409, r#"{"code":"not_promoted","message":"not this one","hint":"see elsewhere"}"#)
     );
     assert_eq!(post_json(path, "{").await.0, 400);
-    // Without the type of the body, and far too large.
+    // Without a content type, and far too large.
     assert_eq!(call(Fake::default(), "POST", path).await.0, 415);
     assert_eq!(post_json(path, &format!("\"{}\"", "x".repeat(64 << 10))).await.0, 413);
     assert_eq!(call(Fake::default(), "GET", path).await.0, 405);

@@ -91,7 +91,7 @@ mod tests {
             found(Some("http://a:1"), &[shared]),
             [own("otlp.endpoint http://a:1/v1/traces"), own("otlp.endpoint http://a:1/v1/metrics")]
         );
-        // One kind alone has its whole address.
+        // A per-signal variable holds the full URL.
         let traces = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://c:1/x");
         assert_eq!(found(None, &[traces]), [own("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT http://c:1/x"), None]);
         assert_eq!(found(None, &[shared, ("OTEL_TRACES_EXPORTER", "none")])[0], None);

@@ -1,4 +1,4 @@
-//! What a collector receives: the other side of OTLP over HTTP, with the messages that OpenTelemetry defines.
+//! Tests what a collector receives: the server side of OTLP over HTTP, with OpenTelemetry's message types.
 
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail the test")]
 
@@ -20,7 +20,7 @@ static CONNECTIONS: Family = Family::gauge("chronik_connections", "Open connecti
 static APPENDED: Family = Family::counter("chronik_appended_batches", "Batches appended", &[]);
 static FAMILIES: [&Family; 2] = [&CONNECTIONS, &APPENDED];
 
-/// Path and body of each request; every one is answered with an empty message.
+/// Collects the path and body of each request, and responds with an empty message.
 fn collector() -> (SocketAddr, Receiver<(String, Vec<u8>)>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (sender, receiver) = channel();
@@ -46,7 +46,7 @@ fn take(mut socket: TcpStream, sender: &Sender<(String, Vec<u8>)>) {
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body).unwrap();
-    // Passed on before the answer: whoever has heard that all is taken finds it here. The receiver may be gone.
+    // Forward before responding, so that an acknowledged export is already visible. The receiver may be gone.
     let _ = sender.send((first.split(' ').nth(1).unwrap().to_owned(), body));
     let response =
         b"HTTP/1.1 200 OK\r\ncontent-type: application/x-protobuf\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
@@ -72,7 +72,7 @@ async fn a_collector_gets_traces_and_metrics() {
     .unwrap();
     let began = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     exporter.produced(began, "10.0.0.9:5000".parse().unwrap(), [("append", 200), ("flush", 1_500)]);
-    // What is left is sent, by threads of the library's.
+    // The library's threads flush the pending data.
     tokio::task::spawn_blocking(move || exporter.stop()).await.unwrap();
 
     let (mut spans, mut metrics) = (Vec::new(), Vec::new());
@@ -131,7 +131,7 @@ async fn a_collector_gets_traces_and_metrics() {
     assert_eq!(value("chronik_appended_batches"), (Some(Value::AsDouble(17.0)), 0));
 }
 
-/// The same once more, in a process whose environment names the service.
+/// Repeats the test in a process whose environment sets the service name.
 #[test]
 fn the_environment_names_the_service() {
     let again = std::process::Command::new(std::env::current_exe().unwrap())

@@ -1,4 +1,4 @@
-//! Plans of known clusters, and what holds for the plans of any.
+//! Plans for known clusters, and properties of plans for arbitrary ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ fn onto(placements: &[Placement], nodes: &[Node], factor: Option<usize>) -> Resu
     evacuate(placements, nodes, |id| nodes.iter().all(|node| node.id != id), factor)
 }
 
-/// Counted in another way than the plans do.
+/// Counted independently of the planner.
 fn racks_of(replicas: &[NodeId], nodes: &[Node]) -> usize {
     let name = |id: &NodeId| {
         let rack = nodes.iter().find(|node| node.id == *id).and_then(|node| node.rack.clone());
@@ -55,11 +55,11 @@ fn racks_of(replicas: &[NodeId], nodes: &[Node]) -> usize {
 fn a_drained_node_gives_its_replicas_to_the_rest() {
     let before = [placement(0, &[1, 2]), placement(1, &[2, 3]), placement(2, &[3, 1]), placement(3, &[2, 4])];
     let moves = onto(&before, &[node(2), node(3), node(4)], None).unwrap();
-    // 1 led partition 0. A replica that has the records takes the lead, and the new one follows.
+    // Node 1 led partition 0. A replica that has the records becomes the leader, and the new one follows.
     assert_eq!(moves.len(), 2);
     assert_eq!((moves[0].partition, &moves[0].to[..]), (0, &[2, 4][..]));
     assert_eq!((moves[1].partition, &moves[1].to[..]), (2, &[3, 4][..]));
-    assert_eq!(summary(&moves), "2 partitions to change, 2 replicas to copy, onto node 4");
+    assert_eq!(summary(&moves), "2 partitions to reassign, 2 replicas to copy, onto node 4");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn too_few_nodes_is_an_error_with_a_remedy() {
     let error = onto(&[placement(7, &[1, 2, 3])], &[node(2), node(3)], None).unwrap_err().to_string();
     assert_eq!(
         error,
-        "t-7 is to have 3 replicas, and 2 nodes are there for them (2,3): add a node, or give it fewer replicas with \
+        "t-7 needs 3 replicas, but only 2 nodes are available (2,3): add a node, or reduce its replication factor with \
          `chronik topic reassign t --to-nodes 2,3 --replication-factor 2`"
     );
     let fewer = onto(&[placement(7, &[1, 2, 3])], &[node(2), node(3)], Some(2)).unwrap();
@@ -125,7 +125,7 @@ fn a_partition_in_one_rack_moves_into_two() {
     assert_eq!(moves[0].to, [1, 3]);
 }
 
-/// Some nodes, in racks or not, and partitions on them.
+/// Generates nodes, with or without racks, and partitions on them.
 fn cluster() -> impl Strategy<Value = (Vec<Node>, Vec<Placement>)> {
     (2..7usize, 0..4usize).prop_flat_map(|(count, racks)| {
         let nodes: Vec<Node> = (0..count)
@@ -175,9 +175,9 @@ proptest! {
         for one in &moves {
             prop_assert_eq!(one.copies(), 1);
             let kept: Vec<NodeId> = one.from.iter().copied().filter(|id| *id != away).collect();
-            // Never fewer racks than the rest of the replicas is in.
+            // Never fewer racks than the remaining replicas span.
             prop_assert!(racks_of(&one.to, &rest) >= racks_of(&kept, &rest));
-            // If another replica must lead, one that has the records is chosen, if there is one.
+            // If the leader must change, a replica that has the records is preferred.
             prop_assert!(kept.is_empty() || kept.contains(&one.to[0]));
         }
         if rest.iter().all(|node| node.rack.is_none()) {
@@ -229,7 +229,7 @@ proptest! {
                 prop_assert!(leads(*other) + 2 > leads(leader), "{placement:?} should be led by {other}");
             }
         }
-        // A second time there is nothing left to do.
+        // Planning again yields no moves.
         prop_assert_eq!(rebalance(&after, &nodes), []);
     }
 

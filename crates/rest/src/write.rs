@@ -269,7 +269,9 @@ mod tests {
             bounded_records::<_, u8>(&mut serde_json::Deserializer::from_str(&json))
         };
         assert_eq!(read(RECORDS_MAX).unwrap().len(), RECORDS_MAX);
-        assert!(read(RECORDS_MAX + 1).unwrap_err().to_string().contains("more than 100000 records"));
+        assert!(
+            read(RECORDS_MAX + 1).unwrap_err().to_string().contains("exceeds the limit of 100000 records")
+        );
     }
 
     #[test]

@@ -166,7 +166,7 @@ test('a schema is registered after a compatibility check', async (context) => {
   await page.getByRole('link', { name: 'New version' }).click()
   await page.locator('textarea[name=schema]').fill(schema({ name: 'note', type: 'string' }))
   await page.getByRole('button', { name: 'Check compatibility' }).click()
-  assert.match(await page.getByRole('alert').textContent() ?? '', /does not fit version 1.*'note'/)
+  assert.match(await page.getByRole('alert').textContent() ?? '', /incompatible with version 1.*'note'/)
   assert.equal(await page.getByRole('button', { name: 'Register' }).count(), 0)
   await page.locator('textarea[name=schema]').fill(schema({ name: 'note', type: 'string', default: '' }))
   await page.getByRole('button', { name: 'Check compatibility' }).click()

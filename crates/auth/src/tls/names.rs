@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// Each line has a name in DER, and what Java's `new X500Principal(der).getName()` makes of it.
+    /// Each line has a name in DER, and the result of Java's `new X500Principal(der).getName()` for it.
     #[test]
     fn names_are_written_as_java_writes_them() {
         for line in include_str!("names.txt").lines() {

@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(replaced("$3"), "$3");
         assert_eq!(replaced(r"\$1\/$0"), "$1/CN=duke");
         assert_eq!(name_by(r"RULE:^CN=([\w.]+)(\W).*$/$1$2/", "CN=Zo.ë").unwrap(), "Zo.ë");
-        // Java also replaces the empty rest.
+        // Java also replaces the empty match at the end.
         assert_eq!(name_by("RULE:.*/x/", "CN=duke").unwrap(), "xx");
         assert_eq!(name_by("RULE:CN=a/x/", "CN=duke"), None);
     }

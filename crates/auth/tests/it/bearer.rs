@@ -1,4 +1,4 @@
-//! Tokens of an identity provider, and clients that sign in with them.
+//! Identity provider tokens, and OAUTHBEARER authentication with them.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -93,17 +93,17 @@ fn token_claims_must_satisfy_the_rules() {
     }
     let cases = [
         ("exp", json!(NOW - 31), "the token expired 31 s ago"),
-        ("exp", json!(null), "the token's exp is no time"),
-        ("exp", json!("never"), "the token's exp is no time"),
-        ("iat", json!("x"), "the token's iat is no time"),
-        ("nbf", json!("9999999999"), "the token's nbf is no time"),
+        ("exp", json!(null), "the token's exp is not a valid timestamp"),
+        ("exp", json!("never"), "the token's exp is not a valid timestamp"),
+        ("iat", json!("x"), "the token's iat is not a valid timestamp"),
+        ("nbf", json!("9999999999"), "the token's nbf is not a valid timestamp"),
         ("nbf", json!(NOW + 31), "the token is not valid yet (nbf)"),
-        ("iss", json!("https://other"), "the token was issued by https://other, and https://id is expected"),
-        ("aud", json!("mail"), "the token is for [\"mail\"], and [\"kafka\"] is expected"),
-        ("aud", json!([]), "the token is for [], and [\"kafka\"] is expected"),
-        ("aud", json!([1]), "the token's aud is neither a text nor several"),
-        ("scope", json!("read"), "the token allows [\"read\"], and write is missing"),
-        ("sub", json!(" "), "the token does not name a user (sub)"),
+        ("iss", json!("https://other"), "the token's issuer is https://other, expected https://id"),
+        ("aud", json!("mail"), "the token's audience is [\"mail\"], expected [\"kafka\"]"),
+        ("aud", json!([]), "the token's audience is [], expected [\"kafka\"]"),
+        ("aud", json!([1]), "the token's aud is not a string or an array of strings"),
+        ("scope", json!("read"), "the token's scope is [\"read\"], but write is required"),
+        ("sub", json!(" "), "the token has no principal claim (sub)"),
     ];
     for (name, value, expected) in cases {
         let mut claims = claims();
@@ -114,10 +114,10 @@ fn token_claims_must_satisfy_the_rules() {
     let mut late = claims();
     late["exp"] = json!(NOW - 29);
     assert!(bearers.check(&provider.token("e", &late), NOW_MS).is_ok(), "clocks may differ by 30 s");
-    // As in Kafka: without an audience of our own, a token for somebody is not for us.
+    // As in Kafka: with no expected audience, a token that has an audience is rejected.
     let anybody = self::bearers(&provider, BearerRules::default());
     assert!(anybody.check(&provider.token("e", &claims()), NOW_MS).is_err());
-    // Unless that is meant. What is expected still counts.
+    // Unless explicitly allowed. A configured audience is still enforced.
     for (audiences, is_taken) in [(Vec::new(), true), (vec!["other".to_owned()], false)] {
         let rules = BearerRules { audiences, any_audience: true, ..BearerRules::default() };
         let checked = self::bearers(&provider, rules).check(&provider.token("e", &claims()), NOW_MS);
@@ -136,7 +136,7 @@ fn a_token_must_be_signed_by_the_provider() {
     other["sub"] = json!("bob");
     let (signed, _) =
         provider.token("e", &other).rsplit_once('.').map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
-    assert_eq!(reason(&format!("{signed}.{signature}")), "the token's signature is not right");
+    assert_eq!(reason(&format!("{signed}.{signature}")), "the token's signature is invalid");
 
     let text = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let unsigned = format!("{}.{}.", text(json!({"alg": "none"})), text(claims()));
@@ -144,7 +144,7 @@ fn a_token_must_be_signed_by_the_provider() {
     for (header, expected) in [
         (json!({"alg": "HS256", "kid": "o"}), "the token's algorithm \"HS256\" is not supported"),
         (json!({"alg": "HS256", "kid": "e"}), "the token's algorithm \"HS256\" is not supported"),
-        (json!({"alg": "RS256", "kid": "e"}), "the token is signed with a key that is not known (kid "),
+        (json!({"alg": "RS256", "kid": "e"}), "the token is signed with an unknown key (kid "),
     ] {
         let problem = reason(&format!("{}.{}.{signature}", text(header), text(claims())));
         assert!(problem.starts_with(expected), "{problem}");
@@ -156,12 +156,12 @@ fn keys_are_fetched_when_they_are_old_or_one_is_missing() {
     let provider = Provider::new();
     let bearers = Bearers::new(rules());
     assert!(bearers.keys_due(NOW_MS));
-    assert!(!bearers.keys_due(NOW_MS + 9_999), "a provider that is away is not asked all the time");
+    assert!(!bearers.keys_due(NOW_MS + 9_999), "fetches from an unavailable provider are rate-limited");
     assert!(bearers.keys_due(NOW_MS + 10_000));
     let problems =
         ["", "{}", r#"{"keys": []}"#].map(|text| bearers.set_keys(text, NOW_MS).unwrap_err().to_string());
-    assert!(problems[0].starts_with("is no set of keys (JWKS): "), "{problems:?}");
-    assert!(problems[2].starts_with("has 0 keys, and none to check signatures with"), "{problems:?}");
+    assert!(problems[0].starts_with("is not a JSON Web Key Set (JWKS): "), "{problems:?}");
+    assert!(problems[2].starts_with("has 0 keys, but none can verify signatures"), "{problems:?}");
 
     bearers.set_keys(&provider.keys(), NOW_MS).unwrap();
     assert!(!bearers.keys_due(NOW_MS + 3_599_999));

@@ -51,7 +51,7 @@ fn every_algorithm_is_verified() {
         let zeros = "A".repeat(parts[2].len());
         for forged in [[parts[0], &payload, parts[2]], [parts[0], parts[1], &zeros], [parts[0], parts[1], ""]]
         {
-            assert_eq!(check(keys(), &forged.join(".")).unwrap_err(), "the token's signature is not right");
+            assert_eq!(check(keys(), &forged.join(".")).unwrap_err(), "the token's signature is invalid");
         }
     }
 }
@@ -91,7 +91,7 @@ fn optional_members_restrict_a_key_only_explicitly() {
         assert_eq!(check(json!([key_with("rsa", members.clone())]), &token("RS256")), alice(), "{members}");
     }
     let other_algorithm = check(json!([key_with("rsa", json!({"alg": "PS256"}))]), &token("RS256"));
-    assert!(other_algorithm.unwrap_err().contains("a key that is not known (kid \"rsa\", RS256)"));
+    assert!(other_algorithm.unwrap_err().contains("an unknown key (kid \"rsa\", RS256)"));
 }
 
 #[test]

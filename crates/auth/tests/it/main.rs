@@ -1,4 +1,4 @@
-//! Signing in and TLS, as both sides see them.
+//! Authentication and TLS, from the client and server sides.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by them")]
 

@@ -1,4 +1,4 @@
-//! Clients and servers that sign in with each other, and what they say when it goes wrong.
+//! SASL exchanges between clients and servers, and their error messages.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use chronik_auth::{
 };
 use proptest::prelude::*;
 
-/// Those that take a user and a password.
+/// The password-based mechanisms.
 const WITH_PASSWORD: [Mechanism; 3] =
     [Mechanism::Plain, Mechanism::Scram(ScramMechanism::Sha256), Mechanism::Scram(ScramMechanism::Sha512)];
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -40,7 +40,7 @@ impl Credentials for Users {
     }
 }
 
-/// Lets both talk until one ends it. Nothing that they show may have the password.
+/// Runs an exchange until one side ends it. No debug output may contain the password.
 fn talk(
     mut server: SaslServer,
     (mut client, mut message): (SaslClient, Vec<u8>),
@@ -134,7 +134,7 @@ fn unknown_users_get_the_same_error_as_a_wrong_password() {
             }
         );
         assert_eq!(known.to_string(), "wrong password for \"alice\"");
-        assert_eq!(mock.to_string(), "there is no user \"bob\" with a password for this mechanism");
+        assert_eq!(mock.to_string(), "unknown user \"bob\", or no credential for this mechanism");
     }
 }
 
@@ -240,10 +240,10 @@ fn a_client_detects_a_server_without_the_credential() {
     }
     let (mut client, _) = start();
     let foreign = client.step(b"r=foreign,s=c2FsdA==,i=4096").unwrap_err();
-    assert_eq!(foreign.to_string(), "the server's answer is malformed: it belongs to another conversation");
+    assert_eq!(foreign.to_string(), "the server's response is malformed: the nonce does not match");
 }
 
-/// Messages that are nearly right, and some that are not at all.
+/// Generates almost valid messages, and arbitrary ones.
 fn garbage() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         prop::collection::vec(any::<u8>(), 0..64),
@@ -277,7 +277,7 @@ proptest! {
     }
 }
 
-/// A session on which both sides have done the handshake, as each of them sees it.
+/// Returns both ends of a TLS session after its handshake.
 fn session() -> [Binding; 2] {
     let tls = LinkTls::unnamed().unwrap();
     let name = "chronik".try_into().unwrap();
@@ -311,10 +311,10 @@ fn channel_binding_ties_an_exchange_to_its_connection() {
         assert_eq!(authenticate_user(ours, theirs), Ok(()), "{ours:?} {theirs:?}");
     }
     let refused = [
-        (client, other_server, "differ in their channel binding"),
-        (possible, possible, "has kept them from encrypting"),
-        (no, server, "does not tie its SCRAM messages"),
-        (possible, server, "does not tie its SCRAM messages"),
+        (client, other_server, "channel binding mismatch"),
+        (possible, possible, "channel binding downgrade"),
+        (no, server, "does not use channel binding"),
+        (possible, server, "does not use channel binding"),
         (client, no, "channel binding is not supported"),
         (client, possible, "channel binding is not supported"),
     ];

@@ -22,7 +22,7 @@ fn only(version: &str) -> Protocols {
     Protocols { versions: vec![version.to_owned()], ciphers: Vec::new() }
 }
 
-/// The principal of a client with this identity, or why the server rejects it.
+/// Returns the principal of a client with this identity, or why the server rejects it.
 fn authenticate(own: Identity, roots: &str, version: &str) -> Result<String, String> {
     let server = ServerTls {
         trust: Some(trust(roots)),
@@ -36,7 +36,7 @@ fn authenticate(own: Identity, roots: &str, version: &str) -> Result<String, Str
     Ok(PrincipalRules::default().principal(&done.peer_certificates().unwrap()[0]).unwrap().to_string())
 }
 
-/// Whether a client accepts a server with this identity.
+/// Checks whether a client accepts a server with this identity.
 fn serve(own: Identity, client: &ClientTls, version: &str) -> Result<(), String> {
     let server = ServerTls { protocols: only(version), ..server(own) };
     shake_hands(loaded(client), loaded(&server), "localhost").map(|_| ()).map_err(|error| error.to_string())
@@ -122,10 +122,10 @@ fn p521_and_sha512_work_for_servers_clients_and_cas() {
             authenticate(variant(certificate, key), ROOTS, version).unwrap();
         }
     }
-    // keytool omits the public half of the key.
+    // keytool omits the public key.
     let java = identity("variants/p521.jks", None, "changeit");
     assert_eq!(authenticate(java, "variants/p521.jks", "TLSv1.3").unwrap(), "User:CN=java");
-    assert!(problem(&server(variant("v1.pem", "variants/p521.key"))).contains("the key does not fit"));
+    assert!(problem(&server(variant("v1.pem", "variants/p521.key"))).contains("the key does not match"));
 
     let link = LinkSettings {
         identity: variant("v1.pem", "ec.key"),
@@ -140,7 +140,7 @@ fn p521_and_sha512_work_for_servers_clients_and_cas() {
 #[test]
 fn a_java_trust_store_needs_no_password() {
     let own = || identity("ec.pem", Some("ec.key"), "");
-    // The key of the last one has another password, which a trust store has no use for.
+    // The last store's key has a different password, which a trust store does not need.
     for name in ["java-trust.jks", "variants/trust.jceks", "own-key-password.jks"] {
         for password in [None, Some("changeit".into())] {
             assert_eq!(
@@ -150,10 +150,10 @@ fn a_java_trust_store_needs_no_password() {
             );
         }
         let wrong = TrustStore { password: Some("wrong".into()), ..trust(name) };
-        assert!(problem(&client(wrong)).contains("the password is not right"), "{name}");
+        assert!(problem(&client(wrong)).contains("the password is incorrect"), "{name}");
     }
     let encrypted = TrustStore { password: None, ..trust("java-trust.p12") };
-    assert!(problem(&client(encrypted)).contains("Give its password"));
+    assert!(problem(&client(encrypted)).contains("requires a password"));
 }
 
 /// Without a password there is no checksum to reject them first.
@@ -169,10 +169,7 @@ fn lengths_in_a_jks_store_are_bounded_by_its_size() {
         client(store).load(now_ms()).map(|_| ()).map_err(|error| error.problem)
     };
     for at in 4..whole.len() - 4 {
-        assert_eq!(
-            load(&whole[..at]).unwrap_err(),
-            "is a JKS store that is truncated or damaged. Copy it again"
-        );
+        assert_eq!(load(&whole[..at]).unwrap_err(), "is a truncated or corrupt JKS store. Copy it again");
         let mut huge = whole.clone();
         huge[at..at + 4].fill(0xff);
         let _ = load(&huge);
@@ -184,7 +181,7 @@ fn keys_with_older_encryption_are_read() {
     for name in ["sha1-3des", "sha1-rc2-40", "pbes2-3des", "pbes2-sha1", "converted-md5-des"] {
         let with = |password| identity("ec.pem", Some(&format!("variants/{name}.key")), password);
         assert_eq!(serve(with("changeit"), &client(trust("ca.pem")), "TLSv1.3"), Ok(()), "{name}");
-        assert!(problem(&server(with("wrong"))).ends_with("the password is not right (ssl.key.password)"));
+        assert!(problem(&server(with("wrong"))).ends_with("the password is incorrect (ssl.key.password)"));
     }
     for (name, roots) in
         [("no-mac.p12", ROOTS), ("converted-rc4.pem", ROOTS), ("converted-jceks.p12", "ca.pem")]
@@ -215,7 +212,7 @@ fn an_unsupported_file_is_rejected_with_its_cause_and_a_command() {
         assert!(problem.contains(cause) && problem.contains(command), "{problem}");
     }
     let wrong = problem(&server(identity("variants/no-mac.p12", None, "wrong")));
-    assert!(wrong.contains("the password is not right"), "{wrong}");
+    assert!(wrong.contains("the password is incorrect"), "{wrong}");
 
     let weak = authenticate(variant("sha1.pem", "ec.key"), ROOTS, "TLSv1.3").unwrap_err();
     assert!(weak.contains("signed with SHA-1") && weak.contains("openssl x509 -req -sha256"), "{weak}");

@@ -1,4 +1,4 @@
-//! Certificates, keys and stores in every form, shaking hands in memory.
+//! Certificates, keys and stores in every format, with in-memory handshakes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub(crate) fn stored(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name)
 }
 
-/// A certificate or store with the passwords that the files have.
+/// Returns a certificate or store with the fixture passwords.
 pub(crate) fn identity(certificate: &str, key: Option<&str>, password: &str) -> Identity {
     let password = Some(password.into()).filter(|_| !password.is_empty());
     Identity { store_password: password, ..Identity::files(stored(certificate), key.map(stored)) }
@@ -54,7 +54,7 @@ pub(crate) fn problem<S: TlsSettings>(settings: &S) -> String {
     error.replace(&folder, "")
 }
 
-/// Lets both talk until they are ready, or one of them refuses.
+/// Runs the handshake until it completes or one side rejects it.
 pub(crate) fn shake_hands(
     client: Arc<ClientConfig>,
     configs: Arc<ServerConfigs>,
@@ -132,7 +132,7 @@ fn no_hello_retry_is_needed_and_p384_only_clients_work() {
 fn a_private_key_may_omit_its_public_key() {
     let whole = PrivatePkcs8KeyDer::from_pem_file(stored("ec.key")).unwrap();
     let whole = whole.secret_pkcs8_der();
-    // The version and the private half, without the point that follows them.
+    // The version and the private key, without the public point that follows.
     let sec1 = [&[0x30, 0x25][..], &whole[31..68]].concat();
     let pkcs8 = [&[0x30, 0x41][..], &whole[3..27], &[0x04, 0x27][..], &sec1].concat();
     let trusting = loaded(&client(trust("ca.pem")));
@@ -149,7 +149,7 @@ fn a_key_may_have_a_password_of_its_own() {
     let mut own = server(identity("own-key-password.jks", None, "changeit"));
     assert_eq!(
         problem(&own),
-        "own-key-password.jks: the password of the key \"node\" is not right (ssl.key.password)"
+        "own-key-password.jks: the password of the key \"node\" is incorrect (ssl.key.password)"
     );
     own.identity.key_password = Some("keychange".into());
     loaded(&own);
@@ -161,7 +161,7 @@ fn the_password_of_a_jks_store_may_have_any_characters() {
     let mut store = jks::KeyStore::new();
     store.load(stored.as_slice(), b"changeit").unwrap();
     let entry = store.get_private_key_entry("node", b"changeit").unwrap();
-    // The crate makes two bytes of each byte, and Java of each character. These are the same in Latin-1.
+    // The crate widens each byte to two bytes, and Java each character. The results agree for Latin-1.
     let password = b"p\xe4ssw\xf6rd";
     let (mut store, mut bytes) = (jks::KeyStore::new(), Vec::new());
     store.set_private_key_entry("node", entry, password).unwrap();
@@ -198,38 +198,38 @@ fn each_problem_is_one_line_with_file_and_remedy() {
     let of =
         |identity: Identity| problem(&server(identity)).replace(&format!("{}/", folder.path().display()), "");
     let cases = [
-        (identity("none.pem", None, ""), "none.pem: can't be read: No such file or directory (os error 2)"),
+        (identity("none.pem", None, ""), "none.pem: cannot be read: No such file or directory (os error 2)"),
         (
             Identity::files(written("empty.pem", b" \n"), None),
             "empty.pem: is empty. Write the certificate or key into it again",
         ),
         (
             Identity::files(written("notes.txt", b"hello"), None),
-            "notes.txt: is neither PEM, PKCS#12 nor JKS. Is it the right file?",
+            "notes.txt: is not PEM, PKCS#12 or JKS. Check the file name",
         ),
         (
             Identity::files(written("zeros", &[0x30, 0x82, 0, 0, 0]), None),
-            "zeros: is neither PEM, PKCS#12 nor JKS, or damaged. Is it the right file?",
+            "zeros: is not PEM, PKCS#12 or JKS, or is corrupt. Check the file name",
         ),
         (
             identity("ec.pem", None, ""),
-            "ec.pem: has no private key. Name the file that has it, or put the key into this one",
+            "ec.pem: contains no private key. Specify the key file, or add the key to this file",
         ),
         (
             identity("ec.key", None, ""),
-            "ec.key: has no certificate. Put it before the key, or name its own file",
+            "ec.key: contains no certificate. Add it before the key, or specify the certificate file",
         ),
         (
             identity("ec.pem", Some("rsa.key"), ""),
-            "rsa.key: the key does not fit the first certificate in ec.pem. Name the two that were made together",
+            "rsa.key: the key does not match the first certificate in ec.pem. Specify a matching certificate and key",
         ),
         (
             identity("ec.pem", Some("ec-encrypted.key"), ""),
-            "ec-encrypted.key: has an encrypted key. Give its password (ssl.key.password)",
+            "ec-encrypted.key: has an encrypted key that requires a password (ssl.key.password)",
         ),
         (
             identity("ec.pem", Some("ec-encrypted.key"), "wrong"),
-            "ec-encrypted.key: has an encrypted key, and the password is not right (ssl.key.password)",
+            "ec-encrypted.key: has an encrypted key, and the password is incorrect (ssl.key.password)",
         ),
         (
             identity("rsa.pem", Some("rsa-old-encryption.key"), "changeit"),
@@ -237,30 +237,30 @@ fn each_problem_is_one_line_with_file_and_remedy() {
         ),
         (
             identity("openssl.p12", None, ""),
-            "openssl.p12: is a PKCS#12 store. Give its password (ssl.keystore.password, ssl.truststore.password)",
+            "openssl.p12: is a PKCS#12 store that requires a password (ssl.keystore.password, ssl.truststore.password)",
         ),
         (
             identity("openssl.p12", None, "wrong"),
-            "openssl.p12: is a PKCS#12 store, and the password is not right, or the file is damaged",
+            "openssl.p12: is a PKCS#12 store, and the password is incorrect or the file is corrupt",
         ),
         (
             identity("java.jks", None, ""),
-            "java.jks: is a JKS store. Give its password (ssl.keystore.password)",
+            "java.jks: is a JKS store that requires a password (ssl.keystore.password)",
         ),
         (
             identity("java.jks", None, "wrong"),
-            "java.jks: is a JKS store, and the password is not right, or the file is damaged",
+            "java.jks: is a JKS store, and the password is incorrect or the file is corrupt",
         ),
         (
             Identity {
                 store_password: Some("changeit".into()),
                 ..Identity::files(damaged("java.jks"), None)
             },
-            "java.jks: is a JKS store, and the password is not right, or the file is damaged",
+            "java.jks: is a JKS store, and the password is incorrect or the file is corrupt",
         ),
         (
             identity("java-trust.jks", None, "changeit"),
-            "java-trust.jks: has no private key. Name the file that has it, or put the key into this one",
+            "java-trust.jks: contains no private key. Specify the key file, or add the key to this file",
         ),
     ];
     for (identity, expected) in cases {
@@ -273,13 +273,12 @@ fn each_problem_is_one_line_with_file_and_remedy() {
     wrong.protocols.versions = vec!["TLSv1.1".to_owned()];
     assert_eq!(
         problem(&wrong),
-        "ssl.enabled.protocols: \"TLSv1.1\" is not spoken: use TLSv1.2, TLSv1.3 or both"
+        "ssl.enabled.protocols: unsupported protocol \"TLSv1.1\": use TLSv1.2, TLSv1.3 or both"
     );
     wrong.protocols = Protocols { ciphers: vec!["NULL".to_owned()], ..Protocols::default() };
-    assert!(
-        problem(&wrong)
-            .starts_with("ssl.cipher.suites: \"NULL\" is not spoken: use some of TLS_AES_256_GCM_SHA384, ")
-    );
+    assert!(problem(&wrong).starts_with(
+        "ssl.cipher.suites: unsupported cipher suite \"NULL\": use any of TLS_AES_256_GCM_SHA384, "
+    ));
 }
 
 #[test]
@@ -314,15 +313,12 @@ fn a_server_must_be_trusted_and_have_the_right_name() {
 fn a_self_signed_certificate_is_trusted_only_via_the_trust_store() {
     let itself = server(identity("itself.pem", Some("itself.key"), ""));
     let warnings = itself.load(now_ms()).unwrap_or_else(|error| panic!("{error}")).warnings;
-    assert!(
-        warnings[0].contains("itself.pem: the certificate of CN=itself is signed by itself"),
-        "{warnings:?}"
-    );
+    assert!(warnings[0].contains("itself.pem: the certificate of CN=itself is self-signed"), "{warnings:?}");
     let with = |store| shake_hands(loaded(&client(trust(store))), loaded(&itself), "localhost");
     assert!(with("itself.pem").is_ok());
     assert!(with("ca.pem").is_err());
 
-    // A certificate that is no authority vouches for nobody, not even as the only one that is trusted.
+    // A non-CA certificate cannot issue others, even if it is the only trusted one.
     let leaf = |store| {
         shake_hands(
             loaded(&client(trust(store))),
@@ -356,7 +352,7 @@ fn clients_are_identified_by_their_certificates() {
     server.client_auth = ClientAuth::Required;
     assert_eq!(principal(&server, &nobody), None);
     assert_eq!(principal(&server, &with("rsa.pem", "rsa.key")), known);
-    // Where nothing but clients' own certificates is trusted.
+    // A trust store with only client certificates.
     server.trust = Some(trust("rsa.pem"));
     assert_eq!(principal(&server, &with("rsa.pem", "rsa.key")), known);
     assert_eq!(principal(&server, &with("ec.pem", "ec.key")), None);
@@ -391,7 +387,7 @@ fn development_certificates_work_for_a_year() {
     let invalid = |ms| server.load(now_ms() + ms).unwrap().invalid.map(|problem| problem.to_string());
     assert_eq!(invalid(0), None);
     assert!(invalid(366 * DAY_MS).unwrap().contains("node.pem: the certificate of CN=node expired on "));
-    assert!(invalid(-DAY_MS).unwrap().contains("node.pem: the certificate of CN=node is valid only from "));
+    assert!(invalid(-DAY_MS).unwrap().contains("node.pem: the certificate of CN=node is not valid until "));
     let late = client.load(now_ms() + 366 * DAY_MS).map(|_| ()).unwrap_err().to_string();
     assert!(late.contains("client.pem: the certificate of CN=client expired on "), "{late}");
 
@@ -401,7 +397,7 @@ fn development_certificates_work_for_a_year() {
     assert!(warnings[0].contains("ca.pem: the certificate of CN=Chronik development authority expired on "));
 
     let again = make_dev_certificates(folder.path(), &[], now_ms()).unwrap_err();
-    assert!(again.to_string().ends_with("ca.pem: exists already. Delete it, or choose another folder"));
+    assert!(again.to_string().ends_with("ca.pem: already exists. Delete it, or choose another directory"));
     #[cfg(unix)]
     for key in ["ca.key", "node.key", "client.key"] {
         use std::os::unix::fs::PermissionsExt;
@@ -421,9 +417,9 @@ fn changed_files_are_reloaded_if_valid() {
     let subject = || live.current().certificates[0].subject.clone();
     assert_eq!(live.refresh(now_ms()), Ok(false));
 
-    // Half of the pair is there.
+    // Only one file of the pair has been replaced.
     put("rsa.pem", "node.pem");
-    assert!(live.refresh(now_ms()).unwrap_err().to_string().contains("the key does not fit"));
+    assert!(live.refresh(now_ms()).unwrap_err().to_string().contains("the key does not match"));
     assert_eq!(live.refresh(now_ms()), Ok(false));
     assert_eq!(subject(), "CN=ec,O=Chronik");
 
@@ -439,7 +435,7 @@ fn changed_files_are_reloaded_if_valid() {
     assert_eq!(live.refresh(now_ms()), Ok(false));
 }
 
-/// Clients that don't look at the node's certificate still come.
+/// Clients that do not verify the node's certificate can still connect.
 #[test]
 fn the_trust_store_reloads_even_if_the_node_certificate_has_expired() {
     let folder = tempfile::tempdir().unwrap();
@@ -464,7 +460,7 @@ fn the_trust_store_reloads_even_if_the_node_certificate_has_expired() {
     assert_eq!(live.refresh(late), Ok(true));
     assert!(!is_served());
 
-    // Another certificate that has expired does not take the place of the first.
+    // Another expired certificate does not replace the first.
     fs::copy(&files.client, &files.node).unwrap();
     fs::copy(&files.client_key, &files.node_key).unwrap();
     assert!(live.refresh(late).unwrap_err().to_string().contains("expired on"));
@@ -487,7 +483,7 @@ fn no_secret_is_shown() {
         let error = server(identity(name, None, MARK)).load(now_ms()).err().unwrap();
         shown += &format!("{error} {error:?}");
     }
-    // The secret number of an EC key in PKCS#8 begins there.
+    // The offset of the private scalar in a PKCS#8 EC key.
     let number = pem::parse(&pem).unwrap().contents()[36..44].to_vec();
     let digits = format!("{number:?}");
     for secret in [MARK, line, digits.trim_matches(['[', ']'])] {

@@ -1,4 +1,4 @@
-//! The client against a broker of a few lines, which makes mistakes when told to.
+//! Tests the client against a minimal fake broker with fault injection.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -29,21 +29,21 @@ use chronik_records::{BatchBuilder, BatchOptions, set_position};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// The broker's records, and the mistakes that it makes.
+/// The broker's records, and the faults to inject.
 #[derive(Default)]
 struct FakeBroker {
     port: u16,
-    /// Batches of the one partition, with the offset after them.
+    /// The batches of the only partition, each with its end offset.
     log: Vec<(i64, Bytes)>,
-    /// Error codes to answer the next Produce requests with.
+    /// Error codes for the next Produce responses.
     refusals: Vec<ErrorCode>,
-    /// Error codes to answer the next FindCoordinator requests with.
+    /// Error codes for the next FindCoordinator responses.
     lost_coordinator: Vec<ErrorCode>,
-    /// How many times a broker that is gone is still named as the leader.
+    /// How many more times a dead broker is reported as the leader.
     gone: usize,
-    /// True to know only version 0 of ApiVersions.
+    /// Supports only version 0 of ApiVersions.
     old: bool,
-    /// True to end a connection after each answer to Produce.
+    /// Closes the connection after each Produce response.
     hangs_up: bool,
 }
 
@@ -129,7 +129,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                     ..Default::default()
                 }
             };
-            // Nobody listens at port 1.
+            // Nothing listens on port 1.
             let broker = |(node_id, port)| MetadataResponseBroker {
                 node_id,
                 host: Str::from("127.0.0.1"),
@@ -222,7 +222,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
             let response = HeartbeatResponse { error_code: 25, ..Default::default() };
             frame(version, &|w| response.encode(w, version))
         }
-        other => panic!("{other} was not asked for"),
+        other => panic!("unexpected request {other}"),
     }
 }
 
@@ -275,7 +275,7 @@ async fn a_connection_closed_by_the_broker_is_not_reused() {
     for offset in 0..3 {
         let appended = client.produce("t", 0, batch(&["a"]), -1, Duration::from_secs(2)).await.unwrap();
         assert_eq!(appended.base_offset, Some(offset));
-        // Until the end has arrived.
+        // Wait until the close has arrived.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(state.lock().unwrap().log.len(), 3);
@@ -322,7 +322,7 @@ async fn errors_name_the_subject_and_the_cause() {
     assert_eq!(error.to_string(), "topic none: UNKNOWN_TOPIC_OR_PARTITION");
     let error = client.send(To::Any, &CreateTopicsRequest::default()).await.unwrap_err();
     let expected =
-        format!("{} does not serve CreateTopics in a version from 2 to 7; it has none", options.bootstrap);
+        format!("{} does not support CreateTopics in versions 2 to 7; it supports none", options.bootstrap);
     assert_eq!(error.to_string(), expected);
 }
 
@@ -347,7 +347,7 @@ async fn a_web_server_is_recognized() {
         std::future::pending::<()>().await;
     });
     let error = Client::connect(options(&address.to_string())).await.err().unwrap().to_string();
-    assert!(error.contains("was answered with something else than Kafka's protocol: HTTP"), "{error}");
+    assert!(error.contains("is not in the Kafka protocol: received HTTP"), "{error}");
 }
 
 #[tokio::test]
@@ -356,7 +356,7 @@ async fn a_silent_broker_times_out() {
     let address = listener.local_addr().unwrap();
     let options = Options { connect_timeout: Duration::from_millis(50), ..options(&address.to_string()) };
     let error = Client::connect(options).await.err().unwrap().to_string();
-    assert!(error.contains("got no answer in 50ms"), "{error}");
+    assert!(error.contains("timed out after 50ms"), "{error}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! JSON over HTTP, against answers of a few lines.
+//! Tests JSON over HTTP against canned responses.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::net::TcpListener;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Answers one connection with these bytes. Returns the address, and the request.
+/// Responds to one connection with these bytes. Returns the address, and the received request.
 async fn server(reply: &'static str) -> (String, tokio::task::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let received = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();
-        // Until the head is there, and the body that it announces.
+        // Read the headers, and the body that they announce.
         while !is_whole(&request) {
             assert!(stream.read_buf(&mut request).await.unwrap() > 0);
         }
@@ -73,7 +73,7 @@ async fn only_plain_sends_the_password() {
 #[tokio::test]
 async fn a_response_without_the_right_server_signature_is_rejected() {
     for (info, expected) in
-        [("", "no server signature"), ("authentication-info: data=dj1BQUFB\r\n", "does not know")]
+        [("", "no server signature"), ("authentication-info: data=dj1BQUFB\r\n", "invalid server signature")]
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -114,7 +114,10 @@ async fn rejections_include_the_reason() {
     let (address, _request) = server(reply).await;
     let error =
         post_json::<Value>(&Security::default(), &address, "/do", &json!({}), LIMIT).await.unwrap_err();
-    assert_eq!(error.to_string(), format!("{address} refuses: a voter is alive; stop node 1 first"));
+    assert_eq!(
+        error.to_string(),
+        format!("{address} rejected the request: a voter is alive; stop node 1 first")
+    );
     let (address, _request) = server("HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\n{}").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::NotFound { .. }), "{error}");

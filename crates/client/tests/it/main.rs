@@ -1,4 +1,4 @@
-//! The client against a cluster and servers of the tests.
+//! Tests the client against fake brokers and servers.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by them")]
 

@@ -165,7 +165,7 @@ impl SubmittedRecord {
 mod tests {
     use super::*;
 
-    /// What a browser sends of a form that is filled in so.
+    /// Simulates a browser's submission of a form with this draft.
     fn sent(draft: &RecordDraft) -> SubmittedRecord {
         let lines = |text: &str| text.replace('\n', "\r\n");
         let mut fields = vec![

@@ -229,7 +229,7 @@ impl Random {
         (mixed ^ (mixed >> 31)) % bound
     }
 
-    /// `count` different nodes, those with low ids more often.
+    /// Picks `count` distinct nodes, biased toward low ids.
     fn replicas(&mut self, nodes: u64, count: u64) -> Vec<NodeId> {
         let mut replicas = Vec::new();
         while (replicas.len() as u64) < count {

@@ -200,9 +200,9 @@ mod tests {
             ("n,b=a,n=a,r=x", "a= was expected"),
             ("n,,m=needed,n=a,r=x", "n= was expected"),
             ("n,,n=,r=x", "n= was expected"),
-            ("n,,n=a=2c,r=x", "a name has an equals sign that is not written as =3D"),
+            ("n,,n=a=2c,r=x", "a name contains an equals sign that is not escaped as =3D"),
             ("n,,n=a", "r= was expected"),
-            ("n,,n=a,r=x y", "r= has characters that can't be printed"),
+            ("n,,n=a,r=x y", "r= contains non-printable characters"),
             ("n,,n=a,r=x,token", "an extension has no value"),
         ];
         for (message, problem) in bad {

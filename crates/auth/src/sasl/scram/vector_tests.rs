@@ -1,4 +1,4 @@
-//! The example of RFC 7677, and the same for SHA-512: each side says exactly these messages.
+//! The test vector of RFC 7677, and its SHA-512 equivalent: each side must send exactly these messages.
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 
@@ -62,7 +62,7 @@ fn the_example_of_rfc_7677() {
     });
 }
 
-/// There is no RFC with an example for SHA-512. These bytes are what Python's hashlib makes of the one above.
+/// No RFC has a vector for SHA-512. These bytes were computed from the one above with Python's hashlib.
 #[test]
 fn the_same_with_sha_512() {
     check(&Vector {
