@@ -9,8 +9,8 @@ mod host;
 mod operation;
 mod principal;
 mod quota;
+mod required_permission;
 mod resource;
-mod wanted;
 
 pub use acl::{Acl, AclProblem, Permission};
 pub use acls::{AccessDecision, Acls, Rules};
@@ -19,5 +19,5 @@ pub use filter::{AclFilter, PatternFilter};
 pub use operation::Operation;
 pub use principal::{Principal, PrincipalProblem};
 pub use quota::{EntityKind, Limit, QuotaEntity, QuotaKey, Quotas};
+pub use required_permission::Wanted;
 pub use resource::{CLUSTER_NAME, Pattern, ResourceKind};
-pub use wanted::Wanted;

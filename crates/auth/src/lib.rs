@@ -69,13 +69,13 @@
 //! client-side equivalent.
 
 mod bearer;
+mod credential_cache;
 mod ecdsa;
 mod password;
-mod proven;
 mod random;
+mod sanitize;
 mod sasl;
 mod secret;
-mod shown;
 mod tls;
 mod token;
 

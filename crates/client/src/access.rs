@@ -119,11 +119,11 @@ impl Client {
                 operation: filter.operation.map_or(ANY, Operation::code),
                 permission_type: filter.permission.map_or(ANY, Permission::code),
             };
-            let answer = self.send(To::Any, &request).await?;
-            ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            let response = self.send(To::Any, &request).await?;
+            ClientError::check(response.error_code, response.error_message.as_deref(), || {
                 "cannot list ACLs".to_owned()
             })?;
-            for resource in &answer.resources {
+            for resource in &response.resources {
                 let about = (resource.resource_type, &*resource.resource_name, resource.pattern_type);
                 acls.extend(resource.acls.iter().filter_map(|acl| {
                     Acl::from_codes(about, (&acl.principal, &acl.host, acl.operation, acl.permission_type))
@@ -148,9 +148,9 @@ impl Client {
             permission_type: acl.permission.code(),
         };
         let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
-        let answer = self.send(To::Controller, &request).await?;
+        let response = self.send(To::Controller, &request).await?;
         let mut changed = Changed { done: Vec::new(), refusals: Vec::new() };
-        for (acl, result) in acls.into_iter().zip(&answer.results) {
+        for (acl, result) in acls.into_iter().zip(&response.results) {
             match ClientError::check(result.error_code, result.error_message.as_deref(), || acl.resource()) {
                 Ok(()) => changed.done.push(acl),
                 Err(error) => changed.refusals.push(error),
@@ -177,9 +177,9 @@ impl Client {
             }
         };
         let request = DeleteAclsRequest { filters: filters.iter().map(filter).collect() };
-        let answer = self.send(To::Controller, &request).await?;
+        let response = self.send(To::Controller, &request).await?;
         let mut changed = Changed { done: Vec::new(), refusals: Vec::new() };
-        for result in &answer.filter_results {
+        for result in &response.filter_results {
             let message = result.error_message.as_deref();
             let checked = ClientError::check(result.error_code, message, || "cannot delete ACL".to_owned());
             changed.refusals.extend(checked.err());
@@ -198,10 +198,10 @@ impl Client {
     /// # Errors
     /// Fails if the request fails or is rejected.
     pub async fn users(&self) -> Result<ScramUsers, ClientError> {
-        let answer = self.send(To::Any, &DescribeUserScramCredentialsRequest { users: None }).await?;
-        let message = answer.error_message.as_deref();
-        ClientError::check(answer.error_code, message, || "cannot list users".to_owned())?;
-        let users = answer.results.into_iter().map(|user| {
+        let response = self.send(To::Any, &DescribeUserScramCredentialsRequest { users: None }).await?;
+        let message = response.error_message.as_deref();
+        ClientError::check(response.error_code, message, || "cannot list users".to_owned())?;
+        let users = response.results.into_iter().map(|user| {
             let known = user
                 .credential_infos
                 .iter()
@@ -256,8 +256,8 @@ impl Client {
         upsertions: Vec<ScramCredentialUpsertion>,
     ) -> Result<(), ClientError> {
         let request = AlterUserScramCredentialsRequest { deletions, upsertions };
-        let answer = self.send(To::Controller, &request).await?;
-        answer.results.iter().try_for_each(|result| {
+        let response = self.send(To::Controller, &request).await?;
+        response.results.iter().try_for_each(|result| {
             ClientError::check(result.error_code, result.error_message.as_deref(), || format!("user {name}"))
         })
     }

@@ -211,10 +211,10 @@ impl Client {
     ) -> Result<R::Response, ClientError> {
         let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
-            let answer = self.send(To::Controller, request).await?;
-            let is_undecided = codes(&answer).contains(&ErrorCode::RequestTimedOut.code());
+            let response = self.send(To::Controller, request).await?;
+            let is_undecided = codes(&response).contains(&ErrorCode::RequestTimedOut.code());
             if !is_undecided || !backoff.pause().await {
-                return Ok(answer);
+                return Ok(response);
             }
         }
     }
@@ -341,7 +341,7 @@ impl Client {
         let connection = self.any().await?;
         match connection.lock().await.call(version_max, Duration::ZERO, &make).await {
             Err(ClientError::Io { .. }) => {}
-            answer => return answer,
+            response => return response,
         }
         self.any().await?.lock().await.call(version_max, Duration::ZERO, &make).await
     }
@@ -437,9 +437,9 @@ impl Client {
             allow_auto_topic_creation: create && version >= 4,
             ..Default::default()
         };
-        let answer: MetadataResponse = self.send_to_any(i16::MAX, make).await?;
-        self.know(|known| known.learn(&answer));
-        Ok(answer)
+        let response: MetadataResponse = self.send_to_any(i16::MAX, make).await?;
+        self.know(|known| known.learn(&response));
+        Ok(response)
     }
 
     /// Returns a topic's metadata, from the cache or the cluster. Waits while a new topic elects its first leaders.
@@ -452,9 +452,9 @@ impl Client {
         }
         let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {
-            let answer = self.metadata(Some(&[name]), create).await?;
+            let response = self.metadata(Some(&[name]), create).await?;
             let code =
-                answer.topics.first().map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
+                response.topics.first().map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
             let topic = self.known(|known| known.topics.get(name).cloned());
             if let (0, Some(topic)) = (code, topic) {
                 return Ok(topic);
@@ -522,11 +522,11 @@ fn join(host: &str, port: i32) -> String {
 }
 
 impl MetadataCache {
-    fn learn(&mut self, answer: &MetadataResponse) {
+    fn learn(&mut self, response: &MetadataResponse) {
         self.brokers =
-            answer.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();
-        self.controller = (answer.controller_id >= 0).then_some(answer.controller_id);
-        for topic in &answer.topics {
+            response.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();
+        self.controller = (response.controller_id >= 0).then_some(response.controller_id);
+        for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { continue };
             if topic.error_code != 0 {
                 self.topics.remove(&name);

@@ -64,9 +64,9 @@ impl Client {
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         // Only the broker itself knows its static configuration.
         let to = if let ConfigOwner::Broker(id) = of { To::Broker(id) } else { To::Any };
-        let answer = self.send(to, &request).await?;
+        let response = self.send(to, &request).await?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             of.check(result.error_code, result.error_message.as_deref())?;
             configs.extend(result.configs);
         }
@@ -95,8 +95,8 @@ impl Client {
         let configs = set.chain(unset).map(config).collect();
         let resource = AlterConfigsResource { resource_type, resource_name, configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
-        let answer = self.send(To::Controller, &request).await?;
-        answer.responses.iter().try_for_each(|result| {
+        let response = self.send(To::Controller, &request).await?;
+        response.responses.iter().try_for_each(|result| {
             let is_denied = result.error_code == chronik_base::ErrorCode::ClusterAuthorizationFailed.code();
             let remedy = is_denied.then_some("this needs the AlterConfigs operation on the cluster");
             of.check(result.error_code, remedy.or(result.error_message.as_deref()))

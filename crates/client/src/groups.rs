@@ -108,11 +108,11 @@ impl Client {
         let brokers = self.metadata(Some(&[]), false).await?.brokers;
         let mut found = Groups::default();
         for broker in brokers {
-            let answer = self.send(To::Broker(broker.node_id), &request).await?;
+            let response = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =
-                ClientError::check(answer.error_code, None, || format!("broker {}", broker.node_id));
+                ClientError::check(response.error_code, None, || format!("broker {}", broker.node_id));
             found.refusals.extend(checked.err());
-            found.groups.extend(answer.groups.into_iter().map(|group| GroupSummary {
+            found.groups.extend(response.groups.into_iter().map(|group| GroupSummary {
                 group: group.group_id.to_string(),
                 state: group.group_state.to_string(),
                 r#type: group.group_type.to_string(),
@@ -129,8 +129,8 @@ impl Client {
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
         let what = || format!("group {group}");
         let request = DescribeGroupsRequest { groups: vec![Str::from(group)], ..Default::default() };
-        let answer = self.send(To::Group(group), &request).await?;
-        let described = answer.groups.into_iter().next().unwrap_or_default();
+        let response = self.send(To::Group(group), &request).await?;
+        let described = response.groups.into_iter().next().unwrap_or_default();
         ClientError::check(described.error_code, described.error_message.as_deref(), what)?;
         let mut owners = BTreeMap::new();
         let mut members = Vec::new();
@@ -193,17 +193,17 @@ impl Client {
                 OffsetFetchRequest { group_id: Str::from(group), topics: None, ..Default::default() }
             }
         };
-        let answer = self.send_up_to(To::Group(group), OFFSET_FETCH_BY_NAME, make).await?;
+        let response = self.send_up_to(To::Group(group), OFFSET_FETCH_BY_NAME, make).await?;
         let mut committed = BTreeMap::new();
         let what = || format!("group {group}");
-        ClientError::check(answer.error_code, None, what)?;
-        for topic in answer.topics {
+        ClientError::check(response.error_code, None, what)?;
+        for topic in response.topics {
             for partition in topic.partitions {
                 let key = (topic.name.to_string(), partition.partition_index);
                 committed.insert(key, partition.committed_offset);
             }
         }
-        for entry in answer.groups {
+        for entry in response.groups {
             ClientError::check(entry.error_code, None, what)?;
             for topic in entry.topics {
                 for partition in topic.partitions {
@@ -245,8 +245,8 @@ impl Client {
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let answer = self.send_up_to(To::Group(group), OFFSET_COMMIT_BY_NAME, make).await?;
-        let results = answer.topics.iter().flat_map(|topic| {
+        let response = self.send_up_to(To::Group(group), OFFSET_COMMIT_BY_NAME, make).await?;
+        let results = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {
                 ClientError::check(partition.error_code, None, || {
                     let index = partition.partition_index;

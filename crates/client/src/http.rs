@@ -172,7 +172,7 @@ async fn exchange<T: DeserializeOwned>(
     limit: Duration,
 ) -> Result<T, HttpError> {
     let (status, body) = match timeout(limit, send(security, address, method, path, body)).await {
-        Ok(answer) => answer?,
+        Ok(result) => result?,
         Err(_) => return Err(HttpError::TimedOut { address: address.to_owned(), timeout: limit }),
     };
     match status {
@@ -230,7 +230,7 @@ async fn send(
     tokio::pin!(exchange);
     tokio::pin!(connection);
     tokio::select! {
-        answer = &mut exchange => answer,
+        result = &mut exchange => result,
         _ = &mut connection => exchange.await,
     }
 }

@@ -230,8 +230,8 @@ impl Consumer {
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let answer = self.client.send_up_to(To::Group(&self.group), OFFSET_COMMIT_BY_NAME, make).await?;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = self.client.send_up_to(To::Group(&self.group), OFFSET_COMMIT_BY_NAME, make).await?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.into_iter().try_for_each(|partition| self.check(partition.error_code))
     }
 
@@ -405,10 +405,10 @@ async fn beat(client: Client, heartbeat: HeartbeatRequest, heartbeat_state: Weak
         if heartbeat_state.strong_count() == 0 {
             return;
         }
-        let answer = client.send(To::Group(&heartbeat.group_id), &heartbeat).await;
-        let is_over = answer.is_ok_and(|answer| {
+        let response = client.send(To::Group(&heartbeat.group_id), &heartbeat).await;
+        let is_over = response.is_ok_and(|response| {
             matches!(
-                ErrorCode::from_code(answer.error_code),
+                ErrorCode::from_code(response.error_code),
                 Some(
                     ErrorCode::RebalanceInProgress
                         | ErrorCode::IllegalGeneration

@@ -36,9 +36,9 @@ impl Client {
             producer_epoch: -1,
             ..Default::default()
         };
-        let answer = self.send(To::Any, &request).await?;
-        ClientError::check(answer.error_code, None, || "cannot obtain a producer id".to_owned())?;
-        Ok((answer.producer_id, answer.producer_epoch))
+        let response = self.send(To::Any, &request).await?;
+        ClientError::check(response.error_code, None, || "cannot obtain a producer id".to_owned())?;
+        Ok((response.producer_id, response.producer_epoch))
     }
 
     /// Appends one batch (from [`chronik_records::BatchBuilder`]) to a partition and waits for the acknowledgement:
@@ -75,8 +75,8 @@ impl Client {
                 self.send_one_way(To::Broker(leader), BY_NAME, make).await?;
                 return Ok(ProduceAck { base_offset: None, log_append_time: None });
             }
-            let answer = self.send_with_extra_timeout(To::Broker(leader), BY_NAME, timeout, make).await?;
-            let result = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+            let response = self.send_with_extra_timeout(To::Broker(leader), BY_NAME, timeout, make).await?;
+            let result = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
             let what = || format!("{topic}-{partition}");
             let Some(result) = result else {
                 let message = Some("the response does not include the partition".to_owned());

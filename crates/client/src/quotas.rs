@@ -15,11 +15,11 @@ impl Client {
     /// # Errors
     /// Fails if the request fails or is rejected.
     pub async fn quotas(&self) -> Result<Vec<(QuotaEntity, Quotas)>, ClientError> {
-        let answer = self.send(To::Any, &DescribeClientQuotasRequest::default()).await?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        let response = self.send(To::Any, &DescribeClientQuotasRequest::default()).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot list quotas".to_owned()
         })?;
-        let entries = answer.entries.unwrap_or_default().into_iter().filter_map(|entry| {
+        let entries = response.entries.unwrap_or_default().into_iter().filter_map(|entry| {
             let parts = entry.entity.iter().map(|part| {
                 Some((
                     EntityKind::from_name(&part.entity_type)?,
@@ -55,8 +55,8 @@ impl Client {
         };
         let entry = QuotaChanges { entity: entity.iter().map(part).collect(), ops: vec![change] };
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-        let answer = self.send(To::Controller, &request).await?;
-        answer.entries.iter().try_for_each(|entry| {
+        let response = self.send(To::Controller, &request).await?;
+        response.entries.iter().try_for_each(|entry| {
             ClientError::check(entry.error_code, entry.error_message.as_deref(), || format!("quota {key}"))
         })
     }

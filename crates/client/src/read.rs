@@ -105,8 +105,8 @@ impl Client {
                 }],
                 ..Default::default()
             };
-            let answer = self.send(To::Broker(leader), &request).await?;
-            let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+            let response = self.send(To::Broker(leader), &request).await?;
+            let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
             let (code, offset) = match found {
                 Some(found) => (found.error_code, found.offset),
                 None => (ErrorCode::UnknownServerError.code(), -1),
@@ -187,8 +187,8 @@ impl Client {
                 topics: topics.into_iter().map(topic).collect(),
                 ..Default::default()
             };
-            let answer = self.send(To::Broker(leader), &request).await?;
-            for topic in answer.topics {
+            let response = self.send(To::Broker(leader), &request).await?;
+            for topic in response.topics {
                 for found in topic.partitions {
                     if found.error_code == 0 && found.offset >= 0 {
                         offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
@@ -313,12 +313,12 @@ impl TopicReader {
             });
         }
         let mut partitions = Vec::new();
-        while let Some(answer) = requests.join_next().await {
+        while let Some(response) = requests.join_next().await {
             // The task cannot panic and is never aborted.
-            let Ok(answer) = answer else { continue };
-            let answer: FetchResponse = answer?;
-            ClientError::check(answer.error_code, None, || format!("fetch of {}", self.topic))?;
-            partitions.extend(answer.responses.into_iter().flat_map(|topic| topic.partitions));
+            let Ok(response) = response else { continue };
+            let response: FetchResponse = response?;
+            ClientError::check(response.error_code, None, || format!("fetch of {}", self.topic))?;
+            partitions.extend(response.responses.into_iter().flat_map(|topic| topic.partitions));
         }
         partitions.sort_by_key(|partition| partition.partition_index);
         Ok(partitions)

@@ -249,14 +249,14 @@ impl SchemaRegistry {
         let mut problem = None;
         for RegistryServer { address, base, security } in &self.places {
             let path = format!("{base}{path}");
-            let answer = match body {
+            let response = match body {
                 Some(body) => post_json(security, address, &path, body, self.limit).await,
                 None => get_json(security, address, &path, self.limit).await,
             };
-            match answer {
-                Err(HttpError::Refused { status, .. }) if status < 500 => return answer,
+            match response {
+                Err(HttpError::Refused { status, .. }) if status < 500 => return response,
                 Err(error) => problem = problem.or(Some(error)),
-                Ok(_) => return answer,
+                Ok(_) => return response,
             }
         }
         Err(problem.unwrap_or_else(|| HttpError::Unreachable {
@@ -272,8 +272,8 @@ impl SchemaRegistry {
 }
 
 /// Maps the registry's not-found errors to `None`.
-fn known<T>(answer: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
-    match answer {
+fn known<T>(response: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
+    match response {
         Err(HttpError::Refused { code: Some(code), .. }) if UNKNOWN.contains(&code) => Ok(None),
         other => other.map(Some),
     }

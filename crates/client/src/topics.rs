@@ -70,8 +70,8 @@ impl Client {
             timeout_ms: self.timeout_ms(),
             validate_only,
         };
-        let answer = self.send(To::Controller, &request).await?;
-        let outcomes = answer
+        let response = self.send(To::Controller, &request).await?;
+        let outcomes = response
             .topics
             .iter()
             .map(|topic| outcome(topic.name.to_string(), topic.error_code, topic.error_message.as_deref()));
@@ -94,8 +94,8 @@ impl Client {
             };
             DeleteTopicsRequest { topics, topic_names, timeout_ms: self.timeout_ms() }
         };
-        let answer = self.send_up_to(To::Controller, i16::MAX, make).await?;
-        let outcomes = answer.responses.iter().map(|topic| {
+        let response = self.send_up_to(To::Controller, i16::MAX, make).await?;
+        let outcomes = response.responses.iter().map(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
             outcome(name.to_owned(), topic.error_code, topic.error_message.as_deref())
         });
@@ -120,8 +120,8 @@ impl Client {
         for (leader, partitions) in by_leader {
             let topics = vec![DeleteRecordsTopic { name: Str::from(name), partitions }];
             let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
-            let answer = self.send(To::Broker(leader), &request).await?;
-            for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            let response = self.send(To::Broker(leader), &request).await?;
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 let code = partition.error_code;
                 let why = if code == ErrorCode::KafkaStorageError.code() {
                     Some(
@@ -164,8 +164,8 @@ impl Client {
             timeout_ms: self.timeout_ms(),
             validate_only: false,
         };
-        let answer = self.send(To::Controller, &request).await?;
-        answer.results.iter().try_for_each(|result| {
+        let response = self.send(To::Controller, &request).await?;
+        response.results.iter().try_for_each(|result| {
             outcome(name.to_owned(), result.error_code, result.error_message.as_deref()).1
         })
     }
@@ -203,8 +203,8 @@ impl Client {
         let request = DescribeLogDirsRequest { topics: named };
         let mut sizes: BTreeMap<TopicPartition, BTreeMap<NodeId, i64>> = BTreeMap::new();
         for broker in &metadata.brokers {
-            let Ok(answer) = self.send(To::Broker(broker.node_id), &request).await else { continue };
-            for topic in answer.results.into_iter().flat_map(|directory| directory.topics) {
+            let Ok(response) = self.send(To::Broker(broker.node_id), &request).await else { continue };
+            for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
                 for partition in topic.partitions {
                     let of_nodes =
                         sizes.entry((topic.name.to_string(), partition.partition_index)).or_default();

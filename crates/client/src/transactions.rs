@@ -76,15 +76,17 @@ impl Client {
         let mut found = TransactionListing::default();
         // Each broker lists only the ids that it coordinates, so query all of them.
         for broker in self.metadata(Some(&[]), false).await?.brokers {
-            let answer = self.send(To::Broker(broker.node_id), &request).await?;
+            let response = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =
-                ClientError::check(answer.error_code, None, || format!("broker {}", broker.node_id));
+                ClientError::check(response.error_code, None, || format!("broker {}", broker.node_id));
             found.refusals.extend(checked.err());
-            found.transactions.extend(answer.transaction_states.into_iter().map(|one| TransactionSummary {
-                transactional_id: one.transactional_id.to_string(),
-                state: one.transaction_state.to_string(),
-                producer_id: one.producer_id,
-                coordinator: broker.node_id,
+            found.transactions.extend(response.transaction_states.into_iter().map(|one| {
+                TransactionSummary {
+                    transactional_id: one.transactional_id.to_string(),
+                    state: one.transaction_state.to_string(),
+                    producer_id: one.producer_id,
+                    coordinator: broker.node_id,
+                }
             }));
         }
         found.transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
@@ -112,17 +114,17 @@ impl Client {
                 transaction_timeout_ms: state.transaction_timeout_ms,
                 ..Default::default()
             };
-            let answer = self.send(To::Transaction(id), &request).await?;
-            ClientError::check(answer.error_code, None, || named(id))?;
+            let response = self.send(To::Transaction(id), &request).await?;
+            ClientError::check(response.error_code, None, || named(id))?;
         }
         Ok(state.transaction_state.to_string())
     }
 
     async fn state_of(&self, id: &str) -> Result<DescribedTransaction, ClientError> {
         let request = DescribeTransactionsRequest { transactional_ids: vec![Str::from(id)] };
-        let answer = self.send(To::Transaction(id), &request).await?;
+        let response = self.send(To::Transaction(id), &request).await?;
         let unknown = ErrorCode::UnknownServerError.code();
-        let Some(state) = answer.transaction_states.into_iter().next() else {
+        let Some(state) = response.transaction_states.into_iter().next() else {
             return Err(ClientError::Refused { what: named(id), code: unknown, message: None });
         };
         ClientError::check(state.error_code, None, || named(id))?;

@@ -6,17 +6,17 @@
 
 mod access;
 mod assets;
-mod figures;
 mod form;
 mod groups;
-mod moves;
 mod new_schema;
 mod nodes;
 mod overview;
 mod page;
 mod paging;
 mod quotas;
+mod reassignments;
 mod records;
+mod samples;
 mod schemas;
 mod session;
 mod topic;
@@ -34,8 +34,8 @@ use chronik_status::{ClusterStatus, TopicSummary};
 
 use crate::page::page;
 
-pub use figures::{Figures, History, SAMPLE_INTERVAL};
 pub use groups::LAG_INTERVAL;
+pub use samples::{Figures, History, SAMPLE_INTERVAL};
 
 /// The node state that the console reads.
 pub trait Node: Send + Sync + 'static {
@@ -68,7 +68,7 @@ pub fn routes(node: Arc<dyn Node>, history: Arc<History>, registry: Arc<Registry
     let routes = Routes::new("console", "Web console")
         .add(page("/console", "console").sees_cluster(), overview::show)
         .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show);
-    let routes = moves::add(quotas::add(routes));
+    let routes = reassignments::add(quotas::add(routes));
     let routes = routes.add(page("/console/{*path}", "console_nothing").for_everybody(), nothing);
     let routes =
         session::add(assets::add(access::add(new_schema::add(schemas::add(transactions::add(routes))))));

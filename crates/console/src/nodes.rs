@@ -7,8 +7,8 @@ use chronik_status::{ClusterStatus, count, duration};
 use maud::{Markup, html};
 
 use crate::SharedConsole;
-use crate::moves;
 use crate::page::{MenuSection, Page, may_with_cluster};
+use crate::reassignments;
 use crate::values::number;
 
 pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> Page {
@@ -45,7 +45,7 @@ pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker)
                                     @else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) { "voter" }
                                     @else { "observer" }
                                 }
-                                @if may_move { td { a href={ (moves::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } } }
+                                @if may_move { td { a href={ (reassignments::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } } }
                             }
                         }
                     }
@@ -66,8 +66,8 @@ fn balance(status: &ClusterStatus) -> Markup {
     let (moving, misled) = (status.totals.reassigning, status.totals.not_led_by_preferred);
     html! {
         p.actions {
-            a href={ (moves::PATH) "?plan=rebalance" } { "Rebalance replicas" }
-            @if moving > 0 { a href=(moves::PATH) { (count(moving, "partition is being reassigned", "partitions are being reassigned")) } }
+            a href={ (reassignments::PATH) "?plan=rebalance" } { "Rebalance replicas" }
+            @if moving > 0 { a href=(reassignments::PATH) { (count(moving, "partition is being reassigned", "partitions are being reassigned")) } }
         }
         @if misled > 0 {
             form.actions method="post" action="/console/moves/leaders" {

@@ -9,8 +9,8 @@ use chronik_status::{ClusterStatus, Severity, bytes, duration};
 use maud::{Markup, PreEscaped, html};
 
 use crate::SharedConsole;
-use crate::figures::{Figures, SAMPLE_INTERVAL, average_wait_ms, rate};
 use crate::page::{MenuSection, Page};
+use crate::samples::{Figures, SAMPLE_INTERVAL, average_wait_ms, rate};
 use crate::values::number;
 
 const HOUR_SECONDS: f64 = 3600.0;

@@ -4,7 +4,7 @@
 mod files;
 mod find;
 mod live;
-mod places;
+mod selection;
 mod write;
 
 use chronik_access::Operation as Right;
@@ -16,7 +16,7 @@ use chronik_schema_registry::SchemaScope;
 use maud::{Markup, html};
 
 use self::find::{PageRecord, RecordContent, RecordQuery, RecordScan};
-use self::places::RecordSelection;
+use self::selection::RecordSelection;
 use crate::page::{MenuSection, Page, PageError, may_with_topic, page, page_form};
 use crate::topic::tabs;
 use crate::values::{DisplayFormat, number, readable, signed, time_of};

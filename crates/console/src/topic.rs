@@ -14,9 +14,9 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::moves;
 use crate::page::{MenuSection, Page, PageError, may_with_cluster, may_with_topic, page, page_form};
 use crate::paging::Pagination;
+use crate::reassignments;
 use crate::values::signed;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
@@ -229,7 +229,7 @@ fn move_form(topic: &str, nodes: &[MetadataResponseBroker]) -> Markup {
     html! {
         details {
             summary { "Reassign replicas" }
-            form.fields method="get" action=(moves::PATH)
+            form.fields method="get" action=(reassignments::PATH)
                 data-command={ "chronik topic reassign " (topic) " --to-nodes {onto} --replication-factor {replicas}" } {
                 input type="hidden" name="plan" value="topic";
                 input type="hidden" name="topic" value=(topic);

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
-use crate::door::failed;
 use crate::error::ApiError;
 use crate::limiter::ReadQuota;
+use crate::middleware::failed;
 use crate::slots::{NoSlot, Slot};
 
 /// The permissions of a principal. Kafka requests made through this trait are sent as that principal.

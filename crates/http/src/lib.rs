@@ -22,18 +22,18 @@
 
 mod access;
 mod asker;
-mod changes;
+mod audit;
 mod cors;
 mod document;
-mod door;
-#[cfg(test)]
-mod door_tests;
 mod error;
 mod exact;
 mod extract;
 mod hosts;
 mod limiter;
 mod metrics;
+mod middleware;
+#[cfg(test)]
+mod middleware_tests;
 mod node;
 mod operation;
 mod routes;
@@ -56,17 +56,17 @@ use serde::Serialize;
 
 pub use access::{Caller, Guard, OnAuthenticated, Writes};
 pub use asker::{Asker, Rights};
-pub use changes::{Changed, Recorder, What};
+pub use audit::{Changed, Recorder, What};
 pub use cors::Origins;
 use document::{Document, Tag};
-use door::OperationPolicy;
-pub use door::{Options, URL_BYTES_MAX};
 pub use error::{ApiError, ErrorBody, NumberedError};
 pub use exact::{Exact, has_too_many_values};
 use extract::SEE;
 pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
 pub use limiter::{InProgress, ReadQuota};
+use middleware::OperationPolicy;
+pub use middleware::{Options, URL_BYTES_MAX};
 pub use node::NodeStatus;
 pub use operation::Operation;
 pub use routes::Routes;
@@ -113,7 +113,7 @@ pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) 
             let path = route.operation.path;
             let rule = Arc::new(OperationPolicy { operation: route.operation, options: options.clone() });
             let limit = DefaultBodyLimit::max(rule.body_bytes_max());
-            let handler = route.handler.layer(limit).layer(from_fn_with_state(rule, door::serve));
+            let handler = route.handler.layer(limit).layer(from_fn_with_state(rule, middleware::serve));
             for prefix in part.prefixes.iter().chain([&""]) {
                 for end in part.ends {
                     router = router.route(&format!("{prefix}{path}{end}"), handler.clone());
@@ -124,7 +124,7 @@ pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) 
     router
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(from_fn_with_state(options, door::enter))
+        .layer(from_fn_with_state(options, middleware::enter))
 }
 
 impl Description {

@@ -14,11 +14,11 @@ use chronik_status::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::changes::What;
-use crate::door::failed;
+use crate::audit::What;
 use crate::error::ApiError;
 use crate::extract::{Json, Query};
 use crate::metrics;
+use crate::middleware::failed;
 use crate::operation::{JSON, Operation};
 use crate::routes::Routes;
 

@@ -8,9 +8,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 
 use crate::access::{Caller, Guard};
-use crate::door::failed;
 use crate::error::ApiError;
 use crate::hosts::host_of;
+use crate::middleware::failed;
 
 /// The credentials in a request.
 #[derive(Clone, Debug, Default)]

@@ -5,8 +5,8 @@
 
 mod client;
 mod groups;
+mod idempotency;
 mod metadata;
-mod once;
 mod records;
 mod schemas;
 mod tail;
@@ -27,7 +27,7 @@ pub use tail::{ENDED, Events};
 pub(crate) struct RestState {
     registry: Arc<Registry>,
     /// Writes with an idempotency key.
-    written: once::IdempotencyCache<records::RecordsWritten>,
+    written: idempotency::IdempotencyCache<records::RecordsWritten>,
 }
 
 type SharedRestState = Arc<RestState>;
@@ -36,7 +36,7 @@ type SharedRestState = Arc<RestState>;
 /// schemas in `registry`.
 pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
     let shared =
-        Arc::new(RestState { registry: registry.clone(), written: once::IdempotencyCache::default() });
+        Arc::new(RestState { registry: registry.clone(), written: idempotency::IdempotencyCache::default() });
     let topics = Routes::new("topics", "Topics, their records and configs");
     let groups = Routes::new("groups", "Consumer groups");
     vec![

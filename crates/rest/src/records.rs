@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::client::{authorize_topic, client_of, refusal};
-use crate::once::key_of;
+use crate::idempotency::key_of;
 use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode};
 use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
 use crate::{SharedRestState, tail};

@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use super::BearerProblem;
 use super::claims::Claims;
 use crate::ecdsa::{Curve, SignatureFormat};
-use crate::shown::shown;
+use crate::sanitize::shown;
 
 /// An asymmetric signature algorithm. `none` and the HMAC algorithms are never accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

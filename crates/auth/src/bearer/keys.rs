@@ -12,7 +12,7 @@ use x509_parser::public_key::PublicKey as X509Key;
 
 use super::jws::{Algorithm, PublicKey, Token};
 use crate::ecdsa::Curve;
-use crate::shown::shown;
+use crate::sanitize::shown;
 
 /// The maximum number of keys in a set. A token without a key id is verified against each of them.
 const MAX_KEYS: usize = 1000;

@@ -11,7 +11,7 @@ use chronik_base::Timestamp;
 
 pub use keys::KeysProblem;
 
-use crate::shown::shown;
+use crate::sanitize::shown;
 use jws::Token;
 use keys::KeySet;
 

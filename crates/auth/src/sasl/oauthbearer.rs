@@ -7,7 +7,7 @@ use super::scram::name_of;
 use super::server::VerifiedIdentity;
 use super::{Credentials, SaslClientError};
 use crate::Secret;
-use crate::shown::shown;
+use crate::sanitize::shown;
 
 /// The client's acknowledgement of an error, which ends the exchange.
 pub(super) const END: &str = "\u{1}";

@@ -5,8 +5,8 @@ use chronik_access::{Principal, ScramMechanism};
 use super::error::SaslRejection;
 use super::{AuthError, Credentials, Mechanism, scram};
 use crate::Secret;
+use crate::credential_cache::CREDENTIAL_CACHE;
 use crate::password::is_password_of;
-use crate::proven::CREDENTIAL_CACHE;
 
 /// `[authorization] NUL user NUL password`
 pub(super) fn message(user: &str, password: &Secret) -> Vec<u8> {

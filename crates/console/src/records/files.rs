@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::find::{PageRecord, RecordContent};
-use super::places::{self, RecordSelection};
+use super::selection::{self, RecordSelection};
 use crate::SharedConsole;
 use crate::form::bad;
 use crate::page::PageError;
@@ -66,8 +66,9 @@ pub(super) async fn send(
     let client = client_of(&requester);
     // Only a valid topic name may go into a header.
     client.topic(&topic, false).await?;
-    let mut records = places::read(&client, &topic, &wanted.records.parse()?, places::BYTES_MAX).await?;
-    super::decode(&console, &requester, &topic, &mut records, places::BYTES_MAX).await;
+    let mut records =
+        selection::read(&client, &topic, &wanted.records.parse()?, selection::BYTES_MAX).await?;
+    super::decode(&console, &requester, &topic, &mut records, selection::BYTES_MAX).await;
     let kind =
         if wanted.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
     let name = format!("attachment; filename=\"{topic}.{}\"", wanted.form);

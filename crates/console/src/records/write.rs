@@ -9,7 +9,7 @@ use chronik_rest::client_of;
 use maud::{Markup, html};
 
 use super::find::{PageRecord, RECORDS, RecordContent};
-use super::places::{self, RecordSelection};
+use super::selection::{self, RecordSelection};
 use crate::form::{Form, bad, go_to};
 use crate::page::PageError;
 use crate::values::{from_hexadecimal, hexadecimal, now_ms};
@@ -39,7 +39,7 @@ pub(super) struct RecordDraft {
 /// Builds a draft from an existing record. `place` has the form `0:10`.
 pub(super) async fn again(client: &Client, topic: &str, place: &str) -> Result<RecordDraft, PageError> {
     let places: RecordSelection = place.parse()?;
-    let found = places::read(client, topic, &places, FORM_BYTES_MAX).await?;
+    let found = selection::read(client, topic, &places, FORM_BYTES_MAX).await?;
     Ok(found.first().map(RecordDraft::of).unwrap_or_default())
 }
 

@@ -7,10 +7,10 @@ use subtle::ConstantTimeEq;
 use super::messages::{BadMessage, ClientFinal, ClientFirst, ServerFinal, ServerFirst, signed};
 use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
+use crate::sanitize::shown;
 use crate::sasl::error::SaslRejection;
 use crate::sasl::server::VerifiedIdentity;
 use crate::sasl::{Binding, Credentials, hashes};
-use crate::shown::shown;
 
 /// A SCRAM exchange in which the client has sent its user name, but not yet its proof.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Consumer instances that run on this node as group members, and that HTTP clients poll.
 
-mod life;
+mod lifecycle;
 mod offsets;
 mod records;
 mod subscriptions;
@@ -58,7 +58,7 @@ struct ConsumerPartitions {
 type InstancePath = Path<(String, String)>;
 
 pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
-    offsets::add(records::add(subscriptions::add(life::add(routes))))
+    offsets::add(records::add(subscriptions::add(lifecycle::add(routes))))
 }
 
 /// Declares an operation on one consumer instance.

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use chronik_access::Wanted;
 
 use crate::access::{AccessRequirement, Caller, Guard, OnAuthenticated, Writes};
-use crate::changes::{Recorder, What};
+use crate::audit::{Recorder, What};
 use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;

@@ -65,9 +65,10 @@ fn router_of(options: Options) -> Router {
         let path = route.operation.path;
         let rule = Arc::new(OperationPolicy { operation: route.operation, options: options.clone() });
         let limit = DefaultBodyLimit::max(rule.body_bytes_max());
-        router = router.route(path, route.handler.layer(limit).layer(from_fn_with_state(rule, door::serve)));
+        router =
+            router.route(path, route.handler.layer(limit).layer(from_fn_with_state(rule, middleware::serve)));
     }
-    router.fallback(not_found).layer(from_fn_with_state(options, door::enter))
+    router.fallback(not_found).layer(from_fn_with_state(options, middleware::enter))
 }
 
 async fn send(options: Options, request: Request) -> (u16, String, axum::http::HeaderMap) {

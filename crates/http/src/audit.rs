@@ -7,7 +7,7 @@ use axum::response::Response;
 use chronik_access::Principal;
 
 use crate::access::Caller;
-use crate::door::OperationPolicy;
+use crate::middleware::OperationPolicy;
 
 /// A state-changing request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
