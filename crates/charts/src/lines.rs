@@ -84,7 +84,7 @@ impl AxisScale {
         }
     }
 
-    fn place(&self, x: f64) -> f64 {
+    fn position(&self, x: f64) -> f64 {
         let part = match self.axis {
             Axis::Logarithmic => (x.max(self.low) / self.low).log10() / (self.high / self.low).log10(),
             Axis::Linear => (x - self.low) / (self.high - self.low),
@@ -122,13 +122,13 @@ fn panel(chart: &Chart) -> String {
     head(&mut out, WIDTH, (&chart.title, &chart.y_title), y_high, &names);
     text(&mut out, LEFT + (WIDTH - LEFT - RIGHT) / 2.0, HEIGHT - 8.0, "middle", &chart.x_title);
     for mark in scale.marks(chart) {
-        text(&mut out, scale.place(mark), HEIGHT - BOTTOM + 16.0, "middle", &short(mark));
+        text(&mut out, scale.position(mark), HEIGHT - BOTTOM + 16.0, "middle", &short(mark));
     }
     for (index, series) in chart.series.iter().enumerate() {
         let path: Vec<String> = series
             .points
             .iter()
-            .map(|(x, y)| format!("{:.1},{:.1}", scale.place(*x), y_of(*y, y_high)))
+            .map(|(x, y)| format!("{:.1},{:.1}", scale.position(*x), y_of(*y, y_high)))
             .collect();
         let colour = colour(index);
         let _ = writeln!(
@@ -141,7 +141,7 @@ fn panel(chart: &Chart) -> String {
             let _ = writeln!(
                 out,
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"3\" fill=\"{colour}\"><title>{} {}: {}</title></circle>",
-                scale.place(*x),
+                scale.position(*x),
                 y_of(*y, y_high),
                 escape(&series.name),
                 short(*x),

@@ -53,7 +53,7 @@ pub struct SchemaReference {
 /// A schema registry client, with its credentials.
 #[derive(Clone, Debug)]
 pub struct SchemaRegistry {
-    places: Vec<RegistryServer>,
+    endpoints: Vec<RegistryServer>,
     limit: Duration,
 }
 
@@ -68,7 +68,7 @@ struct RegistryServer {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SchemaResponse {
+struct FetchedSchema {
     id: Option<i32>,
     version: Option<i32>,
     schema: String,
@@ -92,8 +92,8 @@ impl SchemaRegistry {
     /// Creates a client for the built-in registry of the nodes at `servers` (`HOST:PORT`). `limit` is the timeout per
     /// node.
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
-        let place = |address| RegistryServer { address, base: String::new(), security: security.clone() };
-        Self { places: servers.into_iter().map(place).collect(), limit }
+        let server = |address| RegistryServer { address, base: String::new(), security: security.clone() };
+        Self { endpoints: servers.into_iter().map(server).collect(), limit }
     }
 
     /// Creates a client for an external registry. `https` uses the TLS configuration of `settings`, and `login`
@@ -108,12 +108,12 @@ impl SchemaRegistry {
         limit: Duration,
     ) -> Result<Self, chronik_auth::TlsError> {
         let tls = settings.tls.clone().unwrap_or_default();
-        let place = |url: &HttpUrl| {
+        let server = |url: &HttpUrl| {
             let security = Security::new(url.is_tls.then_some(&tls), login.cloned())?;
             let base = url.path.trim_end_matches('/').to_owned();
             Ok(RegistryServer { address: url.address.clone(), base, security })
         };
-        Ok(Self { places: urls.iter().map(place).collect::<Result<_, _>>()?, limit })
+        Ok(Self { endpoints: urls.iter().map(server).collect::<Result<_, _>>()?, limit })
     }
 
     /// Fetches a schema by id, preferring its registration under `subject`. Returns `None` if it does not exist.
@@ -142,7 +142,7 @@ impl SchemaRegistry {
             SchemaName::Guid(guid) => guid,
         };
         let path = format!("/schemas/guids/{guid}");
-        let Some(found) = known(self.send_request::<SchemaResponse>(&path, None).await)? else {
+        let Some(found) = known(self.send_request::<FetchedSchema>(&path, None).await)? else {
             return Ok(None);
         };
         // The schema has one id per context. The default context comes first.
@@ -158,7 +158,7 @@ impl SchemaRegistry {
     /// Fails if the request fails.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        match known(self.send_request::<SchemaResponse>(&path, None).await)? {
+        match known(self.send_request::<FetchedSchema>(&path, None).await)? {
             Some(found) => {
                 let id = found.id.ok_or_else(|| self.unreadable(&path, "the id is missing"))?;
                 self.with_references(id, found).await.map(Some)
@@ -189,7 +189,7 @@ impl SchemaRegistry {
         let path = format!("/subjects/{}/versions", encoded(subject));
         let body = json!({"schemaType": kind, "schema": text, "references": found});
         let GivenId { id } = self.send_request(&path, Some(&body)).await?;
-        let registered = SchemaResponse {
+        let registered = FetchedSchema {
             id: Some(id),
             version: None,
             schema: text.to_owned(),
@@ -201,11 +201,11 @@ impl SchemaRegistry {
 
     async fn latest_version(&self, subject: &str) -> Result<i32, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        let found: SchemaResponse = self.send_request(&path, None).await?;
+        let found: FetchedSchema = self.send_request(&path, None).await?;
         found.version.ok_or_else(|| self.unreadable(&path, "the version is missing"))
     }
 
-    async fn with_references(&self, id: i32, found: SchemaResponse) -> Result<RegisteredSchema, HttpError> {
+    async fn with_references(&self, id: i32, found: FetchedSchema) -> Result<RegisteredSchema, HttpError> {
         enum Step {
             Fetch(ReferenceJson),
             Add(ReferredSchema),
@@ -232,7 +232,7 @@ impl SchemaRegistry {
                 let problem = format!("schema {id} references more than {REFERENCES_MAX} schemas");
                 return Err(self.unreadable(&path, &problem));
             }
-            let referred: SchemaResponse = self.send_request(&path, None).await?;
+            let referred: FetchedSchema = self.send_request(&path, None).await?;
             steps.push(Step::Add(ReferredSchema { name, text: referred.schema }));
             steps.extend(fetch(referred.references));
         }
@@ -247,7 +247,7 @@ impl SchemaRegistry {
         body: Option<&Value>,
     ) -> Result<T, HttpError> {
         let mut problem = None;
-        for RegistryServer { address, base, security } in &self.places {
+        for RegistryServer { address, base, security } in &self.endpoints {
             let path = format!("{base}{path}");
             let response = match body {
                 Some(body) => post_json(security, address, &path, body, self.limit).await,
@@ -266,7 +266,7 @@ impl SchemaRegistry {
     }
 
     fn unreadable(&self, path: &str, reason: &str) -> HttpError {
-        let address = self.places.first().map_or("", |place| &place.address).to_owned();
+        let address = self.endpoints.first().map_or("", |server| &server.address).to_owned();
         HttpError::Unreadable { address, path: path.to_owned(), reason: reason.to_owned() }
     }
 }

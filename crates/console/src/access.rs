@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{MenuSection, Page, PageError, may_with_cluster, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, page, page_form};
 
 pub(crate) const PATH: &str = "/console/access";
 
@@ -30,7 +30,7 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/access/users/delete", "console_delete_user"), delete_user)
 }
 
-async fn show(requester: Asker) -> Result<Page, PageError> {
+async fn show(requester: Asker) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let users = refused_as_none(client.users().await)?;
     let acls = refused_as_none(client.acls(&[AclFilter::default()]).await)?;
@@ -58,7 +58,7 @@ async fn show(requester: Asker) -> Result<Page, PageError> {
             Some(quotas) => { (crate::quotas::section(quotas, may_with_cluster(&requester, Right::AlterConfigs))) }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Access, "Access", body))
+    Ok(ConsolePage::new(&requester, MenuSection::Access, "Access", body))
 }
 
 fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {

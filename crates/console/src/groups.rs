@@ -18,7 +18,7 @@ use serde::Deserialize;
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::overview::chart;
-use crate::page::{MenuSection, Page, PageError, may_with_group, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_group, page, page_form};
 use crate::values::{signed, time_from};
 
 const PATH: &str = "/console/groups";
@@ -51,7 +51,7 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/groups/{group}/delete", "console_delete_group"), delete)
 }
 
-async fn list(requester: Asker) -> Result<Page, PageError> {
+async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let mut found = client.groups(&[]).await?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
@@ -92,7 +92,7 @@ async fn list(requester: Asker) -> Result<Page, PageError> {
             }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Groups, "Consumer groups", body))
+    Ok(ConsolePage::new(&requester, MenuSection::Groups, "Consumer groups", body))
 }
 
 async fn show(
@@ -100,7 +100,7 @@ async fn show(
     requester: Asker,
     Path(group): Path<String>,
     Query(target): Query<ResetTarget>,
-) -> Result<Page, PageError> {
+) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let described = client.describe_group(&group).await?;
     let coordinator = client.coordinator(&group).await?;
@@ -125,7 +125,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Groups, group, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Groups, group, body))
 }
 
 fn tiles(group: &GroupDescription) -> Markup {

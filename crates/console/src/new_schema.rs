@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::form::{Form, bad, go_to};
 use crate::groups::in_path;
-use crate::page::{MenuSection, Page, PageError, own_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, own_form, page};
 use crate::schemas::{self, COMPARING};
 use crate::values::readable;
 use crate::{Console, SharedConsole};
@@ -92,7 +92,7 @@ async fn begin(
     State(console): State<SharedConsole>,
     requester: Asker,
     Query(NewSchemaQuery { subject }): Query<NewSchemaQuery>,
-) -> Result<Page, PageError> {
+) -> Result<ConsolePage, PageError> {
     let known = console.registry.subject(&subject).await.map_err(schemas::unavailable)?;
     let known = known.filter(|subject| schemas::sees(&requester, subject));
     let draft = match known.and_then(|mut subject| subject.versions.pop()) {
@@ -104,7 +104,7 @@ async fn begin(
             SchemaDraft { subject, kind: latest.kind, text, references }
         }
     };
-    Ok(Page::new(
+    Ok(ConsolePage::new(
         &requester,
         MenuSection::Schemas,
         "New schema",
@@ -112,7 +112,7 @@ async fn begin(
     ))
 }
 
-async fn check(State(console): State<SharedConsole>, requester: Asker, form: Form) -> Page {
+async fn check(State(console): State<SharedConsole>, requester: Asker, form: Form) -> ConsolePage {
     let draft = SchemaDraft::of(&form);
     let outcome = match draft.schema() {
         Ok(new) => {
@@ -153,7 +153,7 @@ async fn render_outcome(
     requester: &Asker,
     draft: &SchemaDraft,
     outcome: DraftOutcome,
-) -> Page {
+) -> ConsolePage {
     let latest = match &outcome {
         Ok((found, true)) => {
             let known = console.registry.subject(&found.subject).await.ok().flatten();
@@ -175,7 +175,7 @@ async fn render_outcome(
         }
         (form_of(draft, requester.may_write && matches!(outcome, Ok((_, true)))))
     };
-    Page::new(requester, MenuSection::Schemas, "New schema", body)
+    ConsolePage::new(requester, MenuSection::Schemas, "New schema", body)
 }
 
 fn refusal(words: &[String]) -> Markup {

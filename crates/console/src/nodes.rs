@@ -7,11 +7,11 @@ use chronik_status::{ClusterStatus, count, duration};
 use maud::{Markup, html};
 
 use crate::SharedConsole;
-use crate::page::{MenuSection, Page, may_with_cluster};
+use crate::page::{ConsolePage, MenuSection, may_with_cluster};
 use crate::reassignments;
 use crate::values::number;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> ConsolePage {
     let status = console.node.status();
     let leader = status.metadata.leader;
     // A single node has nowhere to move replicas to.
@@ -58,7 +58,7 @@ pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker)
             }
         }
     };
-    Page::new(&requester, MenuSection::Nodes, "Nodes", body)
+    ConsolePage::new(&requester, MenuSection::Nodes, "Nodes", body)
 }
 
 /// Renders the balancing actions.

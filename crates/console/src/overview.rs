@@ -9,13 +9,13 @@ use chronik_status::{ClusterStatus, Severity, bytes, duration};
 use maud::{Markup, PreEscaped, html};
 
 use crate::SharedConsole;
-use crate::page::{MenuSection, Page};
+use crate::page::{ConsolePage, MenuSection};
 use crate::samples::{Figures, SAMPLE_INTERVAL, average_wait_ms, rate};
 use crate::values::number;
 
 const HOUR_SECONDS: f64 = 3600.0;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> Page {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> ConsolePage {
     let status = console.node.status();
     let body = html! {
         h1 { "Overview" }
@@ -26,7 +26,7 @@ pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker)
         h2 { "Last hour on node " (status.node_id) }
         div #charts .charts data-refresh="10" { (charts(&console)) }
     };
-    Page::new(&requester, MenuSection::Overview, "Overview", body)
+    ConsolePage::new(&requester, MenuSection::Overview, "Overview", body)
 }
 
 /// Renders the problems, worded as in `chronik cluster status`.

@@ -62,14 +62,14 @@ fn refuse(error: &ApiError, uri: &Uri) -> Response {
 }
 
 /// A page for the requesting user.
-pub(crate) struct Page {
+pub(crate) struct ConsolePage {
     pub(crate) title: String,
     pub(crate) place: MenuSection,
     pub(crate) user: Option<String>,
     pub(crate) body: Markup,
 }
 
-impl Page {
+impl ConsolePage {
     pub(crate) fn new(requester: &Asker, place: MenuSection, title: impl Into<String>, body: Markup) -> Self {
         let name = requester.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
@@ -77,7 +77,7 @@ impl Page {
     }
 }
 
-impl IntoResponse for Page {
+impl IntoResponse for ConsolePage {
     fn into_response(self) -> Response {
         let Self { title, place, user, body } = self;
         whole(

@@ -10,13 +10,13 @@ const ROWS: usize = 200;
 
 /// The range of a list that a page shows, from the query.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
-pub(crate) struct Pagination {
+pub(crate) struct ListWindow {
     /// The index of the first row.
     #[serde(default)]
     pub(crate) from: usize,
 }
 
-impl Pagination {
+impl ListWindow {
     pub(crate) fn of<'a, T>(&self, all: &'a [T]) -> &'a [T] {
         let rest = all.get(self.from..).unwrap_or_default();
         rest.get(..ROWS).unwrap_or(rest)
@@ -48,14 +48,14 @@ mod tests {
         let all: Vec<usize> = (0..450).collect();
         let mut seen = Vec::new();
         for from in [0, 200, 400] {
-            seen.extend_from_slice(Pagination { from }.of(&all));
+            seen.extend_from_slice(ListWindow { from }.of(&all));
         }
         assert_eq!(seen, all);
         assert!(
-            Pagination { from: 450 }.of(&all).is_empty()
-                && Pagination { from: usize::MAX }.of(&all).is_empty()
+            ListWindow { from: 450 }.of(&all).is_empty()
+                && ListWindow { from: usize::MAX }.of(&all).is_empty()
         );
-        let links = |from, all| Pagination { from }.links("find=a&", all).into_string();
+        let links = |from, all| ListWindow { from }.links("find=a&", all).into_string();
         assert_eq!(links(0, 200), "");
         assert!(links(0, 201).contains("1 to 200 of 201") && !links(0, 201).contains("Previous"));
         assert!(

@@ -14,8 +14,8 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{MenuSection, Page, PageError, command, may_with_cluster, page, page_form};
-use crate::paging::Pagination;
+use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_cluster, page, page_form};
+use crate::paging::ListWindow;
 
 pub(crate) const PATH: &str = "/console/moves";
 
@@ -123,14 +123,14 @@ impl ReassignmentForm {
     }
 }
 
-async fn show(requester: Asker, RawQuery(query): RawQuery) -> Result<Page, PageError> {
+async fn show(requester: Asker, RawQuery(query): RawQuery) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let form = Form::of_query(&query.unwrap_or_default());
     let may_alter = may_with_cluster(&requester, Right::Alter);
     let plan = ReassignmentForm::of(&form)?;
     let preview = match &plan {
         Some(plan) => {
-            let part = Pagination { from: form.number("from")?.unwrap_or_default() };
+            let part = ListWindow { from: form.number("from")?.unwrap_or_default() };
             Some(match plan.moves(&client).await {
                 Ok(moves) => preview_of(plan, &moves, part, may_alter),
                 Err(failure) => html! { p.failing role="alert" { (failure.message()) } },
@@ -145,10 +145,10 @@ async fn show(requester: Asker, RawQuery(query): RawQuery) -> Result<Page, PageE
         @if let Some(preview) = preview { (preview) h2 { "In progress" } }
         div #moving data-refresh="5" { (moving_now(&moving, may_alter)) }
     };
-    Ok(Page::new(&requester, MenuSection::Nodes, title, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Nodes, title, body))
 }
 
-fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: Pagination, may_alter: bool) -> Markup {
+fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alter: bool) -> Markup {
     let query: String = form_urlencoded::Serializer::new(String::new()).extend_pairs(plan.fields()).finish();
     html! {
         @if moves.is_empty() { p.good role="status" { "No partitions need to be reassigned." } }

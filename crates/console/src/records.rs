@@ -15,9 +15,9 @@ use chronik_rest::client_of;
 use chronik_schema_registry::SchemaScope;
 use maud::{Markup, html};
 
-use self::find::{PageRecord, RecordContent, RecordQuery, RecordScan};
+use self::find::{PageRecord, PageScan, RecordContent, RecordQuery};
 use self::selection::RecordSelection;
-use crate::page::{MenuSection, Page, PageError, may_with_topic, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_topic, page, page_form};
 use crate::topic::tabs;
 use crate::values::{DisplayFormat, number, readable, signed, time_of};
 use crate::{Console, SharedConsole};
@@ -50,20 +50,20 @@ async fn show(
     State(console): State<SharedConsole>,
     requester: Asker,
     Path(topic): Path<String>,
-    Query(wanted): Query<RecordQuery>,
-) -> Result<Page, PageError> {
+    Query(query): Query<RecordQuery>,
+) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let partitions = client.topic(&topic, false).await?.partitions.len();
-    let mut found = find::find(&client, &topic, &wanted).await?;
+    let mut found = find::find(&client, &topic, &query).await?;
     decode(&console, &requester, &topic, &mut found.records, DECODED_BYTES_MAX).await;
     let may_write = may_with_topic(&requester, Right::Write, &topic);
-    let draft = match &wanted.again {
+    let draft = match &query.again {
         Some(place) if may_write => Some(write::again(&client, &topic, place).await?),
         _ => None,
     };
     let body = html! {
         (tabs(&topic, "/records"))
-        (query_form(&topic, &wanted, partitions))
+        (query_form(&topic, &query, partitions))
         div.summary {
             p.hint role="status" { (summary(&found)) }
             (files::links(&topic, &found.records))
@@ -71,7 +71,7 @@ async fn show(
         div #records .records { (rows(&topic, &found.records, may_write)) }
         @if may_write { (write::form(&topic, partitions, draft.as_ref())) }
     };
-    Ok(Page::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body))
+    Ok(ConsolePage::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body))
 }
 
 /// Decodes keys and values by the schemas that the principal may read, each to at most `bytes_max` in total.
@@ -97,25 +97,25 @@ async fn decode(
     }
 }
 
-fn query_form(topic: &str, wanted: &RecordQuery, partitions: usize) -> Markup {
+fn query_form(topic: &str, query: &RecordQuery, partitions: usize) -> Markup {
     let choices = [("newest", "newest"), ("oldest", "oldest"), ("offset", "offset"), ("time", "timestamp")];
-    let partition = wanted.partition();
+    let partition = query.partition();
     html! {
         form.bar method="get" {
             label { "From " select name="from" {
-                @for (value, text) in choices { option value=(value) selected[value == wanted.from] { (text) } }
+                @for (value, text) in choices { option value=(value) selected[value == query.from] { (text) } }
             } }
-            label { "Offset or timestamp " input name="at" value=(wanted.at) size="22" placeholder="0 or 2026-01-31T12:00:00Z"; }
+            label { "Offset or timestamp " input name="at" value=(query.at) size="22" placeholder="0 or 2026-01-31T12:00:00Z"; }
             label { "Partition " input type="number" name="partition" min="0" max=(partitions.saturating_sub(1)) value=[partition] placeholder="all"; }
-            label { "Contains " input type="search" name="text" value=(wanted.text); }
-            label { "Key " input name="key" value=(wanted.key); }
+            label { "Contains " input type="search" name="text" value=(query.text); }
+            label { "Key " input name="key" value=(query.key); }
             button { "Show" }
             button.quiet type="button" hidden data-live={ "/console/topics/" (topic) "/live" } { "Follow live" }
         }
     }
 }
 
-fn summary(found: &RecordScan) -> String {
+fn summary(found: &PageScan) -> String {
     let records = chronik_status::count(found.records.len() as u64, "record", "records");
     match (found.is_filtered, found.is_complete) {
         (false, _) => records,

@@ -10,7 +10,7 @@ use chronik_schema_registry::{Reference, Subject, SubjectVersion};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
-use crate::page::{MenuSection, Page, PageError, may_with_topic, page};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_topic, page};
 use crate::values::{readable, time_of};
 use crate::{Console, SharedConsole, new_schema};
 
@@ -43,7 +43,7 @@ pub(crate) fn unavailable(problem: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", problem)
 }
 
-async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<Page, PageError> {
+async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<ConsolePage, PageError> {
     let subjects = console.registry.subjects().await.map_err(unavailable)?;
     let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&requester, subject)).collect();
     let body = html! {
@@ -76,14 +76,14 @@ async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<
             }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Schemas, "Schemas", body))
+    Ok(ConsolePage::new(&requester, MenuSection::Schemas, "Schemas", body))
 }
 
 async fn show(
     State(console): State<SharedConsole>,
     requester: Asker,
     Path(name): Path<String>,
-) -> Result<Page, PageError> {
+) -> Result<ConsolePage, PageError> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
     let subject = subject.filter(|subject| sees(&requester, subject)).ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
@@ -116,7 +116,7 @@ async fn show(
             }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Schemas, name, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Schemas, name, body))
 }
 
 /// Returns how many of the newest versions a page shows: at least two, if available.

@@ -14,8 +14,8 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{MenuSection, Page, PageError, may_with_cluster, may_with_topic, page, page_form};
-use crate::paging::Pagination;
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form};
+use crate::paging::ListWindow;
 use crate::reassignments;
 use crate::values::signed;
 
@@ -44,8 +44,8 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
 async fn show(
     requester: Asker,
     Path(topic): Path<String>,
-    Query(part): Query<Pagination>,
-) -> Result<Page, PageError> {
+    Query(part): Query<ListWindow>,
+) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
     let found = metadata.topics.first().ok_or_else(|| bad(format!("no metadata for topic {topic}")))?;
@@ -96,7 +96,7 @@ async fn show(
         (changes(&requester, &topic, partitions.len(), !found.is_internal && is_deleted_from(&configs)))
         @if may_with_cluster(&requester, Right::Alter) && metadata.brokers.len() > 1 { (move_form(&topic, &metadata.brokers)) }
     };
-    Ok(Page::new(&requester, MenuSection::Topics, topic, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Topics, topic, body))
 }
 
 /// Formats the size of the largest replica. All replicas hold the same records.

@@ -12,8 +12,8 @@ use serde::Deserialize;
 
 use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{MenuSection, Page, PageError, may_with_cluster, page, page_form};
-use crate::paging::Pagination;
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, page, page_form};
+use crate::paging::ListWindow;
 use crate::values::number;
 
 const PATH: &str = "/console/topics";
@@ -37,9 +37,9 @@ struct TopicListQuery {
 async fn list(
     State(console): State<SharedConsole>,
     requester: Asker,
-    Query(wanted): Query<TopicListQuery>,
-) -> Page {
-    let find = wanted.find.trim().to_lowercase();
+    Query(filter): Query<TopicListQuery>,
+) -> ConsolePage {
+    let find = filter.find.trim().to_lowercase();
     // Use the node's own view: a Metadata request would return every partition of every topic.
     let sees = |name: &str| requester.rights.sees(Right::Describe, ResourceKind::Topic, name);
     let mut topics = console.node.topics(&sees);
@@ -48,23 +48,23 @@ async fn list(
     // The topics are already sorted by name.
     topics.sort_by_key(|topic| topic.is_internal);
     let query: String = form_urlencoded::byte_serialize(find.as_bytes()).collect();
-    let part = Pagination { from: wanted.from };
+    let part = ListWindow { from: filter.from };
     let body = html! {
         h1 { "Topics" }
         nav #favourites aria-label="Favourites" hidden {}
         form.bar method="get" data-find="topics" {
-            label { "Filter " input type="search" name="find" value=(wanted.find) placeholder="topic name" autofocus; }
+            label { "Filter " input type="search" name="find" value=(filter.find) placeholder="topic name" autofocus; }
             button { "Show" }
             span.hint { (number(all as u64)) " topics, " (number(partitions as u64)) " partitions" }
         }
         @if may_with_cluster(&requester, Right::Create) { (new_topic()) }
         div #topics data-refresh="10" {
             @if all == 0 { p { "There are no topics yet. Produce to a topic to create it automatically, or run " code { "chronik topic create NAME" } "." } }
-            @else if topics.is_empty() { p role="status" { "No topics match " (wanted.find) "." } }
+            @else if topics.is_empty() { p role="status" { "No topics match " (filter.find) "." } }
             @else { (table_of(part.of(&topics))) (part.links(&format!("find={query}&"), topics.len())) }
         }
     };
-    Page::new(&requester, MenuSection::Topics, "Topics", body)
+    ConsolePage::new(&requester, MenuSection::Topics, "Topics", body)
 }
 
 fn table_of(topics: &[TopicSummary]) -> Markup {

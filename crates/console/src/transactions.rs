@@ -10,7 +10,7 @@ use maud::html;
 
 use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{MenuSection, Page, PageError, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, page, page_form};
 
 const PATH: &str = "/console/transactions";
 
@@ -23,7 +23,7 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/transactions/abort", "console_abort_transaction"), abort)
 }
 
-async fn list(requester: Asker) -> Result<Page, PageError> {
+async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let found = client.transactions(false, None).await?;
     let is_open = |one: &&TransactionSummary| !one.state.starts_with("Complete") && one.state != "Empty";
@@ -92,7 +92,7 @@ async fn list(requester: Asker) -> Result<Page, PageError> {
             }
         }
     };
-    Ok(Page::new(&requester, MenuSection::Transactions, "Transactions", body))
+    Ok(ConsolePage::new(&requester, MenuSection::Transactions, "Transactions", body))
 }
 
 async fn abort(requester: Asker, form: Form) -> Result<Response, PageError> {

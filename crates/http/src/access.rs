@@ -7,10 +7,10 @@ use axum::http::StatusCode;
 use chronik_access::{Principal, Wanted};
 use chronik_base::BoxFuture;
 
-use crate::asker::Asker;
 use crate::error::ApiError;
 use crate::operation::Operation;
-use crate::sign_in::Credentials;
+use crate::requester::Asker;
+use crate::session::Credentials;
 
 /// Information about the client's connection. The listener adds it to each request as an extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub trait Guard: Send + Sync + 'static {
         path: &'static str,
         caller: Option<Caller>,
         credentials: Credentials,
-        wanted: Wanted,
+        required: Wanted,
     ) -> BoxFuture<Result<Asker, ApiError>>;
 
     /// Starts a browser session, and returns its secret id.

@@ -72,7 +72,7 @@ fn operation(tag: &str, operation: &Operation, generator: &mut SchemaGenerator) 
         .map(|parameter| {
             json!({
                 "name": parameter.name,
-                "in": parameter.place,
+                "in": parameter.location,
                 "required": parameter.required,
                 "description": parameter.about,
                 "schema": not_null(schema(parameter.schema, generator)),

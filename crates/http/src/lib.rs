@@ -21,7 +21,6 @@
 //! | `GET /` | a short index of the routes |
 
 mod access;
-mod asker;
 mod audit;
 mod cors;
 mod document;
@@ -36,8 +35,9 @@ mod middleware;
 mod middleware_tests;
 mod node;
 mod operation;
+mod requester;
 mod routes;
-mod sign_in;
+mod session;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -55,7 +55,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use access::{Caller, Guard, OnAuthenticated, Writes};
-pub use asker::{Asker, Rights};
 pub use audit::{Changed, Recorder, What};
 pub use cors::Origins;
 use document::{Document, Tag};
@@ -69,8 +68,9 @@ use middleware::OperationPolicy;
 pub use middleware::{Options, URL_BYTES_MAX};
 pub use node::NodeStatus;
 pub use operation::Operation;
+pub use requester::{Asker, Rights};
 pub use routes::Routes;
-pub use sign_in::{Credentials, SessionHandle};
+pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
 
 /// The client id of HTTP requests, for quotas and logs.

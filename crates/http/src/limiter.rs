@@ -15,8 +15,8 @@ use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
 use crate::access::AccessRequirement;
-use crate::asker::Asker;
 use crate::error::ApiError;
+use crate::requester::Asker;
 use crate::slots::{NoSlot, Slot};
 
 /// A principal's quota `consumer_byte_rate`, for reads without a Fetch request.

@@ -19,7 +19,7 @@ use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;
 use crate::operation::Operation;
-use crate::sign_in::Credentials;
+use crate::session::Credentials;
 
 /// The maximum length of a path with its query: 16 KiB.
 pub const URL_BYTES_MAX: usize = 16 << 10;
@@ -139,10 +139,10 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
     }
     let mut principal = caller.as_ref().and_then(|caller| caller.certified.clone());
     if let Some(guard) = &rule.options.guard
-        && let Some(wanted) = wanted(operation.need, &mut request).await
+        && let Some(required) = required(operation.need, &mut request).await
     {
         let credentials = Credentials::of(request.uri(), request.headers());
-        match guard.admit(operation.path, caller.clone(), credentials, wanted).await {
+        match guard.admit(operation.path, caller.clone(), credentials, required).await {
             Ok(mut requester) => {
                 if let Some(OnAuthenticated(hook)) = request.extensions().get()
                     && let Err(refusal) = hook(&requester.principal)
@@ -217,7 +217,7 @@ async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Re
 }
 
 /// Returns the permission that a request requires, or `None` if it is public.
-async fn wanted(need: AccessRequirement, request: &mut Request) -> Option<Wanted> {
+async fn required(need: AccessRequirement, request: &mut Request) -> Option<Wanted> {
     let parameter = match need {
         AccessRequirement::Nothing => return None,
         AccessRequirement::Entry => return Some(Wanted::Entry),

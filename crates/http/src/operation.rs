@@ -27,7 +27,7 @@ fn schema_of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
     /// `path` or `query`.
-    pub(crate) place: &'static str,
+    pub(crate) location: &'static str,
     pub(crate) required: bool,
     pub(crate) about: &'static str,
     pub(crate) schema: SchemaOf,
@@ -137,11 +137,11 @@ impl Operation {
     fn parameter<T: JsonSchema>(
         mut self,
         name: &'static str,
-        place: &'static str,
+        location: &'static str,
         required: bool,
         about: &'static str,
     ) -> Self {
-        self.parameters.push(Parameter { name, place, required, about, schema: schema_of::<T> });
+        self.parameters.push(Parameter { name, location, required, about, schema: schema_of::<T> });
         self
     }
 

@@ -4,10 +4,10 @@ use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodFilter, MethodRouter, on};
 
-use crate::asker::add_authentication_info;
 use crate::document::Tag;
 use crate::limiter;
 use crate::operation::Operation;
+use crate::requester::add_authentication_info;
 
 /// An operation and its handler.
 pub(crate) struct Route<S> {

@@ -166,9 +166,9 @@ async fn schema_of(
         Some(SchemaToUse::Id(id)) => Which::Id(id),
         Some(SchemaToUse::Word(SchemaKeyword::Latest)) => Which::Latest,
     };
-    let wanted =
+    let requested =
         RequestedSchema { part, subject: SubjectStrategy::OfTopic, choice: SchemaChoice::Known(which) };
-    let found = schemas.find(wanted).await;
+    let found = schemas.find(requested).await;
     found.map(Some).map_err(|problem| problem.in_words(&format!("{}_schema", part.name())))
 }
 

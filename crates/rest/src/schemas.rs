@@ -83,20 +83,20 @@ impl<'a> SchemaResolver<'a> {
     /// Resolves a schema, and registers it if necessary.
     pub(crate) async fn find(
         &mut self,
-        wanted: RequestedSchema,
+        requested: RequestedSchema,
     ) -> Result<Arc<SubjectSchema>, EncodingProblem> {
-        if let Some(found) = self.found.get(&wanted) {
+        if let Some(found) = self.found.get(&requested) {
             return found.clone();
         }
-        let found = self.look(&wanted).await.map(Arc::new);
-        self.found.insert(wanted, found.clone());
+        let found = self.look(&requested).await.map(Arc::new);
+        self.found.insert(requested, found.clone());
         found
     }
 
-    async fn look(&mut self, wanted: &RequestedSchema) -> Result<SubjectSchema, EncodingProblem> {
+    async fn look(&mut self, requested: &RequestedSchema) -> Result<SubjectSchema, EncodingProblem> {
         let (registry, requester) = (self.registry, self.requester);
-        let subject = self.subject(wanted).await?;
-        match &wanted.choice {
+        let subject = self.subject(requested).await?;
+        match &requested.choice {
             SchemaChoice::Known(which) => Ok(registry.schema_for(requester, &subject, *which).await?),
             SchemaChoice::Text(kind, text) => {
                 let new = NewSchema { kind: *kind, text: text.clone(), references: Vec::new() };
@@ -110,15 +110,15 @@ impl<'a> SchemaResolver<'a> {
         }
     }
 
-    async fn subject(&self, wanted: &RequestedSchema) -> Result<String, EncodingProblem> {
-        let of_topic = || format!("{}-{}", self.topic, wanted.part.name());
-        let before = match &wanted.subject {
+    async fn subject(&self, requested: &RequestedSchema) -> Result<String, EncodingProblem> {
+        let of_topic = || format!("{}-{}", self.topic, requested.part.name());
+        let before = match &requested.subject {
             SubjectStrategy::OfTopic => return Ok(of_topic()),
             SubjectStrategy::Named(name) => return Ok(name.clone()),
             SubjectStrategy::OfRecord => String::new(),
             SubjectStrategy::OfTopicAndRecord => format!("{}-", self.topic),
         };
-        let name = match &wanted.choice {
+        let name = match &requested.choice {
             SchemaChoice::Known(Which::Id(id)) => {
                 self.registry.schema_of_id_for(self.requester, &of_topic(), *id).await?.name()
             }

@@ -65,17 +65,17 @@ struct TopicChanges {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct TopicDetails {
+struct TopicResource {
     #[serde(flatten)]
     topic: TopicListEntry,
     /// The topic's config overrides.
     settings: BTreeMap<String, Option<String>>,
     /// The partitions, ordered by index.
-    partition_details: Vec<PartitionDetails>,
+    partition_details: Vec<PartitionResource>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct PartitionDetails {
+struct PartitionResource {
     partition: i32,
     /// The leader's node id; `null` if there is no leader.
     leader: Option<i32>,
@@ -110,7 +110,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
                 .writes_on_behalf()
                 .query::<bool>("validate_only", "Only validate the request")
                 .body::<TopicToCreate>("The topic")
-                .answers::<TopicDetails>("The created topic")
+                .answers::<TopicResource>("The created topic")
                 .refuses(409, "The topic already exists"),
             create,
         )
@@ -118,7 +118,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
             Operation::get(path, "describe_topic", "Describes a topic with its partitions and configs")
                 .for_the_served()
                 .path::<String>("topic", TOPIC)
-                .answers::<TopicDetails>("The topic")
+                .answers::<TopicResource>("The topic")
                 .refuses(404, "The topic does not exist"),
             describe,
         )
@@ -127,7 +127,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
                 .writes_on_behalf()
                 .path::<String>("topic", TOPIC)
                 .body::<TopicChanges>("The changes")
-                .answers::<TopicDetails>("The updated topic")
+                .answers::<TopicResource>("The updated topic")
                 .refuses(404, "The topic does not exist"),
             alter,
         )
@@ -152,7 +152,7 @@ async fn create(
     requester: Asker,
     Query(query): Query<CreateQuery>,
     Json(topic): Json<TopicToCreate>,
-) -> Result<Json<TopicDetails>, ApiError> {
+) -> Result<Json<TopicResource>, ApiError> {
     let TopicToCreate { name, partitions, replicas, settings } = topic;
     let configs: Vec<(String, String)> = settings.into_iter().collect();
     let new = NewTopic {
@@ -171,12 +171,12 @@ async fn create(
         let count = |number: Option<i32>| usize::try_from(number.unwrap_or_default()).unwrap_or_default();
         let (partitions, replicas) = (count(partitions), count(replicas.map(i32::from)));
         let topic = TopicListEntry { name, id: String::new(), internal: false, partitions, replicas };
-        return Ok(Json(TopicDetails { topic, settings, partition_details: Vec::new() }));
+        return Ok(Json(TopicResource { topic, settings, partition_details: Vec::new() }));
     }
     details(&client, &name).await.map(Json)
 }
 
-async fn describe(requester: Asker, Path(topic): Path<String>) -> Result<Json<TopicDetails>, ApiError> {
+async fn describe(requester: Asker, Path(topic): Path<String>) -> Result<Json<TopicResource>, ApiError> {
     details(&client_of(&requester), &topic).await.map(Json)
 }
 
@@ -184,7 +184,7 @@ async fn alter(
     requester: Asker,
     Path(topic): Path<String>,
     Json(changes): Json<TopicChanges>,
-) -> Result<Json<TopicDetails>, ApiError> {
+) -> Result<Json<TopicResource>, ApiError> {
     let client = client_of(&requester);
     if changes.partitions.is_none() && changes.settings.is_empty() {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", "the request contains no changes")
@@ -212,7 +212,7 @@ async fn delete(requester: Asker, Path(topic): Path<String>) -> Result<Json<Dele
     Ok(Json(DeletedTopic { deleted: topic }))
 }
 
-async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDetails, ApiError> {
+async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicResource, ApiError> {
     let metadata = client.metadata(Some(&[name]), false).await.map_err(refusal)?;
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
@@ -228,7 +228,7 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDet
         own.map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string))).collect();
     let partition = |(partition, key): (&_, &TopicPartition)| {
         let partition: &chronik_client::protocol::messages::metadata::MetadataResponsePartition = partition;
-        PartitionDetails {
+        PartitionResource {
             partition: partition.partition_index,
             leader: (partition.leader_id >= 0).then_some(partition.leader_id),
             replicas: partition.replica_nodes.clone(),
@@ -238,10 +238,10 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDet
             bytes: sizes.get(key).and_then(|nodes| nodes.values().max().copied()),
         }
     };
-    let mut partition_details: Vec<PartitionDetails> =
+    let mut partition_details: Vec<PartitionResource> =
         found.partitions.iter().zip(&keys).map(partition).collect();
     partition_details.sort_by_key(|partition| partition.partition);
-    Ok(TopicDetails { topic: TopicListEntry::from(&found), settings, partition_details })
+    Ok(TopicResource { topic: TopicListEntry::from(&found), settings, partition_details })
 }
 
 impl From<&MetadataResponseTopic> for TopicListEntry {

@@ -129,14 +129,14 @@ impl IdempotentProducer {
 }
 
 /// A batch of records for one partition.
-struct PartitionBatch {
+struct ProduceChunk {
     batch: BatchBuilder,
     /// The indexes of the records in the request.
-    places: Vec<usize>,
+    indexes: Vec<usize>,
     bytes: usize,
 }
 
-impl PartitionBatch {
+impl ProduceChunk {
     /// Starts a batch that follows `records` earlier records of the partition.
     fn after(records: usize, producer: Option<IdempotentProducer>) -> Self {
         let options = match producer {
@@ -148,7 +148,7 @@ impl PartitionBatch {
             },
             None => BatchOptions::default(),
         };
-        Self { batch: BatchBuilder::new(options), places: Vec::new(), bytes: 0 }
+        Self { batch: BatchBuilder::new(options), indexes: Vec::new(), bytes: 0 }
     }
 }
 
@@ -174,7 +174,7 @@ pub(crate) async fn write(
     // A retry must find all its batches deduplicated, and brokers retain only a producer's last five.
     let all: usize = if producer.is_some() { records.iter().map(size_of).sum() } else { 0 };
     let bytes_max = BATCH_BYTES_MAX.max(all / 3);
-    let mut batches: BTreeMap<i32, Vec<PartitionBatch>> = BTreeMap::new();
+    let mut batches: BTreeMap<i32, Vec<ProduceChunk>> = BTreeMap::new();
     let count = records.len();
     for (at, record) in records.iter().enumerate() {
         let by_key = || record.key.as_ref().map(|key| partition_for_key(key, partitions));
@@ -187,8 +187,8 @@ pub(crate) async fn write(
         let parts = batches.entry(partition).or_default();
         let bytes = size_of(record);
         if parts.last().is_none_or(|part| part.bytes + bytes > bytes_max) {
-            let before = parts.iter().map(|part| part.places.len()).sum();
-            parts.push(PartitionBatch::after(before, producer));
+            let before = parts.iter().map(|part| part.indexes.len()).sum();
+            parts.push(ProduceChunk::after(before, producer));
         }
         let Some(part) = parts.last_mut() else { continue };
         let headers: Vec<(&[u8], Option<&[u8]>)> =
@@ -196,25 +196,25 @@ pub(crate) async fn write(
         let timestamp = record.timestamp.unwrap_or(now);
         let appended = part.batch.append(timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
         appended.map_err(|problem| bad(format!("record {at}: {problem}")))?;
-        part.places.push(at);
+        part.indexes.push(at);
         part.bytes += bytes;
     }
     let mut writes = JoinSet::new();
     for (partition, parts) in batches {
-        let parts = parts.into_iter().map(|part| part.batch.finish().map(|batch| (batch, part.places)));
+        let parts = parts.into_iter().map(|part| part.batch.finish().map(|batch| (batch, part.indexes)));
         let parts = parts.collect::<Result<Vec<_>, _>>().map_err(|problem| bad(problem.to_string()))?;
         let (client, topic) = (client.clone(), topic.to_owned());
         writes.spawn(async move {
             let mut ended = Vec::new();
             let mut failed: Option<ApiError> = None;
-            for (batch, places) in parts {
+            for (batch, indexes) in parts {
                 // Writing later batches after a failed one would reorder records.
                 let appended = match &failed {
                     Some(error) => Err(error.clone()),
                     None => client.produce(&topic, partition, batch, -1, TIMEOUT).await.map_err(refusal),
                 };
                 failed = appended.as_ref().err().cloned();
-                ended.push((places, appended));
+                ended.push((indexes, appended));
             }
             (partition, ended)
         });
@@ -224,8 +224,8 @@ pub(crate) async fn write(
     let mut written: Vec<Result<PartitionAndOffset, ApiError>> = (0..count).map(|_| Err(lost())).collect();
     while let Some(ended) = writes.join_next().await {
         let Ok((partition, parts)) = ended else { continue };
-        for (places, appended) in parts {
-            for (offset, at) in (0..).zip(places) {
+        for (indexes, appended) in parts {
+            for (offset, at) in (0..).zip(indexes) {
                 let Some(place) = written.get_mut(at) else { continue };
                 *place = match &appended {
                     Ok(appended) => Ok((partition, appended.base_offset.unwrap_or(-1) + offset)),

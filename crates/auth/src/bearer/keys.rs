@@ -42,11 +42,11 @@ pub(super) struct KeySet(Vec<KeySetEntry>);
 struct KeySetEntry {
     id: Option<String>,
     /// The key, or why it can't be used.
-    key: Result<VerificationKey, String>,
+    key: Result<JsonWebKey, String>,
 }
 
 #[derive(Debug)]
-struct VerificationKey {
+struct JsonWebKey {
     public: PublicKey,
     /// The only algorithm that the provider allows for it.
     algorithm: Option<Algorithm>,
@@ -65,7 +65,7 @@ impl KeySet {
             return Err(KeysProblem::TooMany(keys.len()));
         }
         let entry =
-            |jwk| KeySetEntry { id: text(jwk, "kid").map(str::to_owned), key: VerificationKey::parse(jwk) };
+            |jwk| KeySetEntry { id: text(jwk, "kid").map(str::to_owned), key: JsonWebKey::parse(jwk) };
         let entries: Vec<KeySetEntry> = keys.iter().map(entry).collect();
         if entries.iter().all(|entry| entry.key.is_err()) {
             let mut reasons: Vec<String> = entries.iter().take(5).filter_map(KeySetEntry::problem).collect();
@@ -96,7 +96,7 @@ impl KeySetEntry {
     }
 }
 
-impl VerificationKey {
+impl JsonWebKey {
     fn parse(jwk: &Value) -> Result<Self, String> {
         let name = text(jwk, "alg").unwrap_or_default();
         let operations = jwk.get("key_ops").and_then(Value::as_array).filter(|list| !list.is_empty());

@@ -108,8 +108,8 @@ impl Bearers {
             since.is_none_or(|since| !(since..since.saturating_add(ms)).contains(&now_ms))
         };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let wanted = state.unknown_key || passed(state.fetched_ms, self.rules.keys_max_age_ms);
-        let due = wanted && passed(state.requested_ms, MIN_INTERVAL_MS);
+        let requested = state.unknown_key || passed(state.fetched_ms, self.rules.keys_max_age_ms);
+        let due = requested && passed(state.requested_ms, MIN_INTERVAL_MS);
         if due {
             state.requested_ms = Some(now_ms);
         }

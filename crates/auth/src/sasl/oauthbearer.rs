@@ -57,16 +57,16 @@ pub(super) fn check(
         }
     };
     if let Some(authorization) = authorization.strip_prefix("a=") {
-        let (wanted, name) = (name_of(authorization).map_err(|_| malformed())?, bearer.principal.name());
-        if wanted != name {
-            let text = |wanted: &str, name: &str| {
+        let (requested, name) = (name_of(authorization).map_err(|_| malformed())?, bearer.principal.name());
+        if requested != name {
+            let text = |requested: &str, name: &str| {
                 format!(
-                    "Authentication failed: Client requested an authorization id ({wanted}) that is different from the token's principal name ({name})"
+                    "Authentication failed: Client requested an authorization id ({requested}) that is different from the token's principal name ({name})"
                 )
             };
             return Err(SaslRejection::with_message(
-                text(&wanted, name),
-                text(&shown(&wanted), &shown(name)),
+                text(&requested, name),
+                text(&shown(&requested), &shown(name)),
             ));
         }
     } else if !authorization.is_empty() {

@@ -28,20 +28,20 @@ pub(super) struct DownloadQuery {
 }
 
 /// Returns the download URL for these records.
-pub(super) fn path(topic: &str, form: &str, places: &RecordSelection) -> String {
-    format!("/console/topics/{topic}/records/file?form={form}&records={places}")
+pub(super) fn path(topic: &str, form: &str, selection: &RecordSelection) -> String {
+    format!("/console/topics/{topic}/records/file?form={form}&records={selection}")
 }
 
 /// Renders the download links for a page's records.
 pub(super) fn links(topic: &str, records: &[PageRecord]) -> Markup {
-    let places = RecordSelection::of(records);
+    let selection = RecordSelection::of(records);
     html! {
         @if !records.is_empty() {
             p #files {
                 "Download as "
-                a href=(path(topic, "jsonl", &places)) download { "JSON lines" }
+                a href=(path(topic, "jsonl", &selection)) download { "JSON lines" }
                 " or "
-                a href=(path(topic, "csv", &places)) download { "CSV" }
+                a href=(path(topic, "csv", &selection)) download { "CSV" }
                 ". "
                 small { "In CSV, values that start with = + - or @ are prefixed with ' so that spreadsheets \
                      don't evaluate them." }
@@ -54,9 +54,9 @@ pub(super) async fn send(
     State(console): State<SharedConsole>,
     requester: Asker,
     Path(topic): Path<String>,
-    Query(wanted): Query<DownloadQuery>,
+    Query(query): Query<DownloadQuery>,
 ) -> Result<Response, PageError> {
-    let write: fn(&str, &[PageRecord]) -> String = match wanted.form.as_str() {
+    let write: fn(&str, &[PageRecord]) -> String = match query.form.as_str() {
         "jsonl" => json_lines,
         "csv" => csv,
         other => {
@@ -66,12 +66,11 @@ pub(super) async fn send(
     let client = client_of(&requester);
     // Only a valid topic name may go into a header.
     client.topic(&topic, false).await?;
-    let mut records =
-        selection::read(&client, &topic, &wanted.records.parse()?, selection::BYTES_MAX).await?;
+    let mut records = selection::read(&client, &topic, &query.records.parse()?, selection::BYTES_MAX).await?;
     super::decode(&console, &requester, &topic, &mut records, selection::BYTES_MAX).await;
     let kind =
-        if wanted.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
-    let name = format!("attachment; filename=\"{topic}.{}\"", wanted.form);
+        if query.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
+    let name = format!("attachment; filename=\"{topic}.{}\"", query.form);
     Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, &name)], write(&topic, &records))
         .into_response())
 }

@@ -153,7 +153,7 @@ impl PageRecord {
 
 /// The result of a scan.
 #[derive(Debug, Default)]
-pub(super) struct RecordScan {
+pub(super) struct PageScan {
     pub(super) records: Vec<PageRecord>,
     /// The number of records scanned.
     pub(super) scanned: u64,
@@ -165,7 +165,7 @@ pub(super) struct RecordScan {
     newest: Option<usize>,
 }
 
-impl RecordScan {
+impl PageScan {
     /// Adds a record. At twice the displayed count, the older half is dropped: each partition is read as if it held the
     /// newest records of all.
     fn add(&mut self, record: PageRecord) {
@@ -184,49 +184,42 @@ impl RecordScan {
 /// A half-open offset range per partition.
 type Ranges = BTreeMap<i32, (i64, i64)>;
 
-pub(super) async fn find(
-    client: &Client,
-    topic: &str,
-    wanted: &RecordQuery,
-) -> Result<RecordScan, PageError> {
+pub(super) async fn find(client: &Client, topic: &str, query: &RecordQuery) -> Result<PageScan, PageError> {
     let known = client.topic(topic, false).await?;
     let partitions =
-        known.partitions.keys().copied().filter(|one| wanted.partition().is_none_or(|it| it == *one));
+        known.partitions.keys().copied().filter(|one| query.partition().is_none_or(|it| it == *one));
     let keys: Vec<TopicPartition> = partitions.map(|partition| (topic.to_owned(), partition)).collect();
     let starts = client.offsets_at(&keys, EARLIEST).await?;
     let ends = client.stable_offsets_at(&keys, LATEST).await?;
     let mut ranges: Ranges =
         keys.iter().filter_map(|key| Some((key.1, (*starts.get(key)?, *ends.get(key)?)))).collect();
-    let limit = wanted.limit.unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
-    let is_filtered = !wanted.text.is_empty() || !wanted.key.is_empty();
-    let mut found = RecordScan { is_filtered, ..RecordScan::default() };
+    let limit = query.limit.unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
+    let is_filtered = !query.text.is_empty() || !query.key.is_empty();
+    let mut found = PageScan { is_filtered, ..PageScan::default() };
     let began = Instant::now();
-    match wanted.from.as_str() {
+    match query.from.as_str() {
         "" | "newest" => {
             found.newest = Some(limit);
-            newest(client, topic, wanted, ranges, limit, &mut found, began).await?;
+            newest(client, topic, query, ranges, limit, &mut found, began).await?;
             found.keep_newest(limit);
         }
         from => {
             match from {
                 "oldest" => {}
                 "offset" => {
-                    let offset: i64 = wanted
-                        .at
-                        .trim()
-                        .parse()
-                        .map_err(|_| bad(format!("invalid offset {:?}", wanted.at)))?;
+                    let offset: i64 =
+                        query.at.trim().parse().map_err(|_| bad(format!("invalid offset {:?}", query.at)))?;
                     ranges.values_mut().for_each(|(start, end)| *start = offset.clamp(*start, *end));
                 }
                 "time" => {
-                    let offsets = client.stable_offsets_at(&keys, time_from(&wanted.at)?).await?;
+                    let offsets = client.stable_offsets_at(&keys, time_from(&query.at)?).await?;
                     for (partition, (start, end)) in &mut ranges {
                         *start = offsets.get(&(topic.to_owned(), *partition)).copied().unwrap_or(*end);
                     }
                 }
                 other => return Err(bad(format!("invalid start position {other:?}")).into()),
             }
-            read(client, topic, wanted, &ranges, limit, &mut found, began).await?;
+            read(client, topic, query, &ranges, limit, &mut found, began).await?;
             found.records.sort_by_key(|record| (record.timestamp, record.offset));
         }
     }
@@ -238,10 +231,10 @@ pub(super) async fn find(
 async fn newest(
     client: &Client,
     topic: &str,
-    wanted: &RecordQuery,
+    query: &RecordQuery,
     mut ranges: Ranges,
     limit: usize,
-    found: &mut RecordScan,
+    found: &mut PageScan,
     began: Instant,
 ) -> Result<(), PageError> {
     let mut step = limit as i64;
@@ -251,7 +244,7 @@ async fn newest(
             .iter()
             .map(|(partition, (start, end))| (*partition, ((end - step).max(*start), *end)))
             .collect();
-        read(client, topic, wanted, &part, usize::MAX, found, began).await?;
+        read(client, topic, query, &part, usize::MAX, found, began).await?;
         for (partition, (_, end)) in &mut ranges {
             *end = part.get(partition).map_or(*end, |(start, _)| *start);
         }
@@ -272,10 +265,10 @@ async fn newest(
 async fn read(
     client: &Client,
     topic: &str,
-    wanted: &RecordQuery,
+    query: &RecordQuery,
     ranges: &Ranges,
     limit: usize,
-    found: &mut RecordScan,
+    found: &mut PageScan,
     began: Instant,
 ) -> Result<(), PageError> {
     let open = ranges.iter().filter(|(_, (start, end))| start < end);
@@ -299,7 +292,7 @@ async fn read(
                     return has_time;
                 }
                 found.scanned += 1;
-                if wanted.fits(record) {
+                if query.fits(record) {
                     found.add(PageRecord::of(partition, record));
                 }
                 found.records.len() < limit && found.scanned < SCANNED_MAX && has_time
@@ -325,7 +318,7 @@ mod tests {
 
     #[test]
     fn of_many_records_the_newest_are_kept() {
-        let mut found = RecordScan { newest: Some(50), ..RecordScan::default() };
+        let mut found = PageScan { newest: Some(50), ..PageScan::default() };
         for offset in 0..10_000 {
             found.add(PageRecord { offset, timestamp: offset % 1_000, ..PageRecord::default() });
             assert!(found.records.len() <= 100, "{}", found.records.len());

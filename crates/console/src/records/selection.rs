@@ -26,11 +26,11 @@ pub(super) struct RecordSelection(BTreeMap<i32, BTreeSet<i64>>);
 
 impl RecordSelection {
     pub(super) fn of<'a>(records: impl IntoIterator<Item = &'a PageRecord>) -> Self {
-        let mut places = BTreeMap::<i32, BTreeSet<i64>>::new();
+        let mut selection = BTreeMap::<i32, BTreeSet<i64>>::new();
         for record in records {
-            places.entry(record.partition).or_default().insert(record.offset);
+            selection.entry(record.partition).or_default().insert(record.offset);
         }
-        Self(places)
+        Self(selection)
     }
 
     fn count(&self) -> usize {
@@ -66,7 +66,7 @@ impl FromStr for RecordSelection {
     fn from_str(text: &str) -> Result<Self, ApiError> {
         let wrong =
             || bad(format!("invalid record selection {text:?}: expected a list such as 0:10-59,70;1:3"));
-        let mut places = Self::default();
+        let mut selection = Self::default();
         for one in text.split(';') {
             let (partition, offsets) = one.split_once(':').ok_or_else(wrong)?;
             let partition: i32 = partition.parse().map_err(|_| wrong())?;
@@ -74,14 +74,14 @@ impl FromStr for RecordSelection {
                 let (first, last) = range.split_once('-').unwrap_or((range, range));
                 let (first, last): (i64, i64) =
                     (first.parse().map_err(|_| wrong())?, last.parse().map_err(|_| wrong())?);
-                let room = RECORDS_MAX - places.count();
+                let room = RECORDS_MAX - selection.count();
                 if last < first || last - first >= room as i64 {
                     return Err(bad(format!("{text:?} must select between 1 and {RECORDS_MAX} records")));
                 }
-                places.0.entry(partition).or_default().extend(first..=last);
+                selection.0.entry(partition).or_default().extend(first..=last);
             }
         }
-        Ok(places)
+        Ok(selection)
     }
 }
 
@@ -89,10 +89,10 @@ impl FromStr for RecordSelection {
 pub(super) async fn read(
     client: &Client,
     topic: &str,
-    places: &RecordSelection,
+    selection: &RecordSelection,
     bytes_max: usize,
 ) -> Result<Vec<PageRecord>, PageError> {
-    let (mut left, mut found, mut size) = (places.0.clone(), Vec::new(), 0);
+    let (mut left, mut found, mut size) = (selection.0.clone(), Vec::new(), 0);
     while !left.is_empty() {
         let firsts = left.iter().filter_map(|(partition, offsets)| Some((*partition, *offsets.first()?)));
         let options =
@@ -125,8 +125,8 @@ pub(super) async fn read(
             break;
         }
     }
-    if found.len() < places.count() {
-        let gone = places.count() - found.len();
+    if found.len() < selection.count() {
+        let gone = selection.count() - found.len();
         return Err(bad(format!("{gone} of these records no longer exist: reload the page")).into());
     }
     found.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
@@ -140,10 +140,13 @@ mod tests {
     #[test]
     fn record_selections_round_trip() {
         for text in ["0:10-59,70;1:3", "7:0", "0:1,3,5-6"] {
-            assert_eq!(text.parse::<RecordSelection>().map(|places| places.to_string()), Ok(text.to_owned()));
+            assert_eq!(
+                text.parse::<RecordSelection>().map(|selection| selection.to_string()),
+                Ok(text.to_owned())
+            );
         }
         let many = format!("0:0-{}", RECORDS_MAX - 1);
-        assert_eq!(many.parse::<RecordSelection>().map(|places| places.count()), Ok(RECORDS_MAX));
+        assert_eq!(many.parse::<RecordSelection>().map(|selection| selection.count()), Ok(RECORDS_MAX));
         let too_many = format!("0:0-{RECORDS_MAX}");
         for wrong in ["", "0", "0:", "a:1", "0:2-1", "0:-1", "0:1;", &too_many, "0:0-9223372036854775807"] {
             assert!(wrong.parse::<RecordSelection>().is_err(), "{wrong}");

@@ -117,7 +117,7 @@ pub struct Step {
 
 /// A node's usage once the reassignments in progress have completed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeUsage {
+pub struct ProjectedUsage {
     /// The total size of its replicas, in bytes.
     pub replica_bytes: u64,
     /// Bytes per second received and sent for producers, followers and consumers.
@@ -132,7 +132,7 @@ pub struct Plan {
     /// Why work is deferred, for the operator.
     pub waiting: Vec<String>,
     /// Each node's usage before the steps.
-    pub usage: BTreeMap<NodeId, NodeUsage>,
+    pub usage: BTreeMap<NodeId, ProjectedUsage>,
     /// How many pairs of a replica and a target were examined: the cost of the plan.
     pub examined: u64,
 }
@@ -222,7 +222,7 @@ impl<'a> Planner<'a> {
         };
         let mut room: BTreeMap<_, _> = snapshot.nodes.iter().map(|node| (node.id, room(node))).collect();
         let mut usage: BTreeMap<_, _> =
-            snapshot.nodes.iter().map(|node| (node.id, NodeUsage::default())).collect();
+            snapshot.nodes.iter().map(|node| (node.id, ProjectedUsage::default())).collect();
         for partition in partitions {
             for id in &partition.replicas {
                 let usage = usage.entry(*id).or_default();

@@ -210,14 +210,14 @@ fn acl_of(cluster: &ClusterContext, acl: &Acl) -> V3Resource {
     cluster.resource("KafkaAcl", "/acls", &[("acl", &acl.resource())], fields)
 }
 
-async fn list(cluster: ClusterContext, Query(wanted): Query<AclSpec>) -> Result<Json<List>, ApiError> {
-    let found = find(&cluster, &wanted.filter(PatternFilter::Any)?).await?;
+async fn list(cluster: ClusterContext, Query(spec): Query<AclSpec>) -> Result<Json<List>, ApiError> {
+    let found = find(&cluster, &spec.filter(PatternFilter::Any)?).await?;
     let acls = found.iter().map(|acl| acl_of(&cluster, acl)).collect();
     Ok(Json(cluster.list("KafkaAclList", "/acls", acls)))
 }
 
-async fn create(cluster: ClusterContext, Json(wanted): Json<AclSpec>) -> Result<StatusCode, ApiError> {
-    create_all(&cluster, &[wanted]).await?;
+async fn create(cluster: ClusterContext, Json(spec): Json<AclSpec>) -> Result<StatusCode, ApiError> {
+    create_all(&cluster, &[spec]).await?;
     Ok(StatusCode::CREATED)
 }
 
@@ -230,18 +230,18 @@ async fn create_several(
 }
 
 /// Creates these ACLs, or none if any is invalid.
-async fn create_all(cluster: &ClusterContext, wanted: &[AclSpec]) -> Result<(), ApiError> {
-    let acls = wanted.iter().map(AclSpec::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
+async fn create_all(cluster: &ClusterContext, spec: &[AclSpec]) -> Result<(), ApiError> {
+    let acls = spec.iter().map(AclSpec::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
     match cluster.client.create_acls(acls).await.map_err(refusal)?.refusals.into_iter().next() {
         Some(refused) => Err(refusal(refused)),
         None => Ok(()),
     }
 }
 
-async fn delete(cluster: ClusterContext, Query(wanted): Query<AclSpec>) -> Result<Json<List>, ApiError> {
+async fn delete(cluster: ClusterContext, Query(spec): Query<AclSpec>) -> Result<Json<List>, ApiError> {
     // Default to the narrowest match, to avoid deleting more than intended.
-    let filter = wanted.filter(PatternFilter::Literal)?;
-    if wanted.has_gaps() {
+    let filter = spec.filter(PatternFilter::Literal)?;
+    if spec.has_gaps() {
         return Err(error(400, 400, "a parameter is empty: give it a value, or omit it"));
     }
     // A pattern type alone does not count as a filter.

@@ -254,22 +254,25 @@ fn source(code: i8) -> &'static str {
     }
 }
 
-async fn list(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<Json<List>, ApiError> {
-    let configs = place.read(&cluster).await?;
-    let data = configs.iter().map(|config| place.resource(&cluster, config)).collect();
-    let kind = match place.owner() {
+async fn list(cluster: ClusterContext, Path(config_path): Path<ConfigPath>) -> Result<Json<List>, ApiError> {
+    let configs = config_path.read(&cluster).await?;
+    let data = configs.iter().map(|config| config_path.resource(&cluster, config)).collect();
+    let kind = match config_path.owner() {
         ConfigOwner::Topic(_) => "KafkaTopicConfigList",
         ConfigOwner::Broker(_) => "KafkaBrokerConfigList",
         ConfigOwner::AllBrokers => "KafkaClusterConfigList",
     };
-    Ok(Json(cluster.list(kind, &place.path(), data)))
+    Ok(Json(cluster.list(kind, &config_path.path(), data)))
 }
 
 async fn list_of_each_broker(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let mut data = Vec::new();
     for broker in &cluster.metadata.brokers {
-        let place = ConfigPath { topic_name: None, broker_id: Some(broker.node_id), name: String::new() };
-        data.extend(place.read(&cluster).await?.iter().map(|config| place.resource(&cluster, config)));
+        let config_path =
+            ConfigPath { topic_name: None, broker_id: Some(broker.node_id), name: String::new() };
+        data.extend(
+            config_path.read(&cluster).await?.iter().map(|config| config_path.resource(&cluster, config)),
+        );
     }
     Ok(Json(cluster.list("KafkaBrokerConfigList", "/brokers/-/configs", data)))
 }
@@ -279,9 +282,10 @@ async fn list_of_each_topic(cluster: ClusterContext) -> Result<Json<List>, ApiEr
     let names: BTreeSet<&str> = metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut data = Vec::new();
     for name in names {
-        let place = ConfigPath { topic_name: Some(name.to_owned()), broker_id: None, name: String::new() };
-        match cluster.client.configs(place.owner(), None).await {
-            Ok(configs) => data.extend(configs.iter().map(|config| place.resource(&cluster, config))),
+        let config_path =
+            ConfigPath { topic_name: Some(name.to_owned()), broker_id: None, name: String::new() };
+        match cluster.client.configs(config_path.owner(), None).await {
+            Ok(configs) => data.extend(configs.iter().map(|config| config_path.resource(&cluster, config))),
             Err(refused) => match refused.code() {
                 // The topic was deleted in the meantime, or the caller may not describe its configs.
                 Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) => {}
@@ -292,32 +296,39 @@ async fn list_of_each_topic(cluster: ClusterContext) -> Result<Json<List>, ApiEr
     Ok(Json(cluster.list("KafkaTopicConfigList", "/topics/-/configs", data)))
 }
 
-async fn show(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<Json<V3Resource>, ApiError> {
-    let configs = place.read(&cluster).await?;
-    let found = configs.iter().find(|config| *config.name == *place.name);
-    let found = found.ok_or_else(|| error(404, 404, format!("Config {} cannot be found", place.name)))?;
-    Ok(Json(place.resource(&cluster, found)))
+async fn show(
+    cluster: ClusterContext,
+    Path(config_path): Path<ConfigPath>,
+) -> Result<Json<V3Resource>, ApiError> {
+    let configs = config_path.read(&cluster).await?;
+    let found = configs.iter().find(|config| *config.name == *config_path.name);
+    let found =
+        found.ok_or_else(|| error(404, 404, format!("Config {} cannot be found", config_path.name)))?;
+    Ok(Json(config_path.resource(&cluster, found)))
 }
 
 async fn set(
     cluster: ClusterContext,
-    Path(place): Path<ConfigPath>,
+    Path(config_path): Path<ConfigPath>,
     Json(new): Json<NewValue>,
 ) -> Result<StatusCode, ApiError> {
-    let change = AlterConfigEntry { name: place.name.clone(), value: new.value, operation: None };
-    place.alter(&cluster, vec![change], false).await
+    let change = AlterConfigEntry { name: config_path.name.clone(), value: new.value, operation: None };
+    config_path.alter(&cluster, vec![change], false).await
 }
 
-async fn unset(cluster: ClusterContext, Path(place): Path<ConfigPath>) -> Result<StatusCode, ApiError> {
-    let change =
-        AlterConfigEntry { name: place.name.clone(), value: None, operation: Some("DELETE".to_owned()) };
-    place.alter(&cluster, vec![change], false).await
+async fn unset(cluster: ClusterContext, Path(config_path): Path<ConfigPath>) -> Result<StatusCode, ApiError> {
+    let change = AlterConfigEntry {
+        name: config_path.name.clone(),
+        value: None,
+        operation: Some("DELETE".to_owned()),
+    };
+    config_path.alter(&cluster, vec![change], false).await
 }
 
 async fn alter(
     cluster: ClusterContext,
-    Path(place): Path<ConfigPath>,
+    Path(config_path): Path<ConfigPath>,
     Json(AlterConfigBatch { data, validate_only }): Json<AlterConfigBatch>,
 ) -> Result<StatusCode, ApiError> {
-    place.alter(&cluster, data, validate_only).await
+    config_path.alter(&cluster, data, validate_only).await
 }

@@ -73,8 +73,8 @@ impl Data {
         schemas: &mut SchemaResolver<'_>,
     ) -> Result<EncodedField, ApiError> {
         match self.meaning(part)? {
-            DataInterpretation::Written(wanted) => {
-                let schema = schemas.find(wanted).await.map_err(|problem| problem.numbered())?;
+            DataInterpretation::Written(requested) => {
+                let schema = schemas.find(requested).await.map_err(|problem| problem.numbered())?;
                 self.by_schema(&schema).map_err(|problem| problem.numbered())
             }
             DataInterpretation::Unspecified(latest) => self.guessed(latest, schemas).await,
@@ -105,11 +105,11 @@ impl Data {
             }
             None => SchemaChoice::Known(self.named()?),
         };
-        let wanted = RequestedSchema { part, subject: self.subject()?, choice };
+        let requested = RequestedSchema { part, subject: self.subject()?, choice };
         Ok(if names_schema {
-            DataInterpretation::Written(wanted)
+            DataInterpretation::Written(requested)
         } else {
-            DataInterpretation::Unspecified(wanted)
+            DataInterpretation::Unspecified(requested)
         })
     }
 

@@ -119,12 +119,12 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
         let id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
         let path = parts.uri.path();
         let (below, path) = path.strip_prefix(PREFIX).map_or(("", path), |path| (PREFIX, path));
-        let wanted = path.strip_prefix("/v3/clusters/").and_then(|rest| rest.split('/').next());
-        if let Some(wanted) = wanted.filter(|wanted| !wanted.is_empty() && *wanted != id) {
+        let requested = path.strip_prefix("/v3/clusters/").and_then(|rest| rest.split('/').next());
+        if let Some(requested) = requested.filter(|requested| !requested.is_empty() && *requested != id) {
             return Err(error(
                 404,
                 404,
-                format!("Cluster {wanted} cannot be found: this cluster's id is {id}"),
+                format!("Cluster {requested} cannot be found: this cluster's id is {id}"),
             ));
         }
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");

@@ -127,10 +127,11 @@ async fn committed(
 ) -> Result<Typed<ConsumerOffsets>, ApiError> {
     let group = key.0.clone();
     find(&consumers, &requester, key)?;
-    let wanted = if_any::<ConsumerPartitions>(&body)?.partitions;
+    let requested = if_any::<ConsumerPartitions>(&body)?.partitions;
     let committed = client_of(&requester).committed_offsets(&group).await.map_err(refusal)?;
-    let wanted: HashSet<TopicPartition> = wanted.into_iter().map(|one| (one.topic, one.partition)).collect();
-    let is_wanted = |partition: &TopicPartition| wanted.is_empty() || wanted.contains(partition);
+    let requested: HashSet<TopicPartition> =
+        requested.into_iter().map(|one| (one.topic, one.partition)).collect();
+    let is_wanted = |partition: &TopicPartition| requested.is_empty() || requested.contains(partition);
     let found = committed.into_iter().filter(|(partition, _)| is_wanted(partition));
     let offset =
         |((topic, partition), offset)| Offset { topic, partition, offset, metadata: Some(String::new()) };
@@ -141,15 +142,15 @@ async fn seek(
     State(consumers): State<Consumers>,
     requester: Asker,
     Path(key): InstancePath,
-    Json(wanted): Json<Positions>,
+    Json(requested): Json<Positions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
-    let offsets = wanted.offsets.into_iter().flatten();
+    let offsets = requested.offsets.into_iter().flatten();
     let mut places: Vec<(TopicPartition, i64)> =
         offsets.map(|one| ((one.topic, one.partition), one.offset)).collect();
     let client = client_of(&requester);
     // Each lookup costs a request to the leader. If a partition is repeated, the last entry wins.
-    let moments = wanted.timestamps.into_iter().flatten();
+    let moments = requested.timestamps.into_iter().flatten();
     let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition), one.timestamp)).collect();
     for ((topic, partition), timestamp) in moments {
         // Negative timestamps have special meanings.

@@ -92,7 +92,7 @@ async fn records(
     State(registry): State<Arc<Registry>>,
     requester: Asker,
     Path(key): InstancePath,
-    Query(wanted): Query<PollQuery>,
+    Query(requested): Query<PollQuery>,
 ) -> Result<Typed<Vec<ConsumerRecord>>, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
@@ -101,10 +101,10 @@ async fn records(
         reading.commit().await;
     }
     reading.refresh_pattern(&client_of(&requester), instance.commits).await.map_err(refusal)?;
-    let timeout = wanted.timeout.and_then(|ms| u64::try_from(ms).ok()).map_or(WAIT, Duration::from_millis);
+    let timeout = requested.timeout.and_then(|ms| u64::try_from(ms).ok()).map_or(WAIT, Duration::from_millis);
     let share = (SHARED_BYTES / hold(&consumers).len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
     let bytes_max =
-        wanted.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(share).min(share);
+        requested.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(share).min(share);
     let (mut received, mut bytes) = (Vec::new(), 0);
     let read = reading.consumer.poll(timeout.min(WAIT_MAX), share, |topic, partition, record| {
         bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);

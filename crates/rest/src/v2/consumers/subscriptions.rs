@@ -90,11 +90,11 @@ async fn subscribe(
     State(consumers): State<Consumers>,
     requester: Asker,
     Path(key): InstancePath,
-    Json(wanted): Json<NewSubscription>,
+    Json(requested): Json<NewSubscription>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
-    match (wanted.topics, wanted.topic_pattern) {
+    match (requested.topics, requested.topic_pattern) {
         (Some(topics), _) => {
             reading.pattern = None;
             reading.consumer.subscribe(topics);
