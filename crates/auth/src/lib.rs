@@ -3,7 +3,7 @@
 //! # SASL
 //! ```
 //! use chronik_access::{Principal, ScramCredential, ScramMechanism};
-//! use chronik_auth::{Credentials, Mechanism, SaslClient, SaslServer, Secret, Step};
+//! use chronik_auth::{Credentials, Mechanism, SaslClient, SaslServer, SaslStep, Secret};
 //! use chronik_auth::{credential_of, random_salt};
 //!
 //! /// A credential store with one user.
@@ -25,9 +25,9 @@
 //! let now_ms = 1_700_000_000_000;
 //! let principal = loop {
 //!     match server.step(&message, &users, now_ms)? {
-//!         Step::Challenge(challenge) => message = client.step(&challenge)?.unwrap_or_default(),
-//!         Step::Done(done) => {
-//!             client.step(&done.answer)?;
+//!         SaslStep::Challenge(challenge) => message = client.step(&challenge)?.unwrap_or_default(),
+//!         SaslStep::Done(done) => {
+//!             client.step(&done.reply)?;
 //!             break done.principal;
 //!         }
 //!     }
@@ -44,14 +44,14 @@
 //!
 //! # TLS
 //! ```no_run
-//! use chronik_auth::{ClientAuth, Identity, Live, PrincipalRules, Protocols, ServerTls};
+//! use chronik_auth::{ClientAuth, PrincipalRules, Protocols, ReloadableTls, ServerTls, TlsIdentity};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let now_ms = 0;
-//! let identity = Identity::files("certs/node.pem", Some("certs/node.key".into()));
+//! let identity = TlsIdentity::files("certs/node.pem", Some("certs/node.key".into()));
 //! let settings =
 //!     ServerTls { identity, trust: None, client_auth: ClientAuth::None, protocols: Protocols::default() };
-//! let tls = Live::new(settings, now_ms)?;
+//! let tls = ReloadableTls::new(settings, now_ms)?;
 //!
 //! // For each connection, `config.for_client` selects the configuration for `tokio_rustls::LazyConfigAcceptor`.
 //! let config = tls.current().config.clone();

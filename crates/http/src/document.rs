@@ -110,7 +110,7 @@ fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
             content.insert(media_type.to_owned(), json!({ "schema": schema }));
         }
     };
-    for (status, BodySpec { media_type, about, schema: of }) in &operation.answers {
+    for (status, BodySpec { media_type, about, schema: of }) in &operation.responses {
         add(*status, about, media_type, schema(*of, generator));
     }
     let error: SchemaOf = match operation.numbers_errors {
@@ -128,7 +128,7 @@ fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
     let has_body = !operation.bodies.is_empty() || operation.method != Method::GET;
     let of_bodies = BODY_ERRORS.iter().filter(|_| has_body);
     let declared: Vec<u16> = operation
-        .answers
+        .responses
         .iter()
         .map(|(status, _)| *status)
         .chain(operation.refusals.iter().map(|r| r.0))

@@ -33,7 +33,7 @@ fn routes() -> Routes {
         .add(Operation::post("/writes", "writes", "Writes").writes(), async || "written")
         .add(
             Operation::post("/data/{made}", "data", "Writes data")
-                .path::<u8>("made", "What is made for them")
+                .path::<u8>("made", "Routes for tests")
                 .writes_data()
                 .recorded_by_cluster(),
             async |Path(made): Path<u8>| {

@@ -52,7 +52,7 @@ pub struct Operation {
     pub(crate) bodies: Vec<BodySpec>,
     /// The request body may be omitted.
     pub(crate) body_is_optional: bool,
-    pub(crate) answers: Vec<(u16, BodySpec)>,
+    pub(crate) responses: Vec<(u16, BodySpec)>,
     /// Responses without a body.
     pub(crate) empty_responses: Vec<(u16, &'static str)>,
     pub(crate) refusals: Vec<(u16, Option<BodySpec>, &'static str)>,
@@ -94,7 +94,7 @@ impl Operation {
             parameters: Vec::new(),
             bodies: Vec::new(),
             body_is_optional: false,
-            answers: Vec::new(),
+            responses: Vec::new(),
             empty_responses: Vec::new(),
             refusals: Vec::new(),
             writes: false,
@@ -185,7 +185,7 @@ impl Operation {
         media_type: &'static str,
         about: &'static str,
     ) -> Self {
-        self.answers.push((status, BodySpec { media_type, about, schema: schema_of::<T> }));
+        self.responses.push((status, BodySpec { media_type, about, schema: schema_of::<T> }));
         self
     }
 

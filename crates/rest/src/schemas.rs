@@ -131,12 +131,12 @@ impl<'a> SchemaResolver<'a> {
     }
 
     /// Attaches the registered schemas to the response, so that they are audited even if producing failed.
-    pub(crate) fn respond(self, respond: impl IntoResponse) -> Response {
-        let mut respond = respond.into_response();
+    pub(crate) fn respond(self, response: impl IntoResponse) -> Response {
+        let mut response = response.into_response();
         if !self.registered.is_empty() {
-            respond.extensions_mut().insert(What::SideEffect(self.registered.join(", ")));
+            response.extensions_mut().insert(What::SideEffect(self.registered.join(", ")));
         }
-        respond
+        response
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn check(
 
     let found = claims.get("iss").and_then(Value::as_str);
     if let Some(issuer) = issuer.as_deref().filter(|issuer| found != Some(*issuer)) {
-        let found = found.unwrap_or("nobody").escape_debug();
+        let found = found.unwrap_or("missing").escape_debug();
         return problem(format!("the token's issuer is {found}, expected {issuer}"));
     }
     let found = texts(claims, "aud")?;

@@ -334,10 +334,10 @@ fn a_self_signed_certificate_is_trusted_only_via_the_trust_store() {
 fn clients_are_identified_by_their_certificates() {
     let mut server = server(identity("ec.pem", Some("ec.key"), ""));
     server.trust = Some(trust("ca.pem"));
-    let nobody = client(trust("ca.pem"));
+    let anonymous = client(trust("ca.pem"));
     let with = |certificate, key| ClientTls {
         identity: Some(identity(certificate, Some(key), "")),
-        ..nobody.clone()
+        ..anonymous.clone()
     };
     let principal = |server: &ServerTls, client: &ClientTls| {
         let done = shake_hands(loaded(client), loaded(server), "localhost").ok()?;
@@ -346,11 +346,11 @@ fn clients_are_identified_by_their_certificates() {
     };
     let known = Some(Some("User:CN=rsa,O=Chronik".to_owned()));
     server.client_auth = ClientAuth::Requested;
-    assert_eq!(principal(&server, &nobody), Some(None));
+    assert_eq!(principal(&server, &anonymous), Some(None));
     assert_eq!(principal(&server, &with("rsa.pem", "rsa.key")), known);
     assert_eq!(principal(&server, &with("itself.pem", "itself.key")), None);
     server.client_auth = ClientAuth::Required;
-    assert_eq!(principal(&server, &nobody), None);
+    assert_eq!(principal(&server, &anonymous), None);
     assert_eq!(principal(&server, &with("rsa.pem", "rsa.key")), known);
     // A trust store with only client certificates.
     server.trust = Some(trust("rsa.pem"));

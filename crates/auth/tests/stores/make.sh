@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the files here again: needs openssl 3 and a JDK. Every password is "changeit", and that of the key in own-key-password.jks "keychange".
+# Regenerates the files here: needs openssl 3 and a JDK. Every password is "changeit", and that of the key in own-key-password.jks "keychange".
 set -eu
 cd "$(dirname "$0")"
 rm -f ./*.pem ./*.key ./*.p12 ./*.jks
@@ -14,7 +14,7 @@ for kind in ec rsa; do
     openssl req $new -nodes -subj "/O=Chronik/CN=$kind" -keyout $kind.key -out request.tmp
     openssl x509 -req $days -in request.tmp -CA ca.pem -CAkey ca.key -extfile extensions.tmp -out $kind.pem
 done
-# Without extensions, openssl makes the first version of X.509. Many recipes for Kafka do that.
+# Without extensions, openssl issues X.509 v1. Many recipes for Kafka do that.
 openssl req -new -key ec.key -subj "/CN=version1" -out request.tmp
 openssl x509 -req $days -in request.tmp -CA ca.pem -CAkey ca.key -out version1.pem
 openssl ec -in ec.key -out ec-sec1.key
@@ -27,7 +27,7 @@ openssl pkcs12 -export -in ec.pem -inkey ec.key -certfile ca.pem -name node $pas
 openssl pkcs12 -export -legacy -in ec.pem -inkey ec.key -certfile ca.pem -name node $pass -out legacy.p12
 openssl pkcs12 -export -nokeys -in ca.pem $pass -out openssl-trust.p12
 from="-importkeystore -noprompt -srckeystore openssl.p12 -srcstorepass changeit -deststorepass changeit"
-# Java has made PKCS#12 since version 9, also where the name says otherwise.
+# Java defaults to PKCS#12 since version 9, regardless of the file extension.
 keytool $from -deststoretype PKCS12 -destkeystore pkcs12-inside.jks
 keytool $from -deststoretype JKS -destkeystore java.jks
 keytool $from -deststoretype JKS -srcalias node -destkeypass keychange -destkeystore own-key-password.jks

@@ -164,15 +164,14 @@ async fn write_records(
     check_any(&read)?;
     let mut lines = Vec::new();
     for place in write_all(cluster, topic, read).await? {
-        let respond = match place {
+        let result = match place {
             Ok(place) => V3ProduceResponse { error_code: 200, message: None, place: Some(place) },
             Err(refused) => {
                 let message = Some(refused.body().message.clone());
                 V3ProduceResponse { error_code: number_of(&refused), message, place: None }
             }
         };
-        serde_json::to_writer(&mut lines, &respond)
-            .map_err(|problem| error(500, 500, problem.to_string()))?;
+        serde_json::to_writer(&mut lines, &result).map_err(|problem| error(500, 500, problem.to_string()))?;
         lines.extend_from_slice(b"\r\n");
     }
     Ok(([(header::CONTENT_TYPE, "application/json")], lines).into_response())
