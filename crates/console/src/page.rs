@@ -64,22 +64,27 @@ fn refuse(error: &ApiError, uri: &Uri) -> Response {
 /// A page for the requesting user.
 pub(crate) struct ConsolePage {
     pub(crate) title: String,
-    pub(crate) place: MenuSection,
+    pub(crate) section: MenuSection,
     pub(crate) user: Option<String>,
     pub(crate) body: Markup,
 }
 
 impl ConsolePage {
-    pub(crate) fn new(requester: &Asker, place: MenuSection, title: impl Into<String>, body: Markup) -> Self {
+    pub(crate) fn new(
+        requester: &Asker,
+        section: MenuSection,
+        title: impl Into<String>,
+        body: Markup,
+    ) -> Self {
         let name = requester.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
-        Self { title: title.into(), place, user, body }
+        Self { title: title.into(), section, user, body }
     }
 }
 
 impl IntoResponse for ConsolePage {
     fn into_response(self) -> Response {
-        let Self { title, place, user, body } = self;
+        let Self { title, section, user, body } = self;
         whole(
             &title,
             &html! {
@@ -87,7 +92,7 @@ impl IntoResponse for ConsolePage {
                     a.home href="/console" { "Chronik" }
                     nav aria-label="Console" {
                         @for (one, path, name) in MenuSection::ALL {
-                            a href=(path) aria-current=[(one == place).then_some("page")] { (name) }
+                            a href=(path) aria-current=[(one == section).then_some("page")] { (name) }
                         }
                     }
                     @if let Some(user) = user {

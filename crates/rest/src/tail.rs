@@ -135,8 +135,8 @@ pub(crate) async fn follow(
     let mut positions: BTreeMap<i32, i64> =
         offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).collect();
     if let Some(id) = headers.get("last-event-id") {
-        let places = id.to_str().ok().and_then(positions_of);
-        positions.extend(places.ok_or_else(|| {
+        let resume_positions = id.to_str().ok().and_then(positions_of);
+        positions.extend(resume_positions.ok_or_else(|| {
             let message = format!("Last-Event-ID is {id:?}: expected the id of an event of this topic");
             ApiError::new(StatusCode::BAD_REQUEST, "bad_event_id", message)
         })?);
@@ -158,7 +158,7 @@ pub(crate) async fn follow(
 
 /// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
 async fn send(requester: Asker, mut reader: TopicReader, events: Sender<Event>) {
-    let mut places = reader.positions().clone();
+    let mut resume_positions = reader.positions().clone();
     loop {
         // Fetch again only once all events are sent, so that large ones don't pile up.
         if events.reserve_many(WAITING_MAX).await.is_err() {
@@ -177,8 +177,8 @@ async fn send(requester: Asker, mut reader: TopicReader, events: Sender<Event>) 
             }
         }
         for (partition, offset, json) in held.lines {
-            places.insert(partition, offset + 1);
-            if events.send(Event::default().id(id_of(&places)).data(json)).await.is_err() {
+            resume_positions.insert(partition, offset + 1);
+            if events.send(Event::default().id(id_of(&resume_positions)).data(json)).await.is_err() {
                 return;
             }
         }
@@ -205,8 +205,12 @@ fn is_permanent(error: &ClientError) -> bool {
 }
 
 /// Formats the next offset of each partition as an event id: `0:17,1:4`.
-fn id_of(places: &BTreeMap<i32, i64>) -> String {
-    places.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect::<Vec<_>>().join(",")
+fn id_of(resume_positions: &BTreeMap<i32, i64>) -> String {
+    resume_positions
+        .iter()
+        .map(|(partition, offset)| format!("{partition}:{offset}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn positions_of(id: &str) -> Option<BTreeMap<i32, i64>> {
@@ -265,9 +269,9 @@ mod tests {
 
     #[test]
     fn an_event_id_encodes_all_positions() {
-        let places = BTreeMap::from([(0, 17), (12, 0)]);
-        assert_eq!(id_of(&places), "0:17,12:0");
-        assert_eq!(positions_of(&id_of(&places)), Some(places));
+        let resume_positions = BTreeMap::from([(0, 17), (12, 0)]);
+        assert_eq!(id_of(&resume_positions), "0:17,12:0");
+        assert_eq!(positions_of(&id_of(&resume_positions)), Some(resume_positions));
         for other in ["", "1", "a:1", "1:-1", "0:1,"] {
             assert_eq!(positions_of(other), None, "{other}");
         }
