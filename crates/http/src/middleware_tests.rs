@@ -33,7 +33,7 @@ fn routes() -> Routes {
         .add(Operation::post("/writes", "writes", "Writes").writes(), async || "written")
         .add(
             Operation::post("/data/{made}", "data", "Writes data")
-                .path::<u8>("made", "Routes for tests")
+                .path::<u8>("made", "The side effect to record")
                 .writes_data()
                 .recorded_by_cluster(),
             async |Path(made): Path<u8>| {
