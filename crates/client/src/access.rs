@@ -56,7 +56,7 @@ pub struct Changed<T> {
     /// The changes that were applied.
     pub done: Vec<T>,
     /// The errors of the rejected changes.
-    pub refusals: Vec<ClientError>,
+    pub rejections: Vec<ClientError>,
 }
 
 /// Users, with the iteration count of each SCRAM mechanism.
@@ -149,11 +149,11 @@ impl Client {
         };
         let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
         let response = self.send(To::Controller, &request).await?;
-        let mut changed = Changed { done: Vec::new(), refusals: Vec::new() };
+        let mut changed = Changed { done: Vec::new(), rejections: Vec::new() };
         for (acl, result) in acls.into_iter().zip(&response.results) {
             match ClientError::check(result.error_code, result.error_message.as_deref(), || acl.resource()) {
                 Ok(()) => changed.done.push(acl),
-                Err(error) => changed.refusals.push(error),
+                Err(error) => changed.rejections.push(error),
             }
         }
         Ok(changed)
@@ -178,11 +178,11 @@ impl Client {
         };
         let request = DeleteAclsRequest { filters: filters.iter().map(filter).collect() };
         let response = self.send(To::Controller, &request).await?;
-        let mut changed = Changed { done: Vec::new(), refusals: Vec::new() };
+        let mut changed = Changed { done: Vec::new(), rejections: Vec::new() };
         for result in &response.filter_results {
             let message = result.error_message.as_deref();
             let checked = ClientError::check(result.error_code, message, || "cannot delete ACL".to_owned());
-            changed.refusals.extend(checked.err());
+            changed.rejections.extend(checked.err());
             changed.done.extend(result.matching_acls.iter().filter_map(|acl| {
                 Acl::from_codes(
                     (acl.resource_type, &acl.resource_name, acl.pattern_type),

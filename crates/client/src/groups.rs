@@ -39,7 +39,7 @@ pub struct Groups {
     /// The groups, unordered.
     pub groups: Vec<GroupSummary>,
     /// The errors of brokers that did not list their groups.
-    pub refusals: Vec<ClientError>,
+    pub rejections: Vec<ClientError>,
 }
 
 /// A group with its members, offsets and lag.
@@ -111,7 +111,7 @@ impl Client {
             let response = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =
                 ClientError::check(response.error_code, None, || format!("broker {}", broker.node_id));
-            found.refusals.extend(checked.err());
+            found.rejections.extend(checked.err());
             found.groups.extend(response.groups.into_iter().map(|group| GroupSummary {
                 group: group.group_id.to_string(),
                 state: group.group_state.to_string(),

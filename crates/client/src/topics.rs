@@ -116,7 +116,7 @@ impl Client {
                 .or_default()
                 .push(DeleteRecordsPartition { partition_index, offset: END });
         }
-        let mut refusals = Vec::new();
+        let mut rejections = Vec::new();
         for (leader, partitions) in by_leader {
             let topics = vec![DeleteRecordsTopic { name: Str::from(name), partitions }];
             let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
@@ -134,10 +134,10 @@ impl Client {
                         .then_some("its cleanup.policy is compact only")
                 };
                 let what = || format!("{name}-{}", partition.partition_index);
-                refusals.extend(ClientError::check(code, why, what).err());
+                rejections.extend(ClientError::check(code, why, what).err());
             }
         }
-        Ok(refusals)
+        Ok(rejections)
     }
 
     /// Sets some topic configs, and resets others to the broker's defaults.

@@ -34,7 +34,7 @@ pub struct TransactionListing {
     /// The transactional ids, sorted.
     pub transactions: Vec<TransactionSummary>,
     /// The errors of brokers that did not list their transactions.
-    pub refusals: Vec<ClientError>,
+    pub rejections: Vec<ClientError>,
 }
 
 /// The state of a transactional id.
@@ -79,7 +79,7 @@ impl Client {
             let response = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =
                 ClientError::check(response.error_code, None, || format!("broker {}", broker.node_id));
-            found.refusals.extend(checked.err());
+            found.rejections.extend(checked.err());
             found.transactions.extend(response.transaction_states.into_iter().map(|one| {
                 TransactionSummary {
                     transactional_id: one.transactional_id.to_string(),

@@ -204,7 +204,7 @@ async fn create_acl(requester: Asker, form: Form) -> Result<Response, PageError>
         pattern,
         host: "*".to_owned(),
     };
-    first(client_of(&requester).create_acls(vec![acl]).await?.refusals)
+    first(client_of(&requester).create_acls(vec![acl]).await?.rejections)
 }
 
 async fn delete_acl(requester: Asker, form: Form) -> Result<Response, PageError> {
@@ -222,12 +222,12 @@ async fn delete_acl(requester: Asker, form: Form) -> Result<Response, PageError>
         pattern: if is_prefixed { Pattern::Prefixed(name) } else { Pattern::Literal(name) },
         host: form.needed("host")?.to_owned(),
     };
-    first(client_of(&requester).delete_acls(&[acl.as_filter()]).await?.refusals)
+    first(client_of(&requester).delete_acls(&[acl.as_filter()]).await?.rejections)
 }
 
 /// Redirects back to the page, or returns the first error.
-fn first(refusals: Vec<ClientError>) -> Result<Response, PageError> {
-    match refusals.into_iter().next() {
+fn first(rejections: Vec<ClientError>) -> Result<Response, PageError> {
+    match rejections.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to(PATH)),
     }

@@ -71,7 +71,7 @@ async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
             label { "Filter " input type="search" data-filter="groups" placeholder="group id"; }
             span.hint { (found.groups.len()) " groups" }
         }
-        @for refusal in &found.refusals { p.at-risk { (refusal) } }
+        @for refusal in &found.rejections { p.at-risk { (refusal) } }
         @if found.groups.is_empty() { p { "No consumer has joined a group yet." } }
         @else {
             div.scroll {

@@ -197,8 +197,8 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
 }
 
 /// Redirects to the progress page, or returns the first error.
-fn first(refusals: Vec<chronik_client::ClientError>) -> Result<Response, PageError> {
-    match refusals.into_iter().next() {
+fn first(rejections: Vec<chronik_client::ClientError>) -> Result<Response, PageError> {
+    match rejections.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to(PATH)),
     }
@@ -222,7 +222,7 @@ async fn stop(requester: Asker) -> Result<Response, PageError> {
 }
 
 async fn elect(requester: Asker) -> Result<Response, PageError> {
-    match elect_preferred(&client_of(&requester)).await?.refusals.into_iter().next() {
+    match elect_preferred(&client_of(&requester)).await?.rejections.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to("/console/nodes")),
     }

@@ -38,7 +38,7 @@ async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
     };
     let body = html! {
         h1 { "Transactions" }
-        @for refusal in &found.refusals { p.at-risk { (refusal) } }
+        @for refusal in &found.rejections { p.at-risk { (refusal) } }
         div #open data-refresh="5" {
             h2 { "Open" }
             @if open.is_empty() { p { "No transactions are open." } }

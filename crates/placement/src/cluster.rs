@@ -200,11 +200,11 @@ pub async fn alter<'a>(
     /// With their replicas, this many partitions stay well within the node's `request.max.elements`.
     const PARTITIONS_PER_REQUEST: usize = 10_000;
     let targets: Vec<_> = targets.collect();
-    let mut refusals = Vec::new();
+    let mut rejections = Vec::new();
     for targets in targets.chunks(PARTITIONS_PER_REQUEST) {
-        refusals.extend(alter_in_one_request(client, targets).await?);
+        rejections.extend(alter_in_one_request(client, targets).await?);
     }
-    Ok(refusals)
+    Ok(rejections)
 }
 
 async fn alter_in_one_request(
@@ -231,16 +231,16 @@ async fn alter_in_one_request(
     };
     let response = client.send_until_decided(&request, codes).await?;
     ClientError::check(response.error_code, response.error_message.as_deref(), || "reassignment".to_owned())?;
-    let mut refusals = Vec::new();
+    let mut rejections = Vec::new();
     for topic in &response.responses {
         for partition in &topic.partitions {
             // A reassignment that has completed in the meantime need not be cancelled.
             if partition.error_code != ErrorCode::NoReassignmentInProgress.code() {
                 let what = || format!("{}-{}", topic.name, partition.partition_index);
                 let message = partition.error_message.as_deref();
-                refusals.extend(ClientError::check(partition.error_code, message, what).err());
+                rejections.extend(ClientError::check(partition.error_code, message, what).err());
             }
         }
     }
-    Ok(refusals)
+    Ok(rejections)
 }

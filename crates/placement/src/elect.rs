@@ -18,7 +18,7 @@ pub struct Elected {
     /// Partitions that [`elect_preferred`] skipped, because their preferred leader is not available.
     pub unavailable: u64,
     /// The errors of rejected partitions.
-    pub refusals: Vec<ClientError>,
+    pub rejections: Vec<ClientError>,
 }
 
 /// Runs a preferred leader election for all partitions whose preferred leader is available.
@@ -27,9 +27,9 @@ pub struct Elected {
 /// Fails if the request fails or is rejected.
 pub async fn elect_preferred(client: &Client) -> Result<Elected, ClientError> {
     let mut done = elect(client, false, None).await?;
-    let refused = done.refusals.len();
-    done.refusals.retain(|refusal| refusal.code() != Some(ErrorCode::PreferredLeaderNotAvailable));
-    done.unavailable = (refused - done.refusals.len()) as u64;
+    let refused = done.rejections.len();
+    done.rejections.retain(|refusal| refusal.code() != Some(ErrorCode::PreferredLeaderNotAvailable));
+    done.unavailable = (refused - done.rejections.len()) as u64;
     Ok(done)
 }
 
@@ -64,7 +64,7 @@ pub async fn elect(
             }
             match ClientError::check(partition.error_code, partition.error_message.as_deref(), what) {
                 Ok(()) => done.elected += 1,
-                Err(refusal) => done.refusals.push(refusal),
+                Err(refusal) => done.rejections.push(refusal),
             }
         }
     }

@@ -109,7 +109,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
 async fn list(requester: Asker) -> Result<Json<GroupList>, ApiError> {
     let mut found = client_of(&requester).groups(&[]).await.map_err(refusal)?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
-    let problems = found.refusals.iter().map(ToString::to_string).collect();
+    let problems = found.rejections.iter().map(ToString::to_string).collect();
     Ok(Json(GroupList { groups: found.groups, problems }))
 }
 

@@ -36,7 +36,7 @@ struct FakeBroker {
     /// The batches of the only partition, each with its end offset.
     log: Vec<(i64, Bytes)>,
     /// Error codes for the next Produce responses.
-    refusals: Vec<ErrorCode>,
+    rejections: Vec<ErrorCode>,
     /// Error codes for the next FindCoordinator responses.
     lost_coordinator: Vec<ErrorCode>,
     /// How many more times a dead broker is reported as the leader.
@@ -147,7 +147,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
         ApiKey::Produce => {
             let request = ProduceRequest::decode(&mut reader, version).unwrap();
             let records = request.topic_data[0].partition_data[0].records.clone().unwrap();
-            let refused = state.refusals.pop();
+            let refused = state.rejections.pop();
             let base_offset = state.log.last().map_or(0, |(next, _)| *next);
             if refused.is_none() {
                 let mut batch = records.to_vec();
@@ -236,8 +236,8 @@ fn batch(values: &[&str]) -> Bytes {
 
 #[tokio::test]
 async fn records_round_trip() {
-    let refusals = vec![ErrorCode::NotLeaderOrFollower];
-    let (_, options) = start(FakeBroker { refusals, ..FakeBroker::default() }).await;
+    let rejections = vec![ErrorCode::NotLeaderOrFollower];
+    let (_, options) = start(FakeBroker { rejections, ..FakeBroker::default() }).await;
     let client = Client::connect(options).await.unwrap();
     let limit = Duration::from_secs(2);
     assert_eq!(client.produce("t", 0, batch(&["a", "b"]), -1, limit).await.unwrap().base_offset, Some(0));
@@ -311,8 +311,8 @@ async fn the_coordinator_is_waited_for() {
 
 #[tokio::test]
 async fn errors_name_the_subject_and_the_cause() {
-    let refusals = vec![ErrorCode::MessageTooLarge];
-    let (_, options) = start(FakeBroker { refusals, ..FakeBroker::default() }).await;
+    let rejections = vec![ErrorCode::MessageTooLarge];
+    let (_, options) = start(FakeBroker { rejections, ..FakeBroker::default() }).await;
     let client = Client::connect(options.clone()).await.unwrap();
     let error = client.produce("t", 0, batch(&["a"]), 1, Duration::from_secs(1)).await.unwrap_err();
     assert_eq!(error.to_string(), "t-0: MESSAGE_TOO_LARGE");

@@ -232,7 +232,7 @@ async fn create_several(
 /// Creates these ACLs, or none if any is invalid.
 async fn create_all(cluster: &ClusterContext, spec: &[AclSpec]) -> Result<(), ApiError> {
     let acls = spec.iter().map(AclSpec::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
-    match cluster.client.create_acls(acls).await.map_err(refusal)?.refusals.into_iter().next() {
+    match cluster.client.create_acls(acls).await.map_err(refusal)?.rejections.into_iter().next() {
         Some(refused) => Err(refusal(refused)),
         None => Ok(()),
     }
@@ -250,7 +250,7 @@ async fn delete(cluster: ClusterContext, Query(spec): Query<AclSpec>) -> Result<
     }
     let filters: Vec<AclFilter> = find(&cluster, &filter).await?.iter().map(Acl::as_filter).collect();
     let removed = cluster.client.delete_acls(&filters).await.map_err(refusal)?;
-    if let Some(refused) = removed.refusals.into_iter().next() {
+    if let Some(refused) = removed.rejections.into_iter().next() {
         return Err(refusal(refused));
     }
     let acls = removed.done.iter().map(|acl| acl_of(&cluster, acl)).collect();
