@@ -109,7 +109,7 @@ mod tests {
             endpoint_by(listener, broker).map(|endpoint| endpoint.host.clone()).unwrap_or_default()
         };
         let all = |broker: &RegisteredBroker| [Some(&main), Some(&outer), None].map(|by| host(by, broker));
-        // The first two are of every node, and "INTERNAL" there is not a listener's name.
+        // Every node has the first two endpoints, and this "INTERNAL" is not a configured listener's name.
         let same =
             broker(&[("kafka", "k"), ("INTERNAL", "n"), ("listener:INTERNAL", "i"), ("listener:OUTER", "o")]);
         assert_eq!(all(&same), ["i", "o", "k"]);

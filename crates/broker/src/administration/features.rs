@@ -154,7 +154,7 @@ mod tests {
             let refusal = plan(&[good.clone(), bad], &image()).unwrap_err();
             assert!(refusal.message.contains(reason), "{}", refusal.message);
         }
-        // What it is already can be asked for.
+        // Requesting the current level is allowed.
         assert_eq!(plan(&[update("metadata.version", 29, Direction::Up)], &image()), Ok(None));
     }
 }

@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn a_dry_run_reports_led_and_lost_partitions() {
         let mut image = image(2, &[]);
-        // One that only the voter has, and one of which this node's replica is behind.
+        // One topic only on the voter, and one whose local replica is behind.
         for (name, id, replicas) in [("only", 1, vec![1]), ("behind", 2, vec![1, 2])] {
             image.apply(&Command::CreateTopic {
                 name: name.to_owned(),

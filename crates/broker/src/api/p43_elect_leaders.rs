@@ -182,10 +182,10 @@ mod tests {
         assert_eq!(code(&image, 1, false), ErrorCode::UnknownTopicOrPartition);
         assert_eq!(all(&image, false).len(), 1);
         assert!(all(&image, true).is_empty());
-        // It is back, and not in sync yet.
+        // The broker is back, but not in sync yet.
         unfence(&mut image, 1);
         assert_eq!(code(&image, 0, false), ErrorCode::PreferredLeaderNotAvailable);
-        // The leader is gone, and only the replica that lacks records lives.
+        // The leader is fenced, and only the out-of-sync replica is alive.
         let epoch = image.broker(2).unwrap().epoch;
         image.apply(&Command::FenceBroker { id: 2, epoch });
         assert_eq!(code(&image, 0, true), ErrorCode::None);

@@ -177,13 +177,13 @@ mod tests {
             (ErrorCode::InvalidReplicationFactor, "The replication factor is changed from 3 to 2")
         );
         image.apply(&to(&image, Some(vec![3, 2]), true).unwrap());
-        // Those that stay were in sync, so the move is done at once.
+        // The remaining replicas were in sync, so the reassignment completes at once.
         assert_eq!(*image.partition("t", 0).unwrap().replicas, [3, 2]);
         image.apply(&to(&image, Some(vec![1, 2]), false).unwrap());
         let partition = image.partition("t", 0).unwrap();
         assert_eq!((&*partition.adding, &*partition.removing), (&[1][..], &[3][..]));
         image.apply(&to(&image, None, true).unwrap());
-        // In the order of the move that was taken back: the one before is not kept, as in Kafka.
+        // The order is that of the cancelled reassignment. As in Kafka, the original order is not kept.
         assert_eq!(*image.partition("t", 0).unwrap().replicas, [2, 3]);
     }
 

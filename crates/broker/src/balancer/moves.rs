@@ -1,5 +1,5 @@
-//! The balancer's own reassignments. The metadata don't say who started one, so every node keeps this list in
-//! memory. A reassignment that all nodes have forgotten counts as an operator's, and is left alone.
+//! The balancer's own reassignments. The metadata does not record a reassignment's origin, so every node keeps this
+//! list in memory. A reassignment that all nodes have forgotten counts as an operator's, and is left alone.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -38,8 +38,8 @@ impl OwnMove {
         })
     }
 
-    /// The command that starts a move, and the move. Unlike [`Command::Reassign`], the command is rejected if the
-    /// partition has changed since `image`. So neither a slow round nor a deposed metadata leader can overwrite an
+    /// Returns the command that starts a move, and the move. Unlike [`Command::Reassign`], the command is rejected if
+    /// the partition has changed since `image`, so neither a slow round nor a deposed metadata leader can overwrite an
     /// operator's reassignment.
     pub(super) fn start(image: &Image, change: BalanceMove) -> Result<(Command, Self), MetaError> {
         let topic = image.topic(&change.topic).map_or(Uuid::ZERO, |topic| topic.id);
@@ -77,7 +77,7 @@ impl OwnMoves {
         self.0.extend(more.into_iter().map(|one| ((one.key(), one.change.to.clone()), one)));
     }
 
-    /// Forgets the moves that have ended or can no longer start. True if there were any.
+    /// Removes the moves that have ended or can no longer start. Returns whether there were any.
     pub(super) fn forget_ended(&mut self, image: &Image) -> bool {
         let before = self.0.len();
         self.0.retain(|_, one| {
@@ -91,12 +91,12 @@ impl OwnMoves {
         self.0.values().cloned().collect()
     }
 
-    /// Each partition with the follower that it is copied to.
+    /// Returns each partition with the follower that it is copied to.
     pub(super) fn copies(&self) -> HashSet<(PartitionKey, NodeId)> {
         self.0.values().flat_map(|one| one.adding.iter().map(|id| (one.key(), *id))).collect()
     }
 
-    /// Whether a new replica is still catching up.
+    /// Returns whether a new replica is still catching up.
     pub(super) fn is_copying(&self, image: &Image) -> bool {
         let is_behind = |partition: &Partition| partition.adding.iter().any(|id| !partition.isr.contains(id));
         self.0.values().any(|one| one.is_in_progress(image) && one.partition(image).is_some_and(is_behind))

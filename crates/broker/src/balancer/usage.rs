@@ -1,4 +1,4 @@
-//! What a node reports to the balancer: its disk, and the size and traffic of each replica.
+//! A node's report to the balancer: its disk, and the size and traffic of each replica.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;

@@ -112,7 +112,7 @@ impl Cluster {
         self.peers.set_registrations(registrations.collect(), &known);
     }
 
-    /// The other brokers whose registered address is from before the cluster was copied or moved. A client that
+    /// Returns the other brokers whose registered address is from before the cluster was copied or moved. A client that
     /// is sent there would reach the original cluster.
     fn at_former_addresses(&self) -> Vec<NodeId> {
         let mut nodes = self.peers.at_former_addresses();
@@ -125,7 +125,7 @@ impl Cluster {
         self.metadata.image()
     }
 
-    /// Whether this node started less than `within` ago, and the cluster has not admitted it yet.
+    /// Returns whether this node started less than `within` ago, and the cluster has not admitted it yet.
     pub(crate) fn is_starting(&self, within: Duration) -> bool {
         Duration::from_millis(self.node.now_ms().saturating_sub(self.started_ms)) < within
             && self.metadata.quorum().not_ready().is_some()

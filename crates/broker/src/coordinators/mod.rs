@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(partition_for("", 50), Some(0));
         assert_eq!(partition_for("a", 50), Some(97 % 50));
         assert_eq!(partition_for("hello", 50), Some(99_162_322 % 50));
-        // "polygenelubricants".hashCode() is the smallest number.
+        // "polygenelubricants".hashCode() is `i32::MIN`.
         assert_eq!(partition_for("polygenelubricants", 50), Some(0));
         // A character outside of the basic plane counts as two: "😀".hashCode() is 1772899.
         assert_eq!(partition_for("😀", 50), Some(1_772_899 % 50));

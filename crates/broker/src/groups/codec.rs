@@ -155,7 +155,7 @@ mod tests {
         for value in [None, Some(offset()), Some(with_id)] {
             assert_eq!(there_and_back(&record(value.clone())), record(value));
         }
-        // The one version that knows of expiry knows no leader epoch.
+        // The only version with an expiry has no leader epoch.
         let expires = OffsetCommitRecord { expire_timestamp_ms: Some(5), leader_epoch: -1, ..offset() };
         assert_eq!(there_and_back(&record(Some(expires.clone()))), record(Some(expires)));
     }

@@ -235,7 +235,7 @@ pub(crate) mod tests {
         let (followed, others) = (&followed, &others);
         std::thread::scope(|scope| {
             let first = || {
-                // The other one comes at this very moment.
+                // The other image arrives concurrently.
                 scope.spawn(move || followed.bring_to(|| others.clone(), true));
                 std::thread::sleep(Duration::from_millis(50));
                 own.clone()

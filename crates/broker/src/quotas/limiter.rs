@@ -210,7 +210,7 @@ mod tests {
     }
 
     proptest! {
-        /// Several connections of one user, each of which sends when it is not held back.
+        /// Simulates several connections of one user, each of which sends whenever it is not throttled.
         #[test]
         fn no_client_gets_more_than_the_quota_plus_one_window(
             rate in 1.0..1e6f64,
@@ -229,7 +229,7 @@ mod tests {
                 let is_owing = limiter.charge(now_ms, KEY, ALICE, 0.0) > 0;
                 held_until[connection] = now_ms + limiter.charge(now_ms, KEY, ALICE, amount);
                 prop_assert_eq!(limiter.charge(now_ms, KEY, BOB, amount), 0, "who has no quota is never held back");
-                // Connections that were free while another one went too far each have one request more.
+                // Each connection that was unthrottled while another exceeded the quota gets one extra request.
                 if !is_owing {
                     served.push((now_ms, amount));
                 }

@@ -112,7 +112,7 @@ mod tests {
 
     const KEY: QuotaKey = QuotaKey::ProducerByteRate;
 
-    /// Entities in the order in which they go first, as (user, client id) with `*` for the default.
+    /// Entities in order of precedence, as (user, client id) with `*` for the default.
     const ORDER: [(&str, &str); 8] = [
         ("alice", "app"),
         ("alice", "*"),

@@ -450,7 +450,7 @@ mod tests {
         assert!(state.hold().queue(key, false));
         let wait = |_| ThrottleScope::None;
         let sent = next_frame(&state, wait, |key, one, _| {
-            // As the log does when it has written something.
+            // Signal new data, as the log does after a write.
             let mut state = state.try_lock().unwrap();
             assert!(state.queue(key, true), "the connection has to hear of it");
             one.next = 7;

@@ -94,7 +94,7 @@ mod tests {
         let mut context = Context::from_waker(Waker::noop());
         let mut wakers = Wakers::default();
         watchers.add(&wait);
-        // Between looking at the partition and waiting:
+        // The watermark advances between the read and the wait.
         watchers.fire(&mut wakers);
         assert!(watchers.is_empty());
         let mut moved = WatermarkAdvanced(wait.clone());

@@ -46,7 +46,7 @@ const SUBSCRIBE_AGAIN: Duration = Duration::from_millis(2);
 /// The maximum backoff.
 const SUBSCRIBE_AGAIN_MAX: Duration = Duration::from_millis(100);
 
-/// Returns the backoff after a rejection that follows `earlier_failures` earlier ones in this leader epoch.
+/// Returns the backoff for a rejected subscription, given the `earlier_failures` in this leader epoch.
 fn subscribe_again_after(earlier_failures: u32) -> Duration {
     SUBSCRIBE_AGAIN.saturating_mul(1 << earlier_failures.min(16)).min(SUBSCRIBE_AGAIN_MAX)
 }

@@ -1,4 +1,4 @@
-//! A message that has no room on its connection ends that: no leader and no follower waits for it.
+//! A control message that does not fit in the send queue closes its connection, so that neither side waits for it.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ impl Handler for Silent {
     }
 }
 
-/// A node whose connections have no room for any message, and where it listens.
+/// Starts a node whose send queues have no capacity, and returns its address.
 async fn node(node_id: NodeId) -> (Peers, String) {
     let unique = Uuid([node_id as u8; 16]);
     let me = Hello {
@@ -59,7 +59,7 @@ async fn node(node_id: NodeId) -> (Peers, String) {
     (peers, address)
 }
 
-/// The follower's connection after number `earlier`, as the leader sees it, once both sides have it.
+/// Waits until both sides have the follower's connection after number `earlier`, and returns the leader's end.
 async fn next_link(follower: &Peers, leader: &Peers, earlier: u64) -> InboundLink {
     let began = Instant::now();
     loop {
@@ -72,7 +72,7 @@ async fn next_link(follower: &Peers, leader: &Peers, earlier: u64) -> InboundLin
     }
 }
 
-/// A follower, its leader, and the connection between them as the leader sees it.
+/// Returns a follower, its leader, and the leader's end of their connection.
 pub(super) async fn connected() -> (Peers, Peers, InboundLink) {
     let ((follower, _), (leader, address)) = (node(FOLLOWER).await, node(LEADER).await);
     follower.set_addresses(vec![(LEADER, address)]);
@@ -84,7 +84,7 @@ pub(super) async fn connected() -> (Peers, Peers, InboundLink) {
 async fn the_connection_is_reset_when_a_control_message_does_not_fit() {
     let (follower, leader, first) = connected().await;
 
-    // The follower would wait for records of a stream that is over.
+    // The follower would wait for records on a stream that has ended.
     Feed::new(Weak::new(), first.clone()).send_control(wire::ENDED, wire::encode_stream_key(KEY, STREAM));
     let second = next_link(&follower, &leader, first.id()).await;
 

@@ -1,4 +1,4 @@
-//! Whatever happens to a partition, everybody who reads it without its lock sees what its role says.
+//! After any sequence of events, lock-free readers of a partition see the state of its role.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -40,7 +40,7 @@ impl Clock for Stopped {
     }
 }
 
-/// The partition is told by the test what becomes of its log.
+/// A log listener that does nothing. The test delivers log events itself.
 struct Silent;
 
 impl LogListener for Silent {
@@ -50,10 +50,10 @@ impl LogListener for Silent {
     fn on_state(&self, _: &StorageState) {}
 }
 
-/// Something that happens to a partition of which nodes 1 (this one) and 2 have replicas.
+/// An event for a partition with replicas on nodes 1 (this one) and 2.
 #[derive(Clone, Debug)]
 enum Event {
-    /// The metadata say who leads, in the next epoch or the same one, and whether both are in sync.
+    /// The metadata sets the leader, in the next epoch or the same one, and whether both replicas are in sync.
     Metadata {
         leader: NodeId,
         is_new_epoch: bool,
@@ -61,12 +61,12 @@ enum Event {
     },
     /// A producer sends a batch.
     Append(Acks),
-    /// The log's threads are as far as its end.
+    /// The log's threads have reached its end.
     Written,
     Flushed,
-    /// The log could not write the newer half of what it has.
+    /// The log failed to write the newer half of its records.
     Failed,
-    /// Node 2 follows, and has flushed everything, or half of it.
+    /// Node 2 subscribes, with all or half of the records fsynced.
     Subscribed,
     Acknowledged {
         everything: bool,
@@ -99,7 +99,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A partition, and what the test remembers of it.
+/// A partition and the test's model of it.
 pub(crate) struct World {
     pub(crate) partition: Arc<Partition>,
     state: chronik_meta::Partition,
@@ -245,7 +245,7 @@ impl World {
         }
     }
 
-    /// Waits until the log has flushed everything.
+    /// Waits until the log has fsynced everything.
     fn flush(&self) {
         let (log, began) = (&self.partition.log, Instant::now());
         self._log.request_flush();
@@ -312,8 +312,8 @@ type Truncation = fn(&Arc<PartitionLog>) -> Result<(), AppendError>;
 const BACK_TO_1: Truncation = |log| log.truncate_to(1);
 const ANEW_AT_7: Truncation = |log| log.reset_to(7);
 
-/// A follower with three records that could not cut its log, because its disk was full for a moment. The journal
-/// may have learned of the cut before.
+/// Creates a follower with three records whose truncation failed on a briefly full disk. The truncation may already be
+/// in the journal.
 fn after_a_failed(truncation: Truncation, is_in_journal: bool) -> World {
     let disk = SimulatedDisk::new(1);
     let data_dir = DataDir::unlocked(Path::new("/data"));
@@ -330,7 +330,7 @@ fn after_a_failed(truncation: Truncation, is_in_journal: bool) -> World {
     world
 }
 
-/// Ends it, once the log has noticed that there is space.
+/// Completes the truncation, once the log has noticed that there is space.
 fn finish_truncation(world: &World, end: i64) {
     let log = &world.partition.log;
     while log.truncate_to(log.log_end_offset()).is_err() {
@@ -389,7 +389,7 @@ fn what_another_voter_has_decided_counts_in_earlier_epochs_too() {
     let mut world = World::new();
     world.state.leader_epoch = 10;
     let leads = |leader| Event::Metadata { leader, is_new_epoch: true, both_in_sync: true };
-    // The voter that was replaced had this node lead, or found nobody who could.
+    // The replaced voter elected this node, or found no eligible leader.
     for before in [1, -1] {
         for behind in [0, 1, 5] {
             world.happen(&leads(before));
@@ -433,7 +433,7 @@ fn records_of_a_successor_are_not_taken_in_the_stream_of_a_replaced_leader() {
     world.happen(&Event::Metadata { leader: 2, is_new_epoch: true, both_in_sync: true });
     let (partition, mut wakers) = (world.partition.clone(), Wakers::default());
     let epoch = partition.leader_epoch();
-    // A replaced leader gives no second stream.
+    // A replaced leader grants no second stream.
     for is_taken in [false, true] {
         world.stream += 1;
         let stream = world.stream();
@@ -480,7 +480,7 @@ fn a_replica_that_may_have_been_away_in_between_is_in_sync_only_after_it_subscri
         let mut world = World::new();
         world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
         world.happen(&Event::Subscribed);
-        // One decision may have removed the replica, and the next one added it again.
+        // One update may have removed the replica, and the next one added it back.
         world.state.partition_epoch += skipped;
         world.happen(&Event::Metadata { leader: 1, is_new_epoch: false, both_in_sync: false });
         let proposes = |world: &World| world.partition.propose(world.now_ms, |_, _| true).is_some();
@@ -509,7 +509,7 @@ async fn a_replica_is_sent_its_records_first_as_soon_as_producers_may_wait_for_i
         assert_eq!(comes_first(), [may_be_accepted], "{failure:?}");
         world.now_ms += 1_000;
     }
-    // The quorum has decided on something else.
+    // The quorum has committed a different change.
     world.happen(&Event::Metadata { leader: 1, is_new_epoch: false, both_in_sync: false });
     assert_eq!(comes_first(), [false]);
     follower.close();

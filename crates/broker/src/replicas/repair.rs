@@ -80,7 +80,7 @@ fn repairable(partition: &Partition) -> Vec<DamagedRange> {
 }
 
 impl Replicas {
-    /// Tries each other replica for each damaged range.
+    /// Tries each other replica for each corrupt range.
     async fn repair(&self, partition: &Arc<Partition>) {
         let key = partition.key();
         let mut others: Vec<NodeId> = {

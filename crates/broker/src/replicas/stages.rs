@@ -159,7 +159,7 @@ mod tests {
     fn stages_are_noted_as_the_log_gets_on() {
         let mut timed = Timed::default();
         let (first, second) = (timed_wait(), timed_wait());
-        // What is noted is in whole microseconds.
+        // Stage times have microsecond resolution.
         std::thread::sleep(Duration::from_millis(1));
         timed.push(10, first.clone());
         timed.push(20, second.clone());

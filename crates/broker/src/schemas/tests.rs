@@ -3,7 +3,7 @@ use chronik_records::{BatchBuilder, BatchHeader, BatchOptions, Compression, Enco
 
 use super::*;
 
-/// A value by schema 7.
+/// A value with schema 7.
 const SEVEN: &[u8] = &[0, 0, 0, 0, 7, b'x'];
 const TEXT: &[u8] = b"text";
 
@@ -21,7 +21,7 @@ fn read(key: bool, value: bool, records: &[Fields<'_>]) -> SchemaReferences {
     rule.read("t", &batch, 1 << 20).unwrap()
 }
 
-/// Knows some schemas at once and some when it is asked, or nothing.
+/// A registry that knows some schemas from its cache and others after a refresh, or fails.
 struct Known {
     now: Vec<i32>,
     later: Result<Vec<i32>, &'static str>,
@@ -65,8 +65,8 @@ fn records_that_are_not_numbered_are_looked_at_as_well() {
 #[test]
 fn a_record_names_its_schema_in_front_or_in_a_header() {
     let guid = [1; 17];
-    // Protobuf's serializer says behind it which message of the schema it is.
-    let with_permit = [&[1][..], &[2; 16], &[2, 0]].concat();
+    // Protobuf's serializer appends the message indexes.
+    let with_indexes = [&[1][..], &[2; 16], &[2, 0]].concat();
     let named = read(
         true,
         true,
@@ -77,7 +77,7 @@ fn a_record_names_its_schema_in_front_or_in_a_header() {
             (None, Some(SEVEN), &[(b"__value_schema_id", Some(&guid))]),
             (Some(TEXT), Some(b""), &[]),
             (None, Some(TEXT), &[(b"__value_schema_id", None)]),
-            (None, Some(TEXT), &[(b"__value_schema_id", Some(&with_permit))]),
+            (None, Some(TEXT), &[(b"__value_schema_id", Some(&with_indexes))]),
         ],
     );
     let schemas: Vec<_> = named.by_schema.into_iter().collect();
@@ -115,7 +115,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     };
     assert_eq!(refusals, SchemaRejections::new());
 
-    // One that is registered a moment ago, and one that is not.
+    // One schema that was just registered, and one that is unknown.
     let batches = vec![(0, values(&[7, 8])), (1, values(&[8, 9, 8, 9]))];
     let SchemaValidation::Later(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
         panic!("somebody has to be asked")
@@ -126,7 +126,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     assert_eq!(refusal.records.iter().map(|issue| issue.batch_index).collect::<Vec<_>>(), [1, 3]);
     assert!(refusal.message.contains("schema 9 of the value is not in subject t-value"), "{refusal}");
 
-    // Nobody can tell, so the producer is to try again.
+    // The registry is unavailable, so the producer must retry.
     let SchemaValidation::Later(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))])
     else {
         panic!("somebody has to be asked")

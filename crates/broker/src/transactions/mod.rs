@@ -44,7 +44,7 @@ pub(crate) struct TransactionalIds {
     peers: Peers,
     producers: Arc<ProducerIdAllocator>,
     groups: Arc<Groups>,
-    appends: PendingVerifications,
+    verifications: PendingVerifications,
     timed_out: Counter,
 }
 
@@ -67,7 +67,7 @@ impl TransactionalIds {
             peers,
             producers,
             groups,
-            appends: PendingVerifications::default(),
+            verifications: PendingVerifications::default(),
             timed_out: Counter::default(),
         }
     }

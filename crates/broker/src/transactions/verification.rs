@@ -114,7 +114,7 @@ impl Transactions {
         let (id, partition, joins) =
             (pending.transactional_id.clone(), pending.partition.clone(), pending.joins);
         let verification = {
-            let mut waiting = self.kind.appends.waiting.hold();
+            let mut waiting = self.kind.verifications.waiting.hold();
             let guard = partition.log.begin_verification(producer.id, producer.epoch, sequence, version);
             let Some(guard) = guard else {
                 drop(waiting);
@@ -133,7 +133,8 @@ impl Transactions {
             let partitions = vec![partition];
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };
             loop {
-                let covered = transactions.kind.appends.waiting.hold().get(&verification).map_or(0, Vec::len);
+                let covered =
+                    transactions.kind.verifications.waiting.hold().get(&verification).map_or(0, Vec::len);
                 let joined = transactions.join(request.clone(), joins).await;
                 if transactions.finish_verification(&verification, covered, joined) {
                     break;
@@ -153,7 +154,7 @@ impl Transactions {
         joined: Result<(), ErrorCode>,
     ) -> bool {
         // Batches that arrive meanwhile must come after these.
-        let mut waiting = self.kind.appends.waiting.hold();
+        let mut waiting = self.kind.verifications.waiting.hold();
         let mut appends = waiting.remove(verification).unwrap_or_default();
         // The verification may have been for a late batch of the previous transaction, and the partition may have
         // joined the next one since.
@@ -290,7 +291,7 @@ mod tests {
         });
         let is_appended = append_and_store(&opened, || {
             acknowledge.send(()).unwrap();
-            // Time for an answer that does not wait.
+            // Give a response that fails to wait time to complete.
             std::thread::sleep(Duration::from_millis(50));
             Ok(Appended {
                 base_offset: 7,

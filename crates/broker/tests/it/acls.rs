@@ -1,5 +1,4 @@
-//! Access control lists: who may do what, as clients see it. What the rules themselves say is tested in
-//! `chronik_access`.
+//! ACLs as clients see them. The rules themselves are tested in `chronik_access`.
 
 use std::sync::Arc;
 
@@ -91,7 +90,7 @@ impl World {
         assert_eq!(response.results[0].error_code, 0, "{:?}", response.results);
     }
 
-    /// What Metadata says of topics to Alice; of all topics if none is named.
+    /// Returns the Metadata results that Alice gets for these topics, or for all if none is named.
     async fn seen(&self, names: &[&str]) -> Vec<(String, ErrorCode)> {
         let topic = |name: &&str| MetadataRequestTopic { name: Some(Str::from(*name)), ..Default::default() };
         let request = MetadataRequest {
@@ -123,7 +122,7 @@ async fn acls_control_describing_and_writing_topics() {
     let world = World::new(&[]).await;
     let denied = ErrorCode::TopicAuthorizationFailed;
     assert_eq!(world.seen(&[]).await, []);
-    // What is there and what is not look the same to those who may see neither.
+    // Existing and missing topics look the same to a client that may describe neither.
     let all_denied = ["a", "no"].map(|name| (name.to_owned(), denied));
     assert_eq!(world.seen(&["a", "no"]).await, all_denied);
     assert_eq!((world.produce("a").await, world.produce("no").await), (denied, denied));
@@ -134,7 +133,7 @@ async fn acls_control_describing_and_writing_topics() {
     world.allow("a", LITERAL, WRITE).await;
     assert_eq!((world.produce("a").await, world.produce("b").await), (ErrorCode::None, denied));
 
-    // Topics are created on the way by those who may create them.
+    // Auto-creation requires the permission to create the topic.
     world.allow("new", PREFIXED, DESCRIBE).await;
     assert_eq!(world.seen(&["new-1"]).await, [("new-1".to_owned(), denied)]);
     world.allow("new", PREFIXED, 5).await;
@@ -143,7 +142,7 @@ async fn acls_control_describing_and_writing_topics() {
     world.broker.stop().await;
 }
 
-/// Clients ask for a topic that is missing again and again.
+/// Clients keep requesting a missing topic.
 #[tokio::test]
 async fn topics_that_are_not_auto_created_use_no_quota() {
     let world = World::new(&[]).await;
@@ -210,7 +209,7 @@ async fn details_are_as_in_kafka() {
         broker.send_on(alice, 6, &request).await.responses[0].error_code
     };
 
-    // Who may see a topic may hear that it is missing, and what they could do with it.
+    // A client that may describe a topic may learn that it is missing, and its authorized operations.
     assert_eq!((delete("no").await, delete("a").await), (denied, denied));
     world.allow("no", LITERAL, READ).await;
     world.allow("a", LITERAL, READ).await;
@@ -226,12 +225,12 @@ async fn details_are_as_in_kafka() {
     let operations = topics.iter().map(|topic| (topic.error_code, topic.topic_authorized_operations));
     assert_eq!(operations.collect::<Vec<_>>(), [(missing, 1 << READ | 1 << DESCRIBE), (denied, i32::MIN)]);
 
-    // A piece of a list of topics does not end with the name of one that is hidden.
+    // A page's cursor does not reveal the name of a hidden topic.
     let piece = DescribeTopicPartitionsRequest { response_partition_limit: 1, ..Default::default() };
     let piece = broker.send_on(alice, 0, &piece).await;
     assert_eq!((piece.topics.len(), piece.next_cursor), (1, None));
 
-    // Who is refused for the cluster hears it of each partition.
+    // A cluster authorization failure is reported for each partition.
     let partitions = TopicPartitions { topic: Str::from("a"), partitions: vec![0] };
     let elect = ElectLeadersRequest { topic_partitions: Some(vec![partitions]), ..Default::default() };
     let elected = broker.send_on(alice, 2, &elect).await;
@@ -239,7 +238,7 @@ async fn details_are_as_in_kafka() {
     let of_partition = elected.replica_election_results[0].partition_result[0].error_code;
     assert_eq!((elected.error_code, of_partition), (refused, refused));
 
-    // Some rights to the cluster are rights to every topic.
+    // Some cluster permissions apply to every topic.
     let requested = OffsetForLeaderTopic { topic: Str::from("b"), partitions: vec![Default::default()] };
     let epochs = OffsetForLeaderEpochRequest { topics: vec![requested], ..Default::default() };
     let of_epoch = async || broker.send_on(alice, 4, &epochs).await.topics[0].partitions[0].error_code;
@@ -265,7 +264,7 @@ async fn an_http_denial_does_not_reveal_hidden_topics() {
         }
     };
     let named = refusal(Wanted::ReadTopics(vec!["a".to_owned(), "b".to_owned()])).await;
-    assert!(named.ends_with("it takes Read for the Topic \"b\""), "{named}");
+    assert!(named.ends_with("this requires Read on Topic \"b\""), "{named}");
     let all = refusal(Wanted::ReadAllTopics).await;
     assert!(all.ends_with("this requires Read on every topic"), "{all}");
     world.broker.stop().await;

@@ -1,4 +1,4 @@
-//! The administration of a lone node, as admin clients do it.
+//! Admin APIs on a single node.
 
 use std::time::{Duration, Instant};
 
@@ -182,8 +182,7 @@ async fn topics_are_made_described_and_deleted() {
     broker.stop().await;
 }
 
-/// Some clients' tests delete a topic and then ask for its partitions, with `auto.create.topics.enable` as it
-/// is by default.
+/// Some clients' tests delete a topic and then request its partitions, with the default `auto.create.topics.enable`.
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_of_a_just_deleted_topic_has_no_partitions() {
     let directory = tempfile::tempdir().unwrap();
@@ -384,7 +383,7 @@ async fn settings_are_altered() {
         ErrorCode::InvalidRequest.code()
     );
 
-    // The node's default, for all nodes and for this one, reaches the topic.
+    // Both the cluster-wide and the per-node default apply to the topic.
     assert_eq!(alter(&broker, BROKER, "", "log.retention.ms", 0, Some("11")).await.0, 0);
     assert_eq!(value(&describe(&broker, TOPIC, "t").await, "retention.ms"), ("11".to_owned(), 3));
     assert_eq!(alter(&broker, BROKER, "1", "log.retention.ms", 0, Some("12")).await.0, 0);
@@ -398,7 +397,7 @@ async fn settings_are_altered() {
     assert!(message.contains("Cannot update these configs dynamically"), "{message}");
     assert_eq!(describe(&broker, BROKER, "5").await.error_code, ErrorCode::InvalidRequest.code());
 
-    // The old API sets all at once: what it leaves out goes back to the default.
+    // The old API replaces all configs: omitted ones are reset to their defaults.
     let request = AlterConfigsRequest {
         resources: vec![chronik_protocol::messages::alter_configs::AlterConfigsResource {
             resource_type: TOPIC,
@@ -440,7 +439,7 @@ async fn configs_with_long_values_are_handled_quickly() {
     broker.stop().await;
 }
 
-/// Python's `True`, which Ansible and others pass on. Elections and search look for `true` in the metadata.
+/// Ansible and others pass on Python's `True`. Elections and search look for `true` in the metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn switches_are_on_however_they_are_written() {
     let directory = tempfile::tempdir().unwrap();
@@ -456,7 +455,7 @@ async fn switches_are_on_however_they_are_written() {
     broker.stop().await;
 }
 
-/// What MirrorMaker sends for each setting that has its default at the source.
+/// MirrorMaker sends a DELETE for each config that has its default at the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_configs_can_be_deleted_but_not_set() {
     const DELETE: i8 = 1;
@@ -477,7 +476,7 @@ async fn unknown_configs_can_be_deleted_but_not_set() {
         assert_eq!(alter(&broker, kind, name, "no.such", 2, Some("1")).await.0, append, "{kind} {name}");
         assert_eq!(describe(&broker, kind, name).await.error_code, 0);
     }
-    // One request with all of them: what it sets counts.
+    // One request with all of them: the valid change is applied.
     let change = |name: &str, value: Option<&str>| AlterableConfig {
         name: Str::from(name),
         config_operation: if value.is_some() { 0 } else { DELETE },
@@ -531,7 +530,7 @@ async fn reserved_topic_names_cannot_be_created() {
         };
         assert_eq!(broker.send(12, &requested).await.topics[0].error_code, 3, "{name}");
     }
-    // One of an earlier version can go.
+    // A topic that an earlier version created can be deleted.
     let command = Command::CreateTopic {
         name: "__share_group_state".to_owned(),
         id: Uuid([9; 16]),
@@ -545,7 +544,7 @@ async fn reserved_topic_names_cannot_be_created() {
     let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
     assert_eq!(broker.send(6, &delete).await.responses[0].error_code, 0);
     assert_eq!(names(&broker).await, [""; 0]);
-    // The topic of committed offsets keeps the last one of each, whoever makes it.
+    // The offsets topic is compacted even if a client creates it.
     create(&broker, vec![self::topic("__consumer_offsets", 3)], false).await;
     let offsets = describe(&broker, TOPIC, "__consumer_offsets").await;
     assert_eq!(value(&offsets, "cleanup.policy"), ("compact".to_owned(), 1));
@@ -690,7 +689,7 @@ async fn nothing_moves_on_a_lone_node() {
     broker.stop().await;
 }
 
-/// Looking at each of so many and answering for it takes many times the memory of the request.
+/// Processing and responding to that many partitions would take many times the memory of the request.
 #[tokio::test(flavor = "multi_thread")]
 async fn far_more_partitions_than_there_are_are_refused_at_once() {
     let directory = tempfile::tempdir().unwrap();
@@ -728,13 +727,13 @@ async fn a_broker_is_not_described_without_end_however_its_number_is_written() {
     let resources = names.map(resource).collect();
     let results = broker.send(4, &DescribeConfigsRequest { resources, ..Default::default() }).await.results;
     let names: Vec<_> = results.iter().map(|result| &*result.resource_name).collect();
-    // Once, and for ten repeats, as Kafka would for all.
+    // Listed once plus ten duplicates, where Kafka would list all.
     assert_eq!((names.len(), &names[..4]), (13, &["1", "01", "+1", "1"][..]));
     assert_eq!(&names[11..], ["", "x"]);
     broker.stop().await;
 }
 
-/// ksqlDB makes as many replicas of it, and none of -1.
+/// ksqlDB uses the value as a replication factor, and fails on -1.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_reports_the_effective_default_replication_factor() {
     let directory = tempfile::tempdir().unwrap();
@@ -751,7 +750,7 @@ async fn a_check_of_new_partitions_refuses_what_would_be_refused() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     create(&broker, vec![topic("t", 1)], false).await;
-    // It is registered, and nobody has heard of it.
+    // The broker is registered, but has never connected.
     let command = Command::RegisterBroker {
         id: 2,
         rack: None,

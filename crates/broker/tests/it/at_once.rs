@@ -1,4 +1,4 @@
-//! Clients that change the same settings at the same moment.
+//! Concurrent changes to the same configs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 const LIST: &str = "leader.replication.throttled.replicas";
 
-/// Adds a value to the list of the topic "t", or takes it off.
+/// Appends a value to a list config of topic "t", or subtracts it.
 async fn alter(broker: Arc<TestBroker>, operation: i8, value: String) {
     let config = AlterableConfig {
         name: Str::from(LIST),
@@ -37,7 +37,7 @@ async fn concurrent_list_appends_and_subtracts_all_apply() {
     let broker = Arc::new(TestBroker::start(directory.path(), &[]).await);
     assert_eq!(create(&broker, "t", &[1]).await, 0);
     let value = |number: i32| format!("{number}:1");
-    // The second time, what the first one added goes.
+    // The second round removes the values that the first one added.
     for first in [0, 20] {
         let mut clients = JoinSet::new();
         for number in first..first + 20 {

@@ -1,4 +1,4 @@
-//! The record of changes, as it stands in the topic of `audit.topic`: each kind of change, and each refused.
+//! The audit log in `audit.topic`: each kind of change, applied and denied.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,12 +66,12 @@ fn s(text: &str) -> Str {
     Str::from(text)
 }
 
-/// A broker with an administrator, the topic of changes, and a topic `t`.
+/// A broker with an administrator, the audit topic, and a topic `t`.
 struct World {
     broker: TestBroker,
     admin: Arc<ConnectionContext>,
     alice: Arc<ConnectionContext>,
-    /// Records that were seen.
+    /// The number of records already read.
     seen: usize,
     _folder: TempDir,
 }
@@ -98,7 +98,7 @@ impl World {
         let broker = TestBroker::start(folder.path(), &settings).await;
         let (admin, alice) = (connection("admin"), connection("alice"));
         let mut world = Self { broker, admin, alice, seen: 0, _folder: folder };
-        // First the topic of changes itself, so that the order of what is recorded is known.
+        // Create the audit topic first, so that the order of records is deterministic.
         assert_eq!(
             world.by_admin(7, &topics(&[AUDIT, "t"])).await,
             [
@@ -109,21 +109,21 @@ impl World {
         world
     }
 
-    /// What is recorded of a request of the administrator.
+    /// Returns the audit records of a request by the administrator.
     async fn by_admin<R: Request>(&mut self, version: i16, request: &R) -> Vec<String> {
         self.broker.send_on(&self.admin, version, request).await;
         self.news().await
     }
 
-    /// The same of somebody who may do nothing.
+    /// Returns the audit records of a request by a principal without permissions.
     async fn by_alice<R: Request>(&mut self, version: i16, request: &R) -> Vec<String> {
         self.broker.send_on(&self.alice, version, request).await;
         self.news().await
     }
 
-    /// What was recorded since somebody last asked, in short.
+    /// Returns a summary of the audit records since the last call.
     async fn news(&mut self) -> Vec<String> {
-        // Something that is recorded at once, and last.
+        // A sentinel that is audited immediately, and last.
         self.broker.send_on(&self.admin, 6, &delete_topic("end-of-news")).await;
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
@@ -146,7 +146,7 @@ fn delete_topic(name: &str) -> DeleteTopicsRequest {
     DeleteTopicsRequest { topics: vec![topic], ..DeleteTopicsRequest::default() }
 }
 
-/// Everything in the topic of changes.
+/// Returns all records of the audit topic.
 async fn records(broker: &TestBroker, by: &Arc<ConnectionContext>) -> Vec<Value> {
     let partition = FetchPartition { partition_max_bytes: 64 << 20, ..FetchPartition::default() };
     let topic = FetchTopic { topic: s(AUDIT), partitions: vec![partition], ..FetchTopic::default() };
@@ -267,7 +267,7 @@ async fn settings_without_their_secrets() {
             "User:alice IncrementalAlterConfigs: AlterConfigs Topic t denied, TOPIC_AUTHORIZATION_FAILED, {what}"
         )]
     );
-    // One that is a secret, and one of which nobody knows.
+    // One secret config, and one unknown config.
     let secrets = ["ssl.keystore.password", "sasl.jaas.config"];
     let request = alter(BROKER, "1", secrets.map(|name| config(name, SET, Some(SECRET))).to_vec());
     assert_eq!(
@@ -456,7 +456,7 @@ async fn groups_as_administrators_change_them() {
         world.by_alice(8, &commit("member", 3)).await,
         ["User:alice OffsetCommit: Read Group g denied, GROUP_AUTHORIZATION_FAILED"]
     );
-    // Who may see the group, and not the topic that it reads.
+    // A principal that may describe the group, but not the topic that it reads.
     let creation = AclCreation {
         resource_type: 3,
         resource_name: s("g"),
@@ -498,7 +498,7 @@ async fn groups_as_administrators_change_them() {
     world.broker.stop().await;
 }
 
-/// Kafka Streams deletes what it has processed of them, for as long as it runs.
+/// Kafka Streams keeps deleting the processed records of these topics.
 #[tokio::test(flavor = "multi_thread")]
 async fn purges_of_repartition_topics_only_the_first_times() {
     let mut world = World::new().await;
@@ -540,7 +540,7 @@ async fn reads_are_audited_only_when_denied() {
     world.broker.stop().await;
 }
 
-/// It is written in smaller pieces where the topic takes no large ones.
+/// Batches are split if the topic rejects large ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_changes_at_once_fit_a_topic_of_small_batches() {
     let mut world = World::new().await;
@@ -556,13 +556,13 @@ async fn many_changes_at_once_fit_a_topic_of_small_batches() {
     world.broker.stop().await;
 }
 
-/// The change itself is answered at once all the same.
+/// The change itself still gets an immediate response.
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_audit_records_are_counted() {
     let folder = tempfile::tempdir().unwrap();
     let settings = [("audit.topic", AUDIT), ("broker.session.timeout.ms", "600000")];
     let broker = TestBroker::start(folder.path(), &settings).await;
-    // Another node is let in, leads the topic, and is never heard of.
+    // Another node registers, leads the topic, and never connects.
     let (incarnation, directory) = (Uuid([2; 16]), Uuid([22; 16]));
     let joins = Command::RegisterBroker {
         id: 2,
@@ -596,7 +596,7 @@ async fn the_topic_is_made_when_there_is_something_to_record() {
     let admin = connection("admin");
     assert!(broker.broker.quorum().image().topic(AUDIT).is_none());
     broker.send(7, &topics(&["t"])).await;
-    // The last records are written while the node ends.
+    // The last records are written during shutdown.
     broker.stop().await;
     let broker = TestBroker::start(folder.path(), &[]).await;
     let recorded: Vec<String> = records(&broker, &admin).await.iter().map(in_short).collect();

@@ -1,4 +1,4 @@
-//! Clients that sign in, or don't, as they see it.
+//! Authentication as clients see it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ impl World {
         Self { broker, _folder: folder }
     }
 
-    /// The last answer, and what the client makes of it.
+    /// Runs a SASL exchange and returns the client's result for the last response.
     async fn authenticate(
         &self,
         by: &Arc<ConnectionContext>,
@@ -123,7 +123,7 @@ impl World {
         ErrorCode::from_code(response.results[0].error_code).unwrap()
     }
 
-    /// Why the connection ends if it asks for metadata; `None` if it is answered.
+    /// Returns why a Metadata request closes the connection, or `None` if it gets a response.
     fn closed(&self, by: &Arc<ConnectionContext>) -> Option<&'static str> {
         let frame = joined(&request_frame(12, 7, None, &MetadataRequest::default())).split_off(4);
         match self.broker.broker.handle(by, frame) {
@@ -237,8 +237,8 @@ async fn old_clients_send_bare_messages() {
     world.broker.stop().await;
 }
 
-/// Else one client could have thousands of passwords checked at once. And who signs in with a token and with a
-/// password at the same time would be taken for the token's owner, by a password.
+/// Otherwise one client could have thousands of passwords checked at once. And a client that ran a token and a password
+/// exchange concurrently would count as the token's owner, authenticated by password.
 #[tokio::test]
 async fn no_other_request_is_processed_during_authentication() {
     let world = World::new(&[("security", "required")]).await;
@@ -278,7 +278,7 @@ async fn a_token_is_not_refused_before_there_are_keys_to_check_it_with() {
 async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
     let folder = tempfile::tempdir().unwrap();
     let settings = [("security", "required"), ("connection.failed.authentication.delay.ms", "1")];
-    // The nodes that know the users can't be reached.
+    // The nodes that know the users are unreachable.
     let broker = TestBroker::start_with(folder.path(), &settings, |options| {
         options.membership.mode = Mode::Observer { sources: vec![2] };
         options.administrator =
@@ -316,7 +316,7 @@ async fn mixed_mode_serves_authenticated_and_anonymous_clients() {
     open.stop().await;
 }
 
-/// Asks for a token by this connection.
+/// Requests a token on this connection.
 async fn make_token(
     world: &World,
     by: &Arc<ConnectionContext>,
@@ -360,7 +360,7 @@ async fn a_token_authenticates_its_owner_until_it_expires() {
     assert_eq!(refused, code(ErrorCode::DelegationTokenRequestNotAllowed));
     assert!(world.authenticate(&connection(), SHA_512, &token.token_id, password.expose()).await.is_err());
 
-    // Bob may renew it and see it, and can't make one for Alice.
+    // Bob may renew and describe it, but cannot create one for Alice.
     let refused = make_token(&world, &bob, Some("alice"), -1).await.error_code;
     assert_eq!(refused, code(ErrorCode::DelegationTokenAuthorizationFailed));
     assert_eq!(make_token(&world, &world.admin().await, Some("alice"), -1).await.error_code, 0);
@@ -370,7 +370,7 @@ async fn a_token_authenticates_its_owner_until_it_expires() {
         assert_eq!((listed.error_code, listed.tokens.len()), (0, seen));
         assert!(listed.tokens.iter().any(|one| one.hmac == token.hmac));
     }
-    // Tokens are found by who may renew them, too.
+    // Tokens are also found by their renewers.
     for (name, found) in [("alice", 2), ("bob", 2), ("carol", 0)] {
         let owner = DelegationTokenOwner { principal_type: "User".into(), principal_name: name.into() };
         let named = DescribeDelegationTokenRequest { owners: Some(vec![owner]) };
@@ -389,7 +389,7 @@ async fn a_token_authenticates_its_owner_until_it_expires() {
     world.broker.stop().await;
 }
 
-/// With each owner compared with everybody who has to do with a token, this would take minutes.
+/// Comparing each owner with every principal of every token would take minutes.
 #[tokio::test]
 async fn tokens_of_many_owners_are_looked_up() {
     let world = World::new(&[("security", "required"), ("delegation.token.secret.key", "key")]).await;
@@ -421,7 +421,7 @@ async fn tokens_of_many_owners_are_looked_up() {
     world.broker.stop().await;
 }
 
-/// All nodes keep them in memory, and everybody who signed in may make some.
+/// All nodes keep tokens in memory, and any authenticated user may create them.
 #[tokio::test]
 async fn the_names_in_tokens_have_a_limit() {
     let world = World::new(&[("security", "required"), ("delegation.token.secret.key", "key")]).await;

@@ -1,5 +1,5 @@
-//! What one node answers in a cluster of two. The other node exists in the metadata only: it is registered,
-//! it leads, and nobody hears of it.
+//! One node's responses in a cluster of two. The other node exists only in the metadata: it is registered and leads
+//! partitions, but never connects.
 
 use std::sync::Arc;
 
@@ -55,8 +55,7 @@ pub(crate) const OTHER: i32 = 2;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// A broker that the quorum has let another one join which is never heard of; nobody takes it for dead in the
-/// time of a test.
+/// Starts a broker with a second registered node that never connects, and is not fenced during a test.
 pub(crate) async fn start(directory: &std::path::Path) -> TestBroker {
     let settings = [
         ("broker.session.timeout.ms", "600000"),
@@ -98,8 +97,8 @@ async fn fence(broker: &TestBroker) {
     decide(broker, Command::FenceBroker { id: OTHER, epoch }).await;
 }
 
-/// Has the other node lead a topic. It would be elected only while it is in sync, which it is for half a second:
-/// nobody hears of it.
+/// Makes the other node the leader of a topic. It is electable only while in sync, which lasts half a second because it
+/// never connects.
 pub(crate) async fn hand_over(broker: &TestBroker, topic: &str) {
     let (known, replicas) = (image(broker), vec![OTHER, 1]);
     let change = PartitionChange {
@@ -125,7 +124,7 @@ pub(crate) async fn create(broker: &TestBroker, name: &str, replicas: &[i32]) ->
     broker.send(7, &request).await.topics[0].error_code
 }
 
-/// Sets one setting of a topic or a node, and gives the error code.
+/// Sets one config of a topic or a node, and returns the error code.
 async fn alter(
     broker: &TestBroker,
     (resource_type, resource_name): (i8, &str),
@@ -141,7 +140,7 @@ async fn alter(
 }
 
 async fn metadata(broker: &TestBroker, version: i16) -> MetadataResponse {
-    // All topics: in version 0 an empty list says so.
+    // All topics. Version 0 selects them with an empty list.
     let topics = if version > 0 { None } else { Some(Vec::new()) };
     broker.send(version, &MetadataRequest { topics, ..MetadataRequest::default() }).await
 }
@@ -286,7 +285,7 @@ async fn clients_are_sent_to_the_leader() {
         }
     }
 
-    // A follower may be read, but only by those who know that they may.
+    // Only request versions that support follower fetching may read from a follower.
     let partition = |mut response: FetchResponse| response.responses.remove(0).partitions.remove(0);
     assert_eq!(partition(fetch(&broker, 10, "t", 0, -1).await).error_code, not_leader);
     let read = partition(fetch(&broker, 11, "t", 0, -1).await);
@@ -315,7 +314,7 @@ async fn clients_are_sent_to_the_leader() {
     };
     assert_eq!(broker.send(2, &delete).await.topics[0].partitions[0].error_code, not_leader);
 
-    // It leads from now on; who still believes otherwise is told.
+    // This node now leads, and a client with a stale epoch gets an error.
     fence(&broker).await;
     let response = fetch(&broker, 16, "t", 0, 0).await;
     assert_eq!((response.node_endpoints[0].node_id, &*response.node_endpoints[0].host), (1, "127.0.0.1"));
@@ -356,7 +355,7 @@ async fn a_follower_is_in_the_epoch_of_its_leader_before_it_has_a_record_of_it()
     let topic_id = image(&broker).topic("t").unwrap().id;
     let epoch = image(&broker).partition("t", 0).unwrap().leader_epoch;
     assert!(epoch > 0);
-    // As @platformatic/kafka asks, whatever the epoch of its last record was.
+    // @platformatic/kafka sends this, regardless of its last record's epoch.
     let partition = FetchPartition {
         fetch_offset: 1,
         current_leader_epoch: epoch,
@@ -389,14 +388,14 @@ async fn a_waiting_fetch_learns_of_a_leader_change() {
         };
         tokio::spawn(async move { broker.send(10, &request).await })
     };
-    // Whether it waits already or comes later, the answer is the same.
+    // The response is the same whether the fetch is already waiting or arrives later.
     hand_over(&broker, "t").await;
     let partition = waiting.await.unwrap().responses.remove(0).partitions.remove(0);
     assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
     std::sync::Arc::into_inner(broker).unwrap().stop().await;
 }
 
-/// Waiting would not bring it more.
+/// Waiting would not add any data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_fetch_response_does_not_wait_for_min_bytes() {
     let directory = tempfile::tempdir().unwrap();
@@ -406,7 +405,7 @@ async fn a_full_fetch_response_does_not_wait_for_min_bytes() {
     for _ in 0..2 {
         assert_eq!(produce(&broker, 9, "t", -1).await.responses[0].partition_responses[0].error_code, 0);
     }
-    // Started anew it reads from the segments, of which each has one batch.
+    // After a restart, reads come from the segments, which have one batch each.
     broker.stop().await;
     let broker = TestBroker::start(directory.path(), &settings).await;
     let most = i32::MAX;
@@ -435,7 +434,7 @@ async fn a_full_fetch_response_does_not_wait_for_min_bytes() {
     broker.stop().await;
 }
 
-/// The second topic's batch does not fit behind the first one's. In the next answer it comes first.
+/// The second topic's batch does not fit after the first one's. It comes first in the next response.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_batch_is_not_delayed_by_min_bytes() {
     let directory = tempfile::tempdir().unwrap();
@@ -481,14 +480,14 @@ async fn groups_are_sent_to_their_coordinator() {
     broker.stop().await;
 }
 
-/// What the coordinator before wrote is not known to be committed, since the other replica is never heard of.
+/// The previous coordinator's writes are not known to be committed, since the other replica never connects.
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_are_handled_while_the_groups_load() {
     let directory = tempfile::tempdir().unwrap();
     let broker = std::sync::Arc::new(start(directory.path()).await);
     assert_eq!(create(&broker, "t", &[1]).await, 0);
     assert_eq!(create(&broker, "__consumer_offsets", &[1, OTHER]).await, 0);
-    // Without the other one, nothing is committed.
+    // Nothing is committed without the other replica.
     assert_eq!(alter(&broker, (TOPIC, "__consumer_offsets"), "min.insync.replicas", "2").await, 0);
     let partition = OffsetCommitRequestPartition::default();
     let topic = OffsetCommitRequestTopic {
@@ -576,13 +575,13 @@ async fn partitions_move_and_leaders_are_elected() {
     assert_eq!(elect(0).await, 0);
     assert_eq!(image(&broker).partition("e", 0).unwrap().leader, OTHER);
     assert_eq!(elect(1).await, ErrorCode::ElectionNotNeeded.code());
-    // Without a list: what needs no election is left out.
+    // Without a list, partitions that need no election are omitted.
     let all = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 60_000 };
     assert!(broker.send(2, &all).await.replica_election_results.is_empty());
     broker.stop().await;
 }
 
-/// With all partitions looked at for each of these names, the answer would take long.
+/// Scanning all partitions for each of these names would be slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn reassignments_are_listed_for_the_requested_partitions() {
     let directory = tempfile::tempdir().unwrap();
@@ -716,7 +715,7 @@ async fn what_an_idempotent_producer_sent_before_this_node_led_does_not_seem_out
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     create(&broker, "a", &[OTHER, 1]).await;
-    // Three batches in flight; the leadership comes between the second and the third.
+    // Three batches are in flight, and this node becomes leader between the second and the third.
     assert_eq!(send(&broker, 0).await.0, ErrorCode::NotLeaderOrFollower);
     assert_eq!(send(&broker, 3).await.0, ErrorCode::NotLeaderOrFollower);
     fence(&broker).await;
@@ -733,7 +732,7 @@ async fn a_new_leader_waits_for_what_a_producer_sent_to_the_leader_before() {
     let broker = start(directory.path()).await;
     create(&broker, "a", &[OTHER, 1]).await;
     fence(&broker).await;
-    // The first batch is under way to the other node still, when the second one finds the new leader.
+    // The first batch is still in flight to the other node when the second one reaches the new leader.
     assert_eq!(send(&broker, 3).await.0, ErrorCode::NotLeaderOrFollower);
     for (sequence, offset) in [(0, 0), (3, 3)] {
         assert_eq!(send(&broker, sequence).await, (ErrorCode::None, offset));

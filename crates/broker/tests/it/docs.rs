@@ -1,4 +1,4 @@
-//! The parts of pages that are made from the code say what the code does.
+//! The generated parts of the docs match the code.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -20,7 +20,7 @@ fn the_page_of_compatibility_names_what_is_served() {
     );
 }
 
-/// The page with `part` between the markers called `name`.
+/// Returns the page with `part` between the markers called `name`.
 fn with_part(page: &str, name: &str, part: &str) -> String {
     let begin = page.find(&format!("<!-- {name}: begin")).unwrap();
     let start = begin + page[begin..].find("-->\n").unwrap() + "-->\n".len();
@@ -44,7 +44,7 @@ fn not_served() -> String {
     format!("{}.\n", names.join(", "))
 }
 
-/// APIs that only Kafka's own brokers and controllers use among themselves: no client asks for them.
+/// Returns whether only Kafka's brokers and controllers use the API, and no client does.
 fn is_between_nodes(key: ApiKey) -> bool {
     matches!(
         key.name(),

@@ -1,4 +1,4 @@
-//! Groups over a real log: what members see, and what is left after a restart.
+//! Consumer groups over a real log: the members' view, and the state after a restart.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ use chronik_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 
-/// What a consumer of topic `t` sends as its metadata.
+/// The member metadata of a consumer of topic `t`.
 const SUBSCRIBED_TO_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
 
 fn s(text: &str) -> Str {
@@ -126,7 +126,7 @@ fn commit_error(response: &OffsetCommitResponse) -> i16 {
     response.topics[0].partitions[0].error_code
 }
 
-/// What the group has committed for `t-0`, or -1.
+/// Returns the group's committed offset for `t-0`, or -1.
 async fn fetch(broker: &TestBroker, group: &str) -> i64 {
     let topics = vec![OffsetFetchRequestTopic { name: s("t"), partition_indexes: vec![0] }];
     let request =
@@ -309,7 +309,7 @@ async fn names_of_groups_have_a_limit_in_every_version() {
     broker.stop().await;
 }
 
-/// Its record would be too large for what leaders send to followers.
+/// The group's record would be too large to replicate.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_members_bring_too_much_gets_no_assignment() {
     let directory = tempfile::tempdir().unwrap();
@@ -328,7 +328,7 @@ async fn commits_that_come_while_the_groups_load_keep_their_order() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[("offsets.topic.num.partitions", "1")]).await;
     create_topic(&broker, "t").await;
-    // So many that it takes a while to load them.
+    // Enough offsets that loading takes a while.
     let mut many = commit_request("g", 0, 0);
     many.topics = vec![many.topics[0].clone(); 20_000];
     assert_eq!(commit_error(&broker.send(8, &many).await), 0);
@@ -452,7 +452,7 @@ async fn offsets_go_with_their_topic_and_on_request() {
         response.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code)).collect();
     assert_eq!(errors, [(7, ErrorCode::UnknownTopicOrPartition.code()), (0, 0)]);
     assert_eq!(fetch(&broker, "g").await, -1);
-    // Without its last offset it is an empty group that can be deleted, also after a start.
+    // Without its last offset the group is empty and can be deleted, also after a restart.
     broker.send(8, &commit_request("lone", 0, 5)).await;
     let topics = vec![OffsetDeleteRequestTopic { name: s("t"), partitions: vec![partition(0)] }];
     broker.send(0, &OffsetDeleteRequest { group_id: s("lone"), topics }).await;
@@ -491,7 +491,7 @@ async fn a_group_is_described_as_often_as_it_is_named_and_so_are_all_its_offsets
     let counts: Vec<_> = fetched.iter().map(|group| (&*group.group_id, group.topics.len())).collect();
     assert_eq!(counts, [("g", 1), ("other", 0), ("g", 1)]);
 
-    // An answer can be far larger than the id that asks for it.
+    // A response entry can be far larger than the id in the request.
     let groups = vec![s("g"); 1_000];
     let described = broker.send(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(described.len(), 11);
@@ -532,7 +532,7 @@ async fn an_offset_is_fetched_as_often_as_it_is_named() {
         [vec![(0, 5), (1, -1), (0, 5)], vec![(1, -1), (0, 5)], vec![(0, -1)], vec![(0, 5), (7, -1)]];
     assert_eq!(offsets, expected);
 
-    // The text that goes with an offset can be a thousand times as long as the number that asks for it.
+    // An offset's metadata can be a thousand times as long as the partition index in the request.
     let groups = vec![group("g", vec![named(&[0; 1_000])])];
     let fetched = broker.send(8, &OffsetFetchRequest { groups, ..Default::default() }).await.groups;
     assert_eq!(fetched[0].topics[0].partitions.len(), 11);

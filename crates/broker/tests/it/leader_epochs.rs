@@ -1,4 +1,4 @@
-//! Clients that believe in another leader epoch than the node that they ask (KIP-320).
+//! Clients whose leader epoch differs from the node's (KIP-320).
 
 use chronik_base::ErrorCode;
 use chronik_protocol::Str;

@@ -1,4 +1,4 @@
-//! Tests of the broker through its requests, without sockets: a file for each part of what it offers.
+//! Tests of the broker through its requests, without sockets, with one file per feature.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by them")]
 

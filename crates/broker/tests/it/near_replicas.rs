@@ -5,7 +5,7 @@ use chronik_meta::{Command, PartitionChange};
 
 use crate::cluster::{OTHER, create, decide, fetch, image, start};
 
-/// They would wait there for what only the leader has.
+/// They would wait there for records that only the leader has.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_of_a_replica_that_is_left_behind_go_to_the_leader() {
     let directory = tempfile::tempdir().unwrap();

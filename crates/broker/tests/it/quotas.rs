@@ -1,5 +1,4 @@
-//! Quotas, as clients see them. Which quota holds, and for how long somebody is held back, is tested where it
-//! is decided.
+//! Quotas as clients see them. Quota resolution and throttle times have their own unit tests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +20,7 @@ use chronik_protocol::{Request, Str, request_frame};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
 
-/// A quota allows what it does in a second at once.
+/// Settings that allow a burst of one second's quota.
 const ONE_SECOND: [(&str, &str); 2] = [("quota.window.num", "1"), ("controller.quota.window.num", "1")];
 const REFUSED: i16 = ErrorCode::ThrottlingQuotaExceeded.code();
 
@@ -52,7 +51,7 @@ impl World {
         Self { broker, alice: connection("alice"), bob: connection("bob"), _folder: folder }
     }
 
-    /// Alters quotas, and returns the message of each entity that was refused.
+    /// Alters quotas, and returns the message of each rejected entity.
     async fn alter(&self, entries: Vec<QuotaChanges>, validate_only: bool) -> Vec<String> {
         let body = self.broker.send(1, &AlterClientQuotasRequest { entries, validate_only }).await;
         let refused = body.entries.iter().filter(|entry| entry.error_code != 0);
@@ -63,7 +62,7 @@ impl World {
         assert_eq!(self.alter(vec![changes(entity, &[(key, Some(value))])], false).await, [""; 0]);
     }
 
-    /// The quotas that fit, as text.
+    /// Returns the matching quotas as text.
     async fn described(&self, components: &[(&str, i8, Option<&str>)], strict: bool) -> Vec<String> {
         let component = |(kind, match_type, name): &(&str, i8, Option<&str>)| QuotaComponent {
             entity_type: Str::from(*kind),
@@ -118,7 +117,7 @@ fn produce(acks: i16, bytes: usize) -> ProduceRequest {
     ProduceRequest { acks, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() }
 }
 
-/// What the client is told, which must be what the connection is told.
+/// Returns the throttle time in the response, and checks that the connection gets the same one.
 fn reported<R: Request>(version: i16, response: &Response, time: fn(&R::Response) -> i32) -> u32 {
     let reported = time(&decode_response::<R>(version, response)).unsigned_abs();
     assert_eq!(reported, response.hold_back_ms);
@@ -215,7 +214,7 @@ async fn producers_get_a_response_and_are_throttled() {
     assert!((9_000..10_000).contains(&reported(&response)), "{}", response.hold_back_ms);
     assert_eq!(reported(&world.produce(&world.alice, "other", 10_000).await), 0);
     assert_eq!(reported(&world.produce(&world.bob, "app", 10_000).await), 0);
-    // Nothing is sent to who wants no acknowledgement.
+    // An `acks=0` producer gets no response.
     let without_response = world.broker.respond(&world.alice, Some("app"), 9, &produce(0, 10_000)).await;
     assert!(without_response.is_empty() && without_response.hold_back_ms > 18_000);
 
@@ -226,8 +225,8 @@ async fn producers_get_a_response_and_are_throttled() {
     world.broker.stop().await;
 }
 
-/// Producers send on without an answer: else all that is under way would be through before the first answer
-/// says how long to wait.
+/// Producers pipeline requests. Otherwise all in-flight requests would be processed before the first response reports
+/// the throttle time.
 #[tokio::test]
 async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     let world = World::new().await;
@@ -245,8 +244,8 @@ async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     world.broker.stop().await;
 }
 
-/// Requests over HTTP have no connection that goes on: what they wrote must be on its way before the answer is
-/// waited for.
+/// An HTTP request has no connection loop that starts the write, so the write must start before the response is
+/// awaited.
 #[tokio::test]
 async fn a_producer_over_quota_gets_a_response_over_http_too() {
     let world = World::new().await;
@@ -305,7 +304,7 @@ async fn topic_mutations_are_rejected_while_the_client_is_over_quota() {
     let delete = DeleteTopicsRequest { topic_names: vec![Str::from("a")], ..Default::default() };
     let deleted = world.broker.send_on(&world.alice, 5, &delete).await;
     assert_eq!(deleted.responses[0].error_code, REFUSED);
-    // Topics are not created on the way either.
+    // Topics are not auto-created either.
     let topic = MetadataRequestTopic { name: Some(Str::from("c")), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![topic]),
@@ -318,7 +317,7 @@ async fn topic_mutations_are_rejected_while_the_client_is_over_quota() {
     let reported_ms = reported::<MetadataRequest>(12, &response, |body| body.throttle_time_ms);
     assert_eq!(reported_ms, 0, "who writes to other topics by the same connection goes on");
     assert_eq!(world.broker.send_on(&world.bob, 12, &request).await.topics[0].error_code, 0);
-    // A client that does not know the error is held back instead.
+    // A client that does not know the error is throttled instead.
     let (error, reported_ms, _) = world.create(&world.alice, 5, "b", 1).await;
     assert!(error == 0 && reported_ms > 50_000, "{error} {reported_ms}");
     world.broker.stop().await;
@@ -340,7 +339,7 @@ async fn cpu_time_and_connections_are_limited() {
     world.broker.stop().await;
 }
 
-/// With each name compared with all before it, this would take minutes.
+/// Comparing each name with all earlier ones would take minutes.
 #[tokio::test]
 async fn many_limits_of_one_entity_are_refused_soon() {
     let world = World::new().await;

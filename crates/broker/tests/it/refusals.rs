@@ -1,5 +1,4 @@
-//! Answers with an error: which one is told where several things are wrong, and what else the answer says. As
-//! Apache Kafka does it.
+//! Error responses match Apache Kafka's: which error takes precedence, and the values of the other fields.
 
 use crate::common::TestBroker;
 use chronik_base::ErrorCode;
@@ -23,7 +22,7 @@ fn topic(name: &str, partitions: i32, replicas: i16) -> CreatableTopic {
     }
 }
 
-/// The same topic with a setting.
+/// Adds a config to a topic.
 fn with(topic: CreatableTopic, name: &str, value: Option<&str>) -> CreatableTopic {
     let configs = vec![CreatableTopicConfig { name: Str::from(name), value: value.map(Str::from) }];
     CreatableTopic { configs, ..topic }
@@ -81,7 +80,7 @@ async fn validate_only_responds_like_a_real_creation() {
             let config = configs.iter().find(|config| *config.name == *name).unwrap();
             (config.value.as_deref().unwrap(), config.config_source)
         };
-        // As it was written, from the node's file, and by default.
+        // As the client wrote it, from the node's config file, and the default.
         assert_eq!(reported("cleanup.policy"), (" delete , compact ", 1));
         assert_eq!(reported("retention.ms"), ("86400000", 4));
         assert_eq!(reported("segment.bytes"), ("1073741824", 5));
@@ -144,7 +143,7 @@ async fn an_error_of_a_fetch_comes_without_offsets() {
             assert_eq!(reported(&found[0]), response, "{requested:?}");
         }
     }
-    // What does not fit any more is no error, and has offsets.
+    // A partition that no longer fits has no error, and has its offsets.
     let small = FetchPartition { partition: 1, partition_max_bytes: 1, ..wanted.clone() };
     let found = fetch(1, vec![wanted, small]).await;
     assert_eq!(reported(&found[1]), (ErrorCode::None, (1, 1, 0), None));
@@ -177,7 +176,7 @@ async fn producers_of_what_is_no_topic() {
         let response = broker.send(0, &DescribeProducersRequest { topics }).await;
         assert_eq!(response.topics[0].partitions[0].error_code, error.code(), "{name}");
     }
-    // A message with the name would come with each partition.
+    // A message would repeat the name for each partition.
     let (name, partition_indexes) = (Str::from("ü".repeat(10_000)), (0..1_000).collect());
     let topics = vec![TopicRequest { name, partition_indexes }];
     let response = broker.send(0, &DescribeProducersRequest { topics }).await;

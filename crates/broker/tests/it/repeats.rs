@@ -1,5 +1,5 @@
-//! What a request names twice: answered twice, once, or with an error, as Apache Kafka does. What is only
-//! described is tested with the rest of its kind.
+//! Duplicate entries in a request are listed twice, once, or with an error, as in Apache Kafka. Describe APIs are
+//! tested with their features.
 
 use crate::common::TestBroker;
 use chronik_base::{ErrorCode, Uuid};
@@ -44,7 +44,7 @@ async fn a_topic_that_is_named_twice_stays() {
         (vec![&by_id, &by_id], vec![(None, INVALID)]),
         (vec![&by_id, &by_name], vec![(Some(T), INVALID)]),
         (vec![&by_id, &by_name, &by_id], vec![(None, INVALID), (Some(T), INVALID)]),
-        // These name nothing.
+        // These identify no topic.
         (vec![&by_both, &by_both], vec![(Some(T), INVALID); 2]),
         (vec![&by_none, &by_none], vec![(None, INVALID); 2]),
         (vec![&by_name, &by_both], vec![(Some(T), 0), (Some(T), INVALID)]),
@@ -125,7 +125,7 @@ async fn the_first_error_of_a_user_is_reported() {
     broker.stop().await;
 }
 
-/// That a topic is missing is told last.
+/// An unknown topic has the lowest error precedence.
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_that_are_named_twice_are_refused_for_a_missing_topic_as_well() {
     let (broker, _, _directory) = start().await;

@@ -1,5 +1,5 @@
-//! What a node makes of the others' answers about transactions. The tests play the others: the coordinator
-//! that a partition's leader asks, and the leaders that a coordinator asks.
+//! How a node handles other nodes' responses about transactions. The tests play those nodes: the coordinator that a
+//! partition leader calls, and the leaders that a coordinator calls.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,24 +30,24 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// The kinds of the calls that the tests answer, see `docs/internals/peer-protocol.md`.
+/// The call kinds that the tests respond to, see `docs/internals/peer-protocol.md`.
 const JOIN_TRANSACTION: u8 = 51;
 const WRITE_MARKERS: u8 = 52;
-/// How long a leader has to write a marker, before it is asked again.
+/// How long a leader has to write a marker before the call is retried.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const PRODUCER: i64 = 7;
 const TRANSACTIONAL_ID: Str = Str::from_static("payments");
-/// How long a test waits for what must come.
+/// The timeout for expected events.
 const SOON: Duration = Duration::from_secs(20);
 
-/// What the broker asks another node, which waits for the test's answer.
+/// A call from the broker to another node, which waits for the test's response.
 struct PeerCall {
     payload: Bytes,
     response: oneshot::Sender<Bytes>,
 }
 
 impl PeerCall {
-    /// Answers as a coordinator whether partitions join a transaction.
+    /// Responds as a coordinator to a verification.
     fn joined(self, code: ErrorCode) {
         let (version, requested) = decode_payload::<AddPartitionsToTxnRequest>(self.payload).unwrap();
         let of_partition = |index: &i32| AddPartitionsToTxnPartitionResult {
@@ -68,7 +68,7 @@ impl PeerCall {
         self.response.send(encode_payload(&response, version)).unwrap();
     }
 
-    /// Answers as a leader whether a marker is written. Returns the partitions that it is for.
+    /// Responds as a leader to a marker write. Returns the marker's partitions.
     fn marked(self, code: ErrorCode) -> Vec<i32> {
         let (version, requested) = decode_payload::<WriteTxnMarkersRequest>(self.payload).unwrap();
         let [marker] = &requested.markers[..] else { panic!("one marker at a time: {requested:?}") };
@@ -85,7 +85,7 @@ impl PeerCall {
     }
 }
 
-/// Hands what a node is asked to the test.
+/// Passes a node's incoming calls to the test.
 struct CallRecorder(mpsc::UnboundedSender<PeerCall>);
 
 impl Handler for CallRecorder {
@@ -150,7 +150,7 @@ fn directory_id(node: NodeId) -> Uuid {
     Uuid([u8::try_from(20 + node).unwrap(); 16])
 }
 
-/// Node 1, with others, and with topics whose partitions have these replicas. The first of each leads.
+/// Starts node 1 with other nodes, and with topics whose partitions have these replicas. The first replica leads.
 async fn start(
     directory: &std::path::Path,
     others: &[&OtherNode],
@@ -159,7 +159,7 @@ async fn start(
     start_with(directory, &[], others, topics).await
 }
 
-/// The same with settings of its own.
+/// Like `start`, with custom settings.
 async fn start_with(
     directory: &std::path::Path,
     settings: &[(&str, &str)],
@@ -195,7 +195,7 @@ async fn start_with(
     Arc::new(broker)
 }
 
-/// The epoch of a node's registration.
+/// Returns a node's broker epoch.
 fn epoch(broker: &TestBroker, node: NodeId) -> i64 {
     broker.broker.quorum().image().broker(node).unwrap().epoch
 }
@@ -204,13 +204,13 @@ async fn decide(broker: &TestBroker, command: Command) {
     broker.broker.quorum().commit(vec![command]).await.remove(0).unwrap();
 }
 
-/// Writes in a transaction as clients do that keep their epoch from one transaction to the next. They ask the
-/// coordinator themselves to have the partition join.
+/// Produces in a transaction like a client that keeps its epoch across transactions. Such clients add the partition
+/// through the coordinator themselves.
 fn write(broker: &Arc<TestBroker>, base_sequence: i32) -> JoinHandle<ErrorCode> {
     write_as(broker, Some(TRANSACTIONAL_ID), base_sequence)
 }
 
-/// The same with this transactional id in the request.
+/// Like `write`, with this transactional id in the request.
 fn write_as(
     broker: &Arc<TestBroker>,
     transactional_id: Option<Str>,
@@ -219,7 +219,7 @@ fn write_as(
     write_in_epoch(broker, transactional_id, 0, base_sequence)
 }
 
-/// The same with this producer epoch in the batch.
+/// Like `write_as`, with this producer epoch in the batch.
 fn write_in_epoch(
     broker: &Arc<TestBroker>,
     transactional_id: Option<Str>,
@@ -257,7 +257,7 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(SOON, future).await.unwrap_or_else(|_| panic!("never seen: {what}"))
 }
 
-/// A producer of which this node is the coordinator.
+/// Initializes a producer that this node coordinates.
 async fn begin(broker: &TestBroker) -> InitProducerIdResponse {
     let init = InitProducerIdRequest {
         transactional_id: Some(TRANSACTIONAL_ID),
@@ -293,7 +293,7 @@ async fn commit(broker: &TestBroker, partitions: Vec<i32>) {
     assert_eq!(broker.send(4, &end).await.error_code, 0);
 }
 
-/// The state of the transaction, as its coordinator tells it.
+/// Returns the transaction's state from its coordinator.
 async fn state(broker: &TestBroker) -> Str {
     let request = DescribeTransactionsRequest { transactional_ids: vec![TRANSACTIONAL_ID] };
     broker.send(0, &request).await.transaction_states.remove(0).transaction_state
@@ -354,7 +354,7 @@ async fn a_late_verification_does_not_open_a_later_transaction() {
     Arc::into_inner(broker).unwrap().stop().await;
 }
 
-/// As when its node stops, and the next one has yet to hear of it.
+/// This happens when the coordinator's node stops, and its successor has not learned of that yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_waits_while_its_coordinator_moves() {
     let directory = tempfile::tempdir().unwrap();
@@ -393,7 +393,7 @@ async fn a_silent_leader_keeps_no_other_from_its_markers() {
     Arc::into_inner(broker).unwrap().stop().await;
 }
 
-/// An operator has ended a transaction there by hand, and named too high an epoch for its coordinator.
+/// An operator has aborted a transaction there manually, with too high a coordinator epoch.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_knows_a_later_coordinator_keeps_no_other_from_its_marker() {
     let directory = tempfile::tempdir().unwrap();
@@ -421,7 +421,7 @@ async fn no_partition_joins_that_its_coordinator_does_not_know() {
     let broker = start(directory.path(), &[], &topics).await;
     let producer = begin(&broker).await;
 
-    // The question of another node, whose partition is written to.
+    // The call from another node that leads the partition being written to.
     for (partition, response) in [(1, ErrorCode::UnknownTopicOrPartition), (0, ErrorCode::None)] {
         let topics = vec![AddPartitionsToTxnTopic { name: Str::from("t"), partitions: vec![partition] }];
         let transaction = AddPartitionsToTxnTransaction {
@@ -468,14 +468,14 @@ async fn a_transaction_is_described_as_often_as_it_is_named() {
         described.transaction_states.into_iter().map(|state| state.transactional_id).collect();
     assert_eq!(ids, [TRANSACTIONAL_ID, other, TRANSACTIONAL_ID]);
 
-    // An answer can be far larger than the id that asks for it.
+    // A response entry can be far larger than the id in the request.
     let transactional_ids = vec![TRANSACTIONAL_ID; 1_000];
     let described = broker.send(0, &DescribeTransactionsRequest { transactional_ids }).await;
     assert_eq!(described.transaction_states.len(), 11);
     Arc::into_inner(broker).unwrap().stop().await;
 }
 
-/// Where the transactions begin of the producers that partition 0 of topic `t` tells of; -1 for those that have none.
+/// Returns the transaction start offset of each producer of partition 0 of topic `t`, or -1 if it has none open.
 async fn described(broker: &TestBroker) -> Vec<i64> {
     let topic = TopicRequest { name: Str::from("t"), partition_indexes: vec![0] };
     let mut response = broker.send(0, &DescribeProducersRequest { topics: vec![topic] }).await;
@@ -483,7 +483,7 @@ async fn described(broker: &TestBroker) -> Vec<i64> {
     producers.iter().map(|producer| producer.current_txn_start_offset).collect()
 }
 
-/// `kafka-transactions.sh` finds hanging transactions by it.
+/// `kafka-transactions.sh` uses this to find hanging transactions.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_producer_with_an_open_transaction_is_described() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What an answer owes to the version that a client asks in, and to what it says of itself.
+//! How responses depend on the request version and on the client's self-description.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -99,7 +99,7 @@ async fn a_client_that_expects_another_node_must_rebootstrap() {
         assert_eq!(response.error_code, error, "{node:?}, {node_id}");
         assert_eq!(response.api_keys.is_empty(), error != 0);
     }
-    // Earlier versions have no place for it.
+    // Earlier versions have no field for it.
     assert_eq!(api_versions(&broker, 4, Some(("elsewhere", 2)), -1).await.error_code, 0);
     broker.stop().await;
 }
@@ -108,7 +108,7 @@ async fn a_client_that_expects_another_node_must_rebootstrap() {
 async fn features_match_the_emulated_kafka_version() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
-    // The cluster takes to it once it has heard from all of its nodes.
+    // The cluster finalizes it once all of its nodes have reported support.
     while !api_versions(&broker, 5, None, -1)
         .await
         .finalized_features
@@ -124,9 +124,9 @@ async fn features_match_the_emulated_kafka_version() {
             .iter()
             .map(|f| (&*f.name, f.min_version_level, f.max_version_level))
             .collect();
-        // 30 is in no release of Kafbat UI up to 1.5: it would offer neither quotas nor changes of ACLs.
+        // No release of Kafbat UI up to 1.5 knows level 30: it would offer neither quotas nor ACL changes.
         assert!(finalized.contains(&("metadata.version", 29, 29)), "{finalized:?}");
-        // Clients that see these use what is not served.
+        // Clients that see these would use unsupported APIs.
         for absent in ["group.version", "share.version", "streams.version"] {
             assert!(finalized.iter().all(|(name, ..)| *name != absent), "{absent}");
         }
@@ -134,7 +134,7 @@ async fn features_match_the_emulated_kafka_version() {
         let supported = response.supported_features.iter().map(|f| (&*f.name, f.min_version, f.max_version));
         let supported: Vec<_> = supported.collect();
         assert!(supported.contains(&("metadata.version", 29, 33)), "{supported:?}");
-        // Clients of before version 4 can't read a level 0 (KAFKA-17011).
+        // Clients before version 4 cannot parse level 0 (KAFKA-17011).
         assert_eq!(supported.contains(&("transaction.version", 0, 2)), version >= 4);
         assert!(supported.iter().all(|(_, lowest, _)| version >= 4 || *lowest > 0));
         assert!(response.finalized_features_epoch >= 0);
@@ -189,7 +189,7 @@ async fn list_offsets(
     broker.send(version, &request).await.topics.remove(0).partitions
 }
 
-/// The table is what Kafka 4.4 answers for the same records.
+/// The table has the responses of Kafka 4.4 for the same records.
 #[tokio::test(flavor = "multi_thread")]
 async fn timestamps_below_zero_mean_something_from_a_version_on() {
     let directory = tempfile::tempdir().unwrap();
@@ -209,7 +209,7 @@ async fn timestamps_below_zero_mean_something_from_a_version_on() {
         for version in 1..=11 {
             let found = list_offsets(&broker, version, timestamp, &[0]).await.remove(0);
             let (error, time, offset, epoch) = if version < first { unsupported } else { expected };
-            // Before version 4 there is no place for the epoch.
+            // Before version 4 there is no epoch field.
             let epoch = if version < 4 { -1 } else { epoch };
             assert_eq!(
                 (found.error_code, found.timestamp, found.offset, found.leader_epoch),
@@ -218,7 +218,7 @@ async fn timestamps_below_zero_mean_something_from_a_version_on() {
             );
         }
     }
-    // That is wrong wherever the partition is.
+    // The value is invalid regardless of the partition.
     assert_eq!(list_offsets(&broker, 11, -7, &[9]).await[0].error_code, unsupported.0);
     let twice = list_offsets(&broker, 11, -1, &[0, 7, 0]).await;
     let errors: Vec<_> = twice.iter().map(|found| (found.partition_index, found.error_code)).collect();
@@ -324,7 +324,7 @@ async fn producers_of_a_partition_are_described_as_often_as_it_is_named() {
         .iter()
         .map(|topic| topic.partitions.iter().map(|partition| partition.partition_index).collect())
         .collect();
-    // Up to ten times more, as an answer can be far larger than the index that asks for it.
+    // Up to ten duplicates, since a response entry can be far larger than the index in the request.
     assert_eq!(described, [vec![0, 0], vec![0, 7], vec![0; 8]]);
     broker.stop().await;
 }

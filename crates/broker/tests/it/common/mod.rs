@@ -1,4 +1,4 @@
-//! A broker in the test's own process, asked without sockets.
+//! An in-process broker that tests call without sockets.
 
 #![allow(
     clippy::unwrap_used,
@@ -40,12 +40,12 @@ pub struct TestBroker {
 }
 
 impl TestBroker {
-    /// Starts a broker on what is in `directory`.
+    /// Starts a broker on the data in `directory`.
     pub async fn start(directory: &Path, settings: &[(&str, &str)]) -> Self {
         Self::start_with(directory, settings, |_| {}).await
     }
 
-    /// The same for a broker with other options.
+    /// Starts a broker with custom options.
     pub async fn start_with(
         directory: &Path,
         settings: &[(&str, &str)],
@@ -111,12 +111,12 @@ impl TestBroker {
         Self { broker, connection: Arc::new(ConnectionContext::new(peer, address)) }
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and decodes its response.
     pub async fn send<R: Request>(&self, version: i16, request: &R) -> R::Response {
         self.send_on(&self.connection, version, request).await
     }
 
-    /// The same by the connection of somebody else.
+    /// Sends a request on another connection.
     pub async fn send_on<R: Request>(
         &self,
         connection: &Arc<ConnectionContext>,
@@ -126,7 +126,7 @@ impl TestBroker {
         decode_response::<R>(version, &self.respond(connection, None, version, request).await)
     }
 
-    /// The same for a client with a name of its own, with everything that the connection is told.
+    /// Sends a request with a client id, and returns the raw response with its connection instructions.
     pub async fn respond<R: Request>(
         &self,
         connection: &Arc<ConnectionContext>,
@@ -147,7 +147,7 @@ impl TestBroker {
         }
     }
 
-    /// What the broker makes of a request at once.
+    /// Returns the immediate outcome of a request.
     pub fn handle<R: Request>(
         &self,
         connection: &Arc<ConnectionContext>,
@@ -159,28 +159,28 @@ impl TestBroker {
         self.broker.handle(connection, frame)
     }
 
-    /// Ends the broker cleanly.
+    /// Shuts the broker down cleanly.
     pub async fn stop(self) {
         self.broker.shutdown().await;
     }
 }
 
-/// A connection of somebody who signed in.
+/// Creates an authenticated connection.
 pub fn connection(user: &str) -> Arc<ConnectionContext> {
     let (peer, local) = ("10.0.0.7:50000".parse().unwrap(), "127.0.0.1:9092".parse().unwrap());
     Arc::new(ConnectionContext::new(peer, local).of(format!("User:{user}").parse().unwrap()))
 }
 
-/// What a response says to a request of `version`.
+/// Decodes the response to a request of `version`.
 pub fn decode_response<R: Request>(version: i16, response: &Response) -> R::Response {
-    // The answer to ApiVersions is read by clients that don't know yet what the node understands.
+    // Clients read the ApiVersions response before they know which versions the node supports.
     let flexible = R::KEY.is_flexible(version) && R::KEY != ApiKey::ApiVersions;
     let header = if flexible { 9 } else { 8 };
     let mut reader = Reader::new(joined(&response.chunks).split_off(header));
     <R::Response as Decode>::decode(&mut reader, version).expect("the answer is readable")
 }
 
-/// The bytes of an answer.
+/// Concatenates the chunks of a response.
 pub fn joined(chunks: &[Chunk]) -> Bytes {
     let mut bytes = BytesMut::new();
     for chunk in chunks {
