@@ -105,7 +105,7 @@ fn open(
     let version = consumer.version;
     let by_id = version >= 13;
     let now = fetches.node.now_ms();
-    let wanted = request.topics.into_iter().flat_map(|topic| {
+    let params = request.topics.into_iter().flat_map(|topic| {
         let reference = topic_ref(by_id, topic.topic, topic.topic_id);
         topic.partitions.into_iter().map(move |partition| {
             (
@@ -126,7 +126,7 @@ fn open(
         }
         let creates_session = version >= 7 && request.session_epoch == INITIAL_EPOCH;
         let mut session = if creates_session { FetchSession::lasting() } else { FetchSession::default() };
-        session.update(wanted);
+        session.update(params);
         let opened = if creates_session && !session.partitions().is_empty() {
             let fresh = std::mem::take(&mut session);
             match sessions.open(fresh, by_id, now) {
@@ -146,7 +146,7 @@ fn open(
     {
         let mut session = session.hold();
         let before = session.partitions().len();
-        session.update(wanted);
+        session.update(params);
         let grown = session.partitions().len();
         session.forget(request.forgotten_topics_data.into_iter().flat_map(|topic| {
             let reference = topic_ref(by_id, topic.topic, topic.topic_id);

@@ -67,7 +67,7 @@ pub(crate) fn handle(
         let topics = group
             .topics
             .as_ref()
-            .map(|topics| topics.iter().map(|topic| wanted(replicas, topic, version)).collect());
+            .map(|topics| topics.iter().map(|topic| requested(replicas, topic, version)).collect());
         let request = coordinator::OffsetFetchRequest { group_id: group_id.clone(), topics, require_stable };
         (group_id, coordinator::Request::OffsetFetch(request))
     });
@@ -166,7 +166,7 @@ fn single(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
 
 /// Builds the coordinator's query for a topic. An unknown id gives an entry without a name or partitions, so that every
 /// topic keeps its position in the response even if topics are created or deleted meanwhile.
-fn wanted(
+fn requested(
     replicas: &Replicas,
     topic: &OffsetFetchRequestTopics,
     version: i16,
@@ -202,9 +202,9 @@ fn build_response(
             seen.filter_map(|topic| one_of_all(replicas, topic, by_id)).collect()
         }
         Some(_) if !error.is_ok() && version >= GROUP_ERROR_FROM => Vec::new(),
-        Some(wanted) => {
+        Some(requested) => {
             let mut result = topics.into_iter();
-            wanted
+            requested
                 .into_iter()
                 .map(|topic| {
                     let found = result.next();
@@ -254,7 +254,7 @@ fn one_of_all(
 
 /// Builds the entry for a topic that the request named.
 fn named(
-    wanted: OffsetFetchRequestTopics,
+    requested: OffsetFetchRequestTopics,
     found: Option<coordinator::OffsetFetchTopic>,
     error: ErrorCode,
 ) -> OffsetFetchResponseTopics {
@@ -264,9 +264,9 @@ fn named(
             let partitions = found.partitions.into_iter();
             partitions.map(|(index, offset)| stable(&unstable, index, offset, error)).collect()
         }
-        None => wanted.partition_indexes.into_iter().map(|index| partition(index, None, error)).collect(),
+        None => requested.partition_indexes.into_iter().map(|index| partition(index, None, error)).collect(),
     };
-    OffsetFetchResponseTopics { name: wanted.name, topic_id: wanted.topic_id, partitions }
+    OffsetFetchResponseTopics { name: requested.name, topic_id: requested.topic_id, partitions }
 }
 
 /// Returns the offset, unless it is unstable.

@@ -17,16 +17,16 @@ pub(crate) enum CoordinatorResponses<K: CoordinatorKind> {
 }
 
 /// A response, or the channel that will deliver it.
-enum PendingResponse<R> {
+enum CoordinatorReply<R> {
     Ready(R),
     Waiting(oneshot::Receiver<R>),
 }
 
-impl<R> PendingResponse<R> {
+impl<R> CoordinatorReply<R> {
     fn new(mut receiver: oneshot::Receiver<R>) -> Self {
         match receiver.try_recv() {
-            Ok(response) => PendingResponse::Ready(response),
-            Err(_) => PendingResponse::Waiting(receiver),
+            Ok(response) => CoordinatorReply::Ready(response),
+            Err(_) => CoordinatorReply::Waiting(receiver),
         }
     }
 }
@@ -43,9 +43,9 @@ impl<K: CoordinatorKind> Coordinators<K> {
                 // Heartbeats would succeed, and a transaction would be "still ending", for as long as the network
                 // partition lasts: the client would never look for the new coordinator.
                 if is_cut_off && !K::is_query(&request) && self.may_be_elsewhere(&name) {
-                    return PendingResponse::Ready(K::refusal(ErrorCode::NotCoordinator, &request));
+                    return CoordinatorReply::Ready(K::refusal(ErrorCode::NotCoordinator, &request));
                 }
-                PendingResponse::new(shard.submit_in_turn(self, request))
+                CoordinatorReply::new(shard.submit_in_turn(self, request))
             });
             return collect_responses(pending.collect());
         }
@@ -54,8 +54,8 @@ impl<K: CoordinatorKind> Coordinators<K> {
             let mut pending = Vec::with_capacity(requests.len());
             for (name, request) in requests {
                 pending.push(match coordinators.shard(&name).await {
-                    Ok(shard) => PendingResponse::new(shard.submit_in_turn(&coordinators, request)),
-                    Err(error) => PendingResponse::Ready(K::refusal(error, &request)),
+                    Ok(shard) => CoordinatorReply::new(shard.submit_in_turn(&coordinators, request)),
+                    Err(error) => CoordinatorReply::Ready(K::refusal(error, &request)),
                 });
             }
             wait(pending).await
@@ -81,30 +81,30 @@ impl<K: CoordinatorKind> Coordinators<K> {
     pub(crate) fn submit_to_all(self: &Arc<Self>, request: &K::Request) -> CoordinatorResponses<K> {
         let shards = self.shards();
         collect_responses(
-            shards.iter().map(|shard| PendingResponse::new(shard.submit(self, request.clone()))).collect(),
+            shards.iter().map(|shard| CoordinatorReply::new(shard.submit(self, request.clone()))).collect(),
         )
     }
 }
 
 fn collect_responses<K: CoordinatorKind>(
-    pending: Vec<PendingResponse<K::Response>>,
+    pending: Vec<CoordinatorReply<K::Response>>,
 ) -> CoordinatorResponses<K> {
-    if !pending.iter().all(|pending| matches!(pending, PendingResponse::Ready(_))) {
+    if !pending.iter().all(|pending| matches!(pending, CoordinatorReply::Ready(_))) {
         return CoordinatorResponses::Later(Box::pin(wait(pending)));
     }
     let ready = pending.into_iter().filter_map(|pending| match pending {
-        PendingResponse::Ready(response) => Some(response),
-        PendingResponse::Waiting { .. } => None,
+        CoordinatorReply::Ready(response) => Some(response),
+        CoordinatorReply::Waiting { .. } => None,
     });
     CoordinatorResponses::Ready(ready.collect())
 }
 
-async fn wait<R>(pending: Vec<PendingResponse<R>>) -> Option<Vec<R>> {
+async fn wait<R>(pending: Vec<CoordinatorReply<R>>) -> Option<Vec<R>> {
     let mut responses = Vec::with_capacity(pending.len());
     for pending in pending {
         responses.push(match pending {
-            PendingResponse::Ready(response) => response,
-            PendingResponse::Waiting(receiver) => receiver.await.ok()?,
+            CoordinatorReply::Ready(response) => response,
+            CoordinatorReply::Waiting(receiver) => receiver.await.ok()?,
         });
     }
     Some(responses)

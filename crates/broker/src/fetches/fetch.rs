@@ -161,7 +161,7 @@ impl Fetch {
         let (mut failed, mut more, mut is_open) = (false, false, false);
         for known in session.partitions() {
             let room = self.limits.max_bytes.saturating_sub(bytes);
-            let found = self.read(&known.partition, &known.wanted, room, bytes == 0);
+            let found = self.read(&known.partition, &known.params, room, bytes == 0);
             let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
             bytes += size;
             more |= found.more;
@@ -341,7 +341,7 @@ impl Fetch {
     fn read(
         &self,
         reference: &PartitionRef,
-        wanted: &FetchParams,
+        params: &FetchParams,
         room: usize,
         first: bool,
     ) -> PartitionRead {
@@ -351,11 +351,11 @@ impl Fetch {
             Err(error) => return failed(index, error).into(),
         };
         let start = partition.log.log_start_offset();
-        let error = partition.check_leader_epoch(wanted.current_leader_epoch);
+        let error = partition.check_leader_epoch(params.current_leader_epoch);
         if !error.is_ok() {
             return failed(index, error).into();
         }
-        if wanted.fetch_offset < start {
+        if params.fetch_offset < start {
             return failed(index, ErrorCode::OffsetOutOfRange).into();
         }
         let high_watermark = partition.high_watermark();
@@ -369,13 +369,13 @@ impl Fetch {
             records: Some(Vec::new()),
             ..PartitionData::default()
         };
-        if wanted.last_fetched_epoch >= 0
-            && let Some(diverging) = diverging(&partition, wanted)
+        if params.last_fetched_epoch >= 0
+            && let Some(diverging) = diverging(&partition, params)
         {
             data.diverging_epoch = diverging;
             return data.into();
         }
-        let beyond = wanted.fetch_offset > partition.log.log_end_offset();
+        let beyond = params.fetch_offset > partition.log.log_end_offset();
         if beyond && !partition.is_leader() {
             // The leader may have the offset. Either this replica gets it soon, or the consumer switches to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
@@ -388,26 +388,26 @@ impl Fetch {
                 None => PartitionRead { is_open: true, ..data.into() },
             };
         }
-        if let Some(replica) = self.preferred_replica(&partition, wanted.fetch_offset) {
+        if let Some(replica) = self.preferred_replica(&partition, params.fetch_offset) {
             data.preferred_read_replica = replica;
             return data.into();
         }
         let bound = if self.limits.read_committed { last_stable_offset } else { high_watermark };
-        if wanted.fetch_offset >= bound
+        if params.fetch_offset >= bound
             && !partition.is_leader()
             && self.shared.replicas.is_left_behind(&partition)
         {
             // This may persist, for example with a full disk. The consumer switches back to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }
-        if wanted.fetch_offset >= bound || (room == 0 && !first) {
-            return PartitionRead { is_drained: wanted.fetch_offset >= bound, ..data.into() };
+        if params.fetch_offset >= bound || (room == 0 && !first) {
+            return PartitionRead { is_drained: params.fetch_offset >= bound, ..data.into() };
         }
-        let most = usize::try_from(wanted.max_bytes).unwrap_or(0).min(room);
+        let most = usize::try_from(params.max_bytes).unwrap_or(0).min(room);
         let read = match self.limits.read_committed {
-            true => partition.log.read_committed(wanted.fetch_offset, most, bound, first),
+            true => partition.log.read_committed(params.fetch_offset, most, bound, first),
             false => {
-                partition.log.read(wanted.fetch_offset, most, bound, first).map(|plan| (plan, Vec::new()))
+                partition.log.read(params.fetch_offset, most, bound, first).map(|plan| (plan, Vec::new()))
             }
         };
         match read {
@@ -415,7 +415,7 @@ impl Fetch {
                 let bytes: usize = plan.chunks.iter().map(Chunk::len).sum();
                 let more = match bytes {
                     // A batch that exceeds the remaining space goes first in the next response.
-                    0 => !first && has_batch(&partition, wanted.fetch_offset, bound),
+                    0 => !first && has_batch(&partition, params.fetch_offset, bound),
                     _ => plan.next_offset < bound,
                 };
                 data.records = Some(plan.chunks);
@@ -472,8 +472,8 @@ fn furthest(lag: &[FollowerLag], near: &[NodeId], fetch_offset: i64) -> Option<N
 }
 
 /// Returns the divergence point, if the consumer's last record (of `last_fetched_epoch`) is not in this log.
-fn diverging(partition: &Partition, wanted: &FetchParams) -> Option<EpochEndOffset> {
-    let last_epoch = wanted.last_fetched_epoch;
+fn diverging(partition: &Partition, params: &FetchParams) -> Option<EpochEndOffset> {
+    let last_epoch = params.last_fetched_epoch;
     let (epoch, end_offset) = if last_epoch == partition.leader_epoch() {
         // A follower's log records an epoch only with its first record. Some clients send the leader's epoch regardless
         // of their last record's.
@@ -481,7 +481,7 @@ fn diverging(partition: &Partition, wanted: &FetchParams) -> Option<EpochEndOffs
     } else {
         partition.log.end_offset_for_epoch(last_epoch)?
     };
-    (epoch < last_epoch || end_offset < wanted.fetch_offset).then_some(EpochEndOffset { epoch, end_offset })
+    (epoch < last_epoch || end_offset < params.fetch_offset).then_some(EpochEndOffset { epoch, end_offset })
 }
 
 fn sent_state(data: &PartitionData) -> SentPartitionState {

@@ -46,7 +46,7 @@ pub(crate) struct FetchParams {
 #[derive(Clone, Debug)]
 pub(crate) struct SessionPartition {
     pub(crate) partition: PartitionRef,
-    pub(crate) wanted: FetchParams,
+    pub(crate) params: FetchParams,
     /// The state last sent to the client. Only changes are sent again.
     pub(crate) sent: Option<SentPartitionState>,
 }
@@ -79,14 +79,14 @@ impl FetchSession {
     }
 
     /// Adds partitions or updates their fetch parameters.
-    pub(crate) fn update(&mut self, wanted: impl IntoIterator<Item = (PartitionRef, FetchParams)>) {
-        for (partition, wanted) in wanted {
+    pub(crate) fn update(&mut self, params: impl IntoIterator<Item = (PartitionRef, FetchParams)>) {
+        for (partition, params) in params {
             match self.positions.get(&partition).and_then(|&at| self.partitions.get_mut(at)) {
-                Some(known) => known.wanted = wanted,
+                Some(known) => known.params = params,
                 None => {
                     let partition = if self.is_lasting { self.detached(&partition) } else { partition };
                     self.positions.insert(partition.clone(), self.partitions.len());
-                    self.partitions.push(SessionPartition { partition, wanted, sent: None });
+                    self.partitions.push(SessionPartition { partition, params, sent: None });
                 }
             }
         }
@@ -317,7 +317,7 @@ mod tests {
         session.forget([reference("t", 2)]);
         assert_eq!(order(&session), [1, 3, 0]);
         session.update([(reference("t", 0), FetchParams { fetch_offset: 7, ..PARAMS })]);
-        assert_eq!(session.partitions()[2].wanted.fetch_offset, 7);
+        assert_eq!(session.partitions()[2].params.fetch_offset, 7);
         assert_eq!(session.partitions()[2].sent, Some(sent));
     }
 
@@ -358,7 +358,7 @@ mod tests {
         let of = |count: i32| {
             let partition = |partition| SessionPartition {
                 partition: PartitionRef { topic: topic.clone(), partition },
-                wanted: PARAMS,
+                params: PARAMS,
                 sent: None,
             };
             FetchSession { partitions: (0..count).map(partition).collect(), ..FetchSession::default() }

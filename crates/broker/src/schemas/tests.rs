@@ -22,7 +22,7 @@ fn read(key: bool, value: bool, records: &[Fields<'_>]) -> SchemaReferences {
 }
 
 /// A registry that knows some schemas from its cache and others after a refresh, or fails.
-struct Known {
+struct FakeRegistry {
     now: Vec<i32>,
     later: Result<Vec<i32>, &'static str>,
 }
@@ -32,7 +32,7 @@ fn is_in(known: &[i32], schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         && known.iter().any(|id| schema == SchemaName::Id(*id))
 }
 
-impl Schemas for Known {
+impl Schemas for FakeRegistry {
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         is_in(&self.now, schema, subjects)
     }
@@ -102,7 +102,7 @@ fn a_record_names_its_schema_in_front_or_in_a_header() {
 async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic() {
     let known = |now: &[i32], later| {
         let checks = SchemaChecks::default();
-        checks.set(Arc::new(Known { now: now.to_vec(), later }));
+        checks.set(Arc::new(FakeRegistry { now: now.to_vec(), later }));
         checks
     };
     let values = |ids: &[u8]| {

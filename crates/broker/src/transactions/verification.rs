@@ -53,12 +53,12 @@ pub(crate) struct TransactionalAppend {
 /// arrived after a marker, since those belong to another transaction.
 #[derive(Default)]
 pub(super) struct PendingVerifications {
-    waiting: Mutex<HashMap<VerificationKey, Vec<TransactionalAppend>>>,
+    waiting: Mutex<HashMap<TxnVerificationKey, Vec<TransactionalAppend>>>,
 }
 
 /// Identifies one request to a coordinator. A batch that names another transactional id is verified separately,
 /// so that neither batch gets the other's result.
-type VerificationKey = (VerificationGuard, Arc<str>);
+type TxnVerificationKey = (VerificationGuard, Arc<str>);
 
 impl TransactionalAppend {
     /// Appends the batch. An error is reported through `opened` and the share.
@@ -149,7 +149,7 @@ impl Transactions {
     /// started. Returns false if the others need another verification.
     fn finish_verification(
         &self,
-        verification: &VerificationKey,
+        verification: &TxnVerificationKey,
         covered: usize,
         joined: Result<(), ErrorCode>,
     ) -> bool {
@@ -219,7 +219,7 @@ impl Transactions {
             Some(node) => {
                 let payload = encode_payload(&verification_request(request, joins), VERSION);
                 match self.kind.peers.call(node, JOIN_TRANSACTION, payload, CALL_TIMEOUT).await {
-                    Ok(answer) => error_of(answer),
+                    Ok(reply) => error_of(reply),
                     Err(error) => {
                         tracing::debug!(node, %error, "call to transaction coordinator failed");
                         Err(ErrorCode::CoordinatorNotAvailable)
@@ -266,8 +266,8 @@ fn verification_request(request: &AddPartitionsRequest, joins: bool) -> AddParti
 }
 
 /// Returns the first error of a response.
-fn error_of(answer: Bytes) -> Result<(), ErrorCode> {
-    let (_, response) = decode_payload::<AddPartitionsToTxnResponse>(answer)
+fn error_of(reply: Bytes) -> Result<(), ErrorCode> {
+    let (_, response) = decode_payload::<AddPartitionsToTxnResponse>(reply)
         .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     let topics = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
     let codes = topics.flat_map(|topic| &topic.results_by_partition).map(|p| p.partition_error_code);
@@ -285,7 +285,7 @@ mod tests {
     fn an_early_response_waits_for_the_offset() {
         let opened = AppendResultSlot::default();
         let (acknowledge, acknowledged) = std::sync::mpsc::channel();
-        let answer = std::thread::spawn({
+        let reply = std::thread::spawn({
             let opened = opened.clone();
             move || acknowledged.recv().ok().and_then(|()| opened.hold().take())
         });
@@ -302,7 +302,7 @@ mod tests {
             })
         });
         assert!(is_appended);
-        let stored = answer.join().unwrap().unwrap().unwrap();
+        let stored = reply.join().unwrap().unwrap().unwrap();
         assert_eq!(stored.base_offset, 7);
     }
 }
