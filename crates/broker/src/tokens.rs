@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
-use chronik_auth::{DelegationToken as SigningIn, Strangers, TokenKey, credential_of_token};
+use chronik_auth::{DelegationToken as TokenLogin, Strangers, TokenKey, credential_of_token};
 use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
 use chronik_meta::{Command, DelegationToken, Image};
@@ -180,7 +180,7 @@ impl Tokens {
         strangers: &Strangers,
         id: &str,
         mechanism: ScramMechanism,
-    ) -> Option<SigningIn> {
+    ) -> Option<TokenLogin> {
         let token = image.token(&id.parse().ok()?).filter(|token| token.id.to_string() == id)?;
         let hmac = self.key()?.hmac(id);
         let kept = self.credentials.hold().get(&(token.id, mechanism)).cloned();
@@ -196,7 +196,7 @@ impl Tokens {
                 made
             }
         };
-        Some(SigningIn { credential, owner: token.owner.clone(), expires_ms: token.expires_ms })
+        Some(TokenLogin { credential, owner: token.owner.clone(), expires_ms: token.expires_ms })
     }
 
     /// Finds the token with this HMAC, by computing each token's on a blocking thread.

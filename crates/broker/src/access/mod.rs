@@ -116,9 +116,9 @@ impl Access {
         connection: &'a Arc<ConnectionContext>,
         key: ApiKey,
     ) -> Result<RequestContext<'a>, CloseReason> {
-        let is_signing_in =
+        let is_authenticating =
             || matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
-        if self.has_users && !is_signing_in() {
+        if self.has_users && !is_authenticating() {
             let session = connection.sasl_session();
             if session.is_some_and(|session| session.is_over(|| self.node.wall_ms())) {
                 let detail =

@@ -104,7 +104,7 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
     waiting
 }
 
-/// Handles another node's [`ASK_ENDS`](crate::node_calls::ASK_ENDS) call.
+/// Handles another node's [`GET_END_OFFSETS`](crate::node_calls::GET_END_OFFSETS) call.
 ///
 /// # Errors
 /// The payload is malformed.

@@ -53,11 +53,11 @@ pub(crate) fn changes(
                 false => format!("{}={}", change.key, change.value),
             };
             let limits = requested.get(&entity).into_iter().flat_map(|entry| entry.ops.iter().map(limit));
-            let who = entity
+            let parts = entity
                 .iter()
                 .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("(default)")));
-            let (who, limits): (Vec<_>, Vec<_>) = (who.collect(), limits.collect());
-            let what = format!("{}: {}", who.join(", "), limits.join(", "));
+            let (parts, limits): (Vec<_>, Vec<_>) = (parts.collect(), limits.collect());
+            let what = format!("{}: {}", parts.join(", "), limits.join(", "));
             AuditEntry::of_cluster(Operation::AlterConfigs, changed.error_code, what)
         });
         unless_checked_only(is_checked_only, changes.collect())

@@ -1,7 +1,7 @@
 //! The audit log: each change or denied request, with its principal, origin and outcome.
 //!
-//! Every mutation passes its [`AuditEntry`]s to [`Audit::record`]: Kafka requests through their row in the API table, and
-//! HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record in that topic
+//! Every mutation passes its [`AuditEntry`]s to [`Audit::record`]: Kafka requests through their row in the API table,
+//! and HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record in that topic
 //! (`audit_topic`). Requests wait for neither.
 
 mod change;

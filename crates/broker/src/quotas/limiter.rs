@@ -228,7 +228,7 @@ mod tests {
                 let amount = rate * share;
                 let is_owing = limiter.charge(now_ms, KEY, ALICE, 0.0) > 0;
                 held_until[connection] = now_ms + limiter.charge(now_ms, KEY, ALICE, amount);
-                prop_assert_eq!(limiter.charge(now_ms, KEY, BOB, amount), 0, "who has no quota is never held back");
+                prop_assert_eq!(limiter.charge(now_ms, KEY, BOB, amount), 0, "a client without a quota is never throttled");
                 // Each connection that was unthrottled while another exceeded the quota gets one extra request.
                 if !is_owing {
                     served.push((now_ms, amount));

@@ -154,7 +154,7 @@ mod tests {
         let limit = |user, client_id| all.find(KEY, QuotaClient { user, client_id }).map(|found| found.0);
         assert_eq!(limit("bob", "app"), Some(4.0));
         assert_eq!(limit("bob", "other"), Some(5.0));
-        assert_eq!(limit("alice", ""), Some(3.0), "who has no client id is not under a quota of client ids");
+        assert_eq!(limit("alice", ""), Some(3.0), "client id quotas do not apply to an empty client id");
         assert!(limits(&ORDER[6..]).find(KEY, QuotaClient { user: "alice", client_id: "" }).is_none());
     }
 

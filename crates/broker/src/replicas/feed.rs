@@ -466,7 +466,7 @@ mod tests {
             state.hold().followed.remove(&key);
             FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
-        assert!(sent.is_none(), "the follower was told that the stream is over");
+        assert!(sent.is_none(), "the follower was notified that the stream ended");
     }
 
     #[test]
@@ -474,7 +474,7 @@ mod tests {
         let world = World::new();
         let key = world.partition.key();
         let mut state = FeedState::default();
-        assert!(!state.queue(key, true), "nobody follows it");
+        assert!(!state.queue(key, true), "it has no follower");
         state.followed.insert(key, followed(&world));
         assert!(state.queue(key, false) && !state.queue(key, false));
         assert_eq!((state.live.len(), state.catching_up.len()), (0, 1));
@@ -513,18 +513,18 @@ mod tests {
         state.hold().followed.insert(key, one);
         let needs_request = || state.hold().request_flush(key) == Some(stream);
         assert!(needs_request(), "the follower came with records of its own");
-        assert!(!needs_request(), "it was asked a moment ago");
+        assert!(!needs_request(), "the fsync was just requested");
         let send = |flush: bool| {
             state.hold().queue(key, true);
             let read = |_: PartitionKey, one: &mut FeedPartition, _: bool| {
-                assert!(needs_request(), "the frame may be made too early to say that somebody waits");
+                assert!(needs_request(), "the frame may be built before the waiter is known");
                 one.lacks_flush = !flush;
                 FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: false }
             };
             assert!(next_frame(&state, |_| ThrottleScope::None, read).is_some());
         };
         send(true);
-        assert!(!needs_request(), "the frame has asked for it");
+        assert!(!needs_request(), "the frame has requested it");
         send(false);
         assert!(needs_request() && !needs_request());
         state.hold().queue(key, true);

@@ -24,7 +24,7 @@ struct Silent;
 
 impl Handler for Silent {
     fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
-        Box::pin(std::future::ready(Err("nothing is answered here".to_owned())))
+        Box::pin(std::future::ready(Err("this node handles no calls".to_owned())))
     }
 }
 

@@ -118,7 +118,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     // One schema that was just registered, and one that is unknown.
     let batches = vec![(0, values(&[7, 8])), (1, values(&[8, 9, 8, 9]))];
     let SchemaValidation::Later(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
-        panic!("somebody has to be asked")
+        panic!("expected a registry lookup")
     };
     let refusals = refusals.await;
     let refusal = &refusals[&1];
@@ -129,7 +129,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     // The registry is unavailable, so the producer must retry.
     let SchemaValidation::Later(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))])
     else {
-        panic!("somebody has to be asked")
+        panic!("expected a registry lookup")
     };
     let refusals = refusals.await;
     assert_eq!(refusals[&5].code, ErrorCode::NotEnoughReplicas);

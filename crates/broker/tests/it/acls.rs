@@ -128,7 +128,7 @@ async fn acls_control_describing_and_writing_topics() {
     assert_eq!((world.produce("a").await, world.produce("no").await), (denied, denied));
 
     world.allow("a", LITERAL, READ).await;
-    assert_eq!(world.seen(&[]).await, [("a".to_owned(), ErrorCode::None)], "who may read may see");
+    assert_eq!(world.seen(&[]).await, [("a".to_owned(), ErrorCode::None)], "Read implies Describe");
     assert_eq!(world.produce("a").await, denied);
     world.allow("a", LITERAL, WRITE).await;
     assert_eq!((world.produce("a").await, world.produce("b").await), (ErrorCode::None, denied));

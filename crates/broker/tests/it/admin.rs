@@ -203,7 +203,7 @@ async fn metadata_of_a_just_deleted_topic_has_no_partitions() {
     let request = DeleteTopicsRequest { topic_names: vec![Str::from("t")], ..Default::default() };
     assert_eq!(broker.send(5, &request).await.responses[0].error_code, 0);
     assert_eq!(look("t").await, (ErrorCode::LeaderNotAvailable.code(), 0));
-    assert_eq!(look("t").await, (0, 1), "by asking it was created again");
+    assert_eq!(look("t").await, (0, 1), "the Metadata request recreated it");
     broker.stop().await;
 }
 

@@ -145,7 +145,7 @@ async fn no_client_is_served_before_authenticating() {
         assert_eq!(world.closed(&client), None, "{mechanism}");
         assert_eq!(client.principal().to_string(), "User:admin");
     }
-    for (user, password) in [("admin", "wrong"), ("nobody", "admin-secret")] {
+    for (user, password) in [("admin", "wrong"), ("unknown", "admin-secret")] {
         for mechanism in [SHA_256, Mechanism::Plain] {
             let client = connection();
             let refused = world.authenticate(&client, mechanism, user, password).await;
@@ -230,8 +230,10 @@ async fn old_clients_send_bare_messages() {
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static("PLAIN") };
     assert_eq!(world.broker.send_on(&client, 0, &handshake).await.error_code, 0);
     let message = Bytes::from_static(b"\0admin\0admin-secret");
-    let Outcome::Later(response) = world.broker.broker.handle(&client, message) else { panic!("no answer") };
-    let Outcome::Ready(response) = response.await else { panic!("no answer") };
+    let Outcome::Later(response) = world.broker.broker.handle(&client, message) else {
+        panic!("no response")
+    };
+    let Outcome::Ready(response) = response.await else { panic!("no response") };
     assert_eq!(joined(&response.chunks), [0, 0, 0, 0][..]);
     assert_eq!(world.closed(&client), None);
     world.broker.stop().await;
@@ -248,7 +250,7 @@ async fn no_other_request_is_processed_during_authentication() {
     let Outcome::Later(response) = world.broker.handle(&client, None, 2, &request) else {
         panic!("the next request is taken at once")
     };
-    let Outcome::Ready(response) = response.await else { panic!("no answer") };
+    let Outcome::Ready(response) = response.await else { panic!("no response") };
     assert_eq!(decode_response::<SaslAuthenticateRequest>(2, &response).error_code, 0);
     assert_eq!(world.closed(&client), None);
     world.broker.stop().await;
@@ -291,7 +293,7 @@ async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
             HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
         tokio::time::timeout(Duration::from_secs(seconds), broker.broker.admit_http(requester, Wanted::Entry))
     };
-    assert!(enter("alice", "one", 1).await.is_err(), "it is answered before anybody can know");
+    assert!(enter("alice", "one", 1).await.is_err(), "the response came before the users were loaded");
     assert!(enter("admin", "admin-secret", 30).await.unwrap().is_ok());
     broker.stop().await;
 }
@@ -410,7 +412,7 @@ async fn tokens_of_many_owners_are_looked_up() {
     }
     let owner =
         |name: String| DelegationTokenOwner { principal_type: "User".into(), principal_name: name.into() };
-    let mut owners: Vec<_> = (0..500_000).map(|number| owner(format!("nobody-{number}"))).collect();
+    let mut owners: Vec<_> = (0..500_000).map(|number| owner(format!("unknown-{number}"))).collect();
     let began = Instant::now();
     for found in [0, 50] {
         let named = DescribeDelegationTokenRequest { owners: Some(owners.clone()) };

@@ -412,7 +412,7 @@ async fn a_full_fetch_response_does_not_wait_for_min_bytes() {
     for (why, fetch_offset, partition_max_bytes, max_bytes) in [
         ("the segment ends", 0, most, most),
         ("the partition's limit", 0, 1, most),
-        ("the answer's limit, at the end of the log", 3, most, 1),
+        ("the response limit, at the end of the log", 3, most, 1),
     ] {
         let partition = FetchPartition { fetch_offset, partition_max_bytes, ..FetchPartition::default() };
         let topic =

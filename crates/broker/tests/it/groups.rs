@@ -346,7 +346,7 @@ async fn commits_that_come_while_the_groups_load_keep_their_order() {
         match body {
             Outcome::Ready(_) => {}
             Outcome::Pending(body) => drop(body.await),
-            _ => panic!("a commit has an answer"),
+            _ => panic!("a commit has a response"),
         }
     }
     for group in groups {

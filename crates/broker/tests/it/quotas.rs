@@ -239,7 +239,7 @@ async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     };
     assert!(matches!(produce(&world.bob, 500_000), Outcome::Pending(_)));
     world.broker.broker.end_of_read();
-    let Outcome::Ready(body) = first.await else { panic!("no answer") };
+    let Outcome::Ready(body) = first.await else { panic!("no response") };
     assert!((1..=210).contains(&body.hold_back_ms), "{}", body.hold_back_ms);
     world.broker.stop().await;
 }
@@ -315,7 +315,7 @@ async fn topic_mutations_are_rejected_while_the_client_is_over_quota() {
     let response = world.broker.respond(&world.alice, None, 12, &request).await;
     assert_eq!(decode_response::<MetadataRequest>(12, &response).topics[0].error_code, missing);
     let reported_ms = reported::<MetadataRequest>(12, &response, |body| body.throttle_time_ms);
-    assert_eq!(reported_ms, 0, "who writes to other topics by the same connection goes on");
+    assert_eq!(reported_ms, 0, "writes to other topics on the same connection are not throttled");
     assert_eq!(world.broker.send_on(&world.bob, 12, &request).await.topics[0].error_code, 0);
     // A client that does not know the error is throttled instead.
     let (error, reported_ms, _) = world.create(&world.alice, 5, "b", 1).await;

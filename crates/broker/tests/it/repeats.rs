@@ -117,7 +117,7 @@ async fn partitions_rejected_from_a_transaction_are_listed_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_error_of_a_user_is_reported() {
     let (broker, _, _directory) = start().await;
-    let deletion = ScramCredentialDeletion { name: Str::from_static("nobody"), mechanism: 1 };
+    let deletion = ScramCredentialDeletion { name: Str::from_static("unknown"), mechanism: 1 };
     let request = AlterUserScramCredentialsRequest { deletions: vec![deletion; 2], upsertions: Vec::new() };
     let results = broker.send(0, &request).await.results;
     let missing = ErrorCode::ResourceNotFound.code();

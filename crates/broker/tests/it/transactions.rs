@@ -94,7 +94,7 @@ impl Handler for CallRecorder {
         if !matches!(kind, JOIN_TRANSACTION | WRITE_MARKERS)
             || self.0.send(PeerCall { payload, response }).is_err()
         {
-            return Box::pin(async move { Err(format!("calls of kind {kind} have no answer here")) });
+            return Box::pin(async move { Err(format!("calls of kind {kind} have no response here")) });
         }
         Box::pin(async move { receiver.await.map_err(|_| "the test is over".to_owned()) })
     }
@@ -341,15 +341,15 @@ async fn a_late_verification_does_not_open_a_later_transaction() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let first = write(&broker, 0);
-    let about_first = coordinator.next_call("the question about the first write").await;
+    let about_first = coordinator.next_call("the verification of the first write").await;
     end(&broker).await;
     let second = write(&broker, 1);
-    let about_second = coordinator.next_call("the question about the second write").await;
+    let about_second = coordinator.next_call("the verification of the second write").await;
     about_first.joined(ErrorCode::None);
-    let refused = soon("the answer to the first write", first).await.unwrap();
+    let refused = soon("the response to the first write", first).await.unwrap();
     assert_eq!(refused, ErrorCode::InvalidTxnState, "its transaction is over");
     about_second.joined(ErrorCode::TransactionAbortable);
-    let refused = soon("the answer to the second write", second).await.unwrap();
+    let refused = soon("the response to the second write", second).await.unwrap();
     assert_eq!(refused, ErrorCode::TransactionAbortable, "the coordinator knows nothing of it");
     Arc::into_inner(broker).unwrap().stop().await;
 }
@@ -363,9 +363,9 @@ async fn a_write_waits_while_its_coordinator_moves() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let written = write(&broker, 0);
-    coordinator.next_call("the first question").await.joined(ErrorCode::NotCoordinator);
-    coordinator.next_call("the second question").await.joined(ErrorCode::None);
-    assert_eq!(soon("the answer to the write", written).await.unwrap(), ErrorCode::None);
+    coordinator.next_call("the first call").await.joined(ErrorCode::NotCoordinator);
+    coordinator.next_call("the second call").await.joined(ErrorCode::None);
+    assert_eq!(soon("the response to the write", written).await.unwrap(), ErrorCode::None);
     Arc::into_inner(broker).unwrap().stop().await;
 }
 
@@ -378,15 +378,15 @@ async fn a_silent_leader_keeps_no_other_from_its_markers() {
 
     let began = Instant::now();
     commit(&broker, vec![0, 1]).await;
-    let _pending = silent.next_call("the question to the silent leader").await;
-    let refused = other.next_call("the question to the other leader").await;
+    let _pending = silent.next_call("the call to the silent leader").await;
+    let refused = other.next_call("the call to the other leader").await;
     assert_eq!(refused.marked(ErrorCode::NotLeaderOrFollower), [1]);
-    let again = other.next_call("the second question to the other leader").await;
+    let again = other.next_call("the second call to the other leader").await;
     assert_eq!(again.marked(ErrorCode::None), [1]);
     assert_eq!(state(&broker).await, "PrepareCommit", "a partition has no marker yet");
 
     decide(&broker, Command::FenceBroker { id: silent.id, epoch: epoch(&broker, silent.id) }).await;
-    let of_successor = other.next_call("the question to the silent leader's successor").await;
+    let of_successor = other.next_call("the call to the silent leader's successor").await;
     assert_eq!(of_successor.marked(ErrorCode::None), [0]);
     soon("the end of the transaction", committed(&broker)).await;
     assert!(began.elapsed() < CALL_TIMEOUT, "it waited for the silent leader");
@@ -402,13 +402,13 @@ async fn a_partition_that_knows_a_later_coordinator_keeps_no_other_from_its_mark
     let broker = start(directory.path(), &[&strict, &other], &topics).await;
 
     commit(&broker, vec![0, 1]).await;
-    let fenced = strict.next_call("the question to the strict leader").await;
+    let fenced = strict.next_call("the call to the strict leader").await;
     assert_eq!(fenced.marked(ErrorCode::TransactionCoordinatorFenced), [0]);
-    let refused = other.next_call("the question to the other leader").await;
+    let refused = other.next_call("the call to the other leader").await;
     assert_eq!(refused.marked(ErrorCode::NotLeaderOrFollower), [1]);
-    let again = other.next_call("the second question to the other leader").await;
+    let again = other.next_call("the second call to the other leader").await;
     assert_eq!(again.marked(ErrorCode::None), [1]);
-    let again = strict.next_call("the second question to the strict leader").await;
+    let again = strict.next_call("the second call to the strict leader").await;
     assert_eq!(again.marked(ErrorCode::None), [0]);
     soon("the end of the transaction", committed(&broker)).await;
     Arc::into_inner(broker).unwrap().stop().await;
@@ -447,11 +447,11 @@ async fn a_transactional_batch_requires_a_transactional_id() {
     let broker = start(directory.path(), &[&coordinator], &topics).await;
 
     let first = write(&broker, 0);
-    coordinator.next_call("the question about the first write").await.joined(ErrorCode::None);
-    assert_eq!(soon("the answer to the first write", first).await.unwrap(), ErrorCode::None);
-    let foreign = soon("the answer to the other write", write_as(&broker, None, 1)).await.unwrap();
+    coordinator.next_call("the verification of the first write").await.joined(ErrorCode::None);
+    assert_eq!(soon("the response to the first write", first).await.unwrap(), ErrorCode::None);
+    let foreign = soon("the response to the other write", write_as(&broker, None, 1)).await.unwrap();
     assert_eq!(foreign, ErrorCode::TransactionalIdAuthorizationFailed);
-    assert_eq!(soon("the answer to the second write", write(&broker, 1)).await.unwrap(), ErrorCode::None);
+    assert_eq!(soon("the response to the second write", write(&broker, 1)).await.unwrap(), ErrorCode::None);
     Arc::into_inner(broker).unwrap().stop().await;
 }
 
@@ -494,8 +494,8 @@ async fn an_idle_producer_with_an_open_transaction_is_described() {
     let expired = || tokio::time::sleep(Duration::from_millis(50));
 
     let written = write(&broker, 0);
-    coordinator.next_call("the question about the write").await.joined(ErrorCode::None);
-    assert_eq!(soon("the answer to the write", written).await.unwrap(), ErrorCode::None);
+    coordinator.next_call("the verification of the write").await.joined(ErrorCode::None);
+    assert_eq!(soon("the response to the write", written).await.unwrap(), ErrorCode::None);
     expired().await;
     assert_eq!(described(&broker).await, [0]);
     end(&broker).await;

@@ -141,7 +141,7 @@ impl TestBroker {
                 Outcome::Ready(response) => return response,
                 Outcome::Pending(future) => return future.await,
                 Outcome::Later(future) => outcome = future.await,
-                Outcome::NoAnswer => panic!("{} has no answer", R::KEY.name()),
+                Outcome::NoAnswer => panic!("{} has no response", R::KEY.name()),
                 Outcome::Close(reason) => panic!("{} closes the connection: {reason}", R::KEY.name()),
             }
         }
@@ -177,7 +177,7 @@ pub fn decode_response<R: Request>(version: i16, response: &Response) -> R::Resp
     let flexible = R::KEY.is_flexible(version) && R::KEY != ApiKey::ApiVersions;
     let header = if flexible { 9 } else { 8 };
     let mut reader = Reader::new(joined(&response.chunks).split_off(header));
-    <R::Response as Decode>::decode(&mut reader, version).expect("the answer is readable")
+    <R::Response as Decode>::decode(&mut reader, version).expect("the response is readable")
 }
 
 /// Concatenates the chunks of a response.
