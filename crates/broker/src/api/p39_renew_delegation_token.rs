@@ -29,10 +29,10 @@ pub(crate) fn handle(call: &Call<'_>, request: RenewDelegationTokenRequest, toke
     if !call.requester.may_use_tokens() {
         return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
-    let (tokens, who) = (tokens.clone(), call.requester.connection().principal());
-    call.spawn(
-        async move { build_response(tokens.renew(&who, &request.hmac, request.renew_period_ms).await) },
-    )
+    let (tokens, principal) = (tokens.clone(), call.requester.connection().principal());
+    call.spawn(async move {
+        build_response(tokens.renew(&principal, &request.hmac, request.renew_period_ms).await)
+    })
 }
 
 fn build_response(renewed: Result<Timestamp, ErrorCode>) -> RenewDelegationTokenResponse {

@@ -33,9 +33,9 @@ pub(crate) fn handle(
     if !call.requester.may_use_tokens() {
         return call.ready(&build_response(Err(ErrorCode::DelegationTokenRequestNotAllowed)));
     }
-    let (tokens, who) = (tokens.clone(), call.requester.connection().principal());
+    let (tokens, principal) = (tokens.clone(), call.requester.connection().principal());
     call.spawn(async move {
-        build_response(tokens.expire(&who, &request.hmac, request.expiry_time_period_ms).await)
+        build_response(tokens.expire(&principal, &request.hmac, request.expiry_time_period_ms).await)
     })
 }
 

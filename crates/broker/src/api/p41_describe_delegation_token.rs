@@ -30,7 +30,7 @@ pub(crate) fn handle(
     if !requester.may_use_tokens() {
         return call.ready(&refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
-    let who = requester.connection().principal();
+    let caller = requester.connection().principal();
     let owners = request.owners.as_ref().map(|owners| {
         let names = owners.iter().map(|one| (&*one.principal_type, &*one.principal_name));
         names.collect::<BTreeSet<(&str, &str)>>()
@@ -39,7 +39,7 @@ pub(crate) fn handle(
         owners.as_ref().is_none_or(|owners| principals(token).any(|one| owners.contains(&one)))
     };
     let is_seen = |token: &DelegationToken| {
-        principals(token).any(|one| one == (who.kind(), who.name()))
+        principals(token).any(|one| one == (caller.kind(), caller.name()))
             || requester.sees(Operation::Describe, ResourceKind::DelegationToken, &token.id.to_string())
             || requester.sees(Operation::DescribeTokens, ResourceKind::User, &token.owner.to_string())
     };
