@@ -79,7 +79,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .path::<String>("topic_name", "The topic")
             .body::<V3ProduceRequest>("A record")
             .body_limit(BODY_BYTES_MAX)
-            .lines::<V3ProduceResponse>("The result for the record")
+            .answers::<V3ProduceResponse>("The result for the record")
             .refuses(404, "Unknown cluster id, or the topic does not exist")
             .refuses(422, "No record is valid, or no schema is usable"),
         respond,
