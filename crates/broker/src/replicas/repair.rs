@@ -121,7 +121,7 @@ impl Replicas {
         range: DamagedRange,
     ) -> Result<(), RepairFailure> {
         let mut patch = Patch::new(range);
-        while let Some(offsets) = patch.requested() {
+        while let Some(offsets) = patch.wanted() {
             let request = wire::encode_repair_read(partition.key(), offsets);
             let bytes = match self.peers.call(from, READ_FOR_REPAIR, request, CALL_TIMEOUT).await {
                 Ok(bytes) => bytes,
