@@ -12,7 +12,7 @@ use crate::resource::{Pattern, ResourceKind};
 
 /// Authorizer settings that apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct AuthorizerRules {
     /// Principals that are allowed every operation (`super.users`).
     pub super_users: BTreeSet<Principal>,
     /// Allows all principals to use a resource that no ACL matches (`allow.everyone.if.no.acl.found`).
@@ -26,7 +26,7 @@ pub enum AccessDecision<'a> {
     SuperUser,
     /// Allowed or denied by this ACL.
     ByAcl(&'a Acl),
-    /// No ACL matches the resource: allowed if [`Rules::allow_without_acl`].
+    /// No ACL matches the resource: allowed if [`AuthorizerRules::allow_without_acl`].
     WithoutAcl(bool),
     /// Denied: the resource has ACLs, and none allows the operation.
     NotAllowed,
@@ -105,7 +105,7 @@ impl Acls {
     /// over any allow.
     pub fn decide(
         &self,
-        rules: &Rules,
+        rules: &AuthorizerRules,
         principal: &Principal,
         host: IpAddr,
         operation: Operation,
@@ -168,7 +168,7 @@ impl Acls {
     /// ACLs for the operation itself and for all operations count.
     pub fn decide_for_any(
         &self,
-        rules: &Rules,
+        rules: &AuthorizerRules,
         principal: &Principal,
         host: IpAddr,
         operation: Operation,
@@ -209,7 +209,7 @@ mod tests {
     /// The reference implementation: a slow but obviously correct linear scan.
     fn by_hand(
         acls: &Acls,
-        rules: &Rules,
+        rules: &AuthorizerRules,
         subject: &Principal,
         host: IpAddr,
         op: Operation,
@@ -277,7 +277,7 @@ mod tests {
             found.sort();
             prop_assert!(acls.iter().filter(matching).eq(found));
             let super_users = if is_super { [Principal::user("a")].into() } else { BTreeSet::new() };
-            let rules = Rules { super_users, allow_without_acl };
+            let rules = AuthorizerRules { super_users, allow_without_acl };
             for op in Operation::ALL.iter().filter(|op| **op != Operation::Everything) {
                 let decision = acls.decide(&rules, &subject, host, *op, ResourceKind::Topic, &expected);
                 prop_assert_eq!(
@@ -305,7 +305,7 @@ mod tests {
         for (prefix, permission) in [("a", Permission::Allow), ("aab", Permission::Deny)] {
             acls.insert(allow(Pattern::Prefixed(prefix.to_owned()), Operation::Read, permission));
         }
-        let (rules, subject) = (Rules::default(), Principal::user("a"));
+        let (rules, subject) = (AuthorizerRules::default(), Principal::user("a"));
         for (start, is_allowed) in [("aaa", true), ("aab", false), ("aac", true), ("b", false)] {
             let name = start.to_owned() + &"a".repeat(1_000_000);
             let decision = acls.decide(&rules, &subject, HOST, Operation::Read, ResourceKind::Topic, &name);
@@ -323,7 +323,13 @@ mod tests {
                 acls.insert(allow(pattern.clone(), Operation::Write, *permission));
             }
             let subject = Principal::user("a");
-            acls.decide_for_any(&Rules::default(), &subject, HOST, Operation::Write, ResourceKind::Topic)
+            acls.decide_for_any(
+                &AuthorizerRules::default(),
+                &subject,
+                HOST,
+                Operation::Write,
+                ResourceKind::Topic,
+            )
         };
         use Permission::{Allow, Deny};
         assert!(!may(&[]));

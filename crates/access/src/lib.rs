@@ -13,11 +13,11 @@ mod required_permission;
 mod resource;
 
 pub use acl::{Acl, AclProblem, Permission};
-pub use acls::{AccessDecision, Acls, Rules};
+pub use acls::{AccessDecision, Acls, AuthorizerRules};
 pub use credential::{ScramCredential, ScramMechanism};
 pub use filter::{AclFilter, PatternFilter};
 pub use operation::Operation;
 pub use principal::{Principal, PrincipalProblem};
 pub use quota::{EntityKind, Limit, QuotaEntity, QuotaKey, Quotas};
-pub use required_permission::Wanted;
+pub use required_permission::RequiredPermission;
 pub use resource::{CLUSTER_NAME, Pattern, ResourceKind};

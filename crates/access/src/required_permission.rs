@@ -2,7 +2,7 @@
 
 /// The permission that an HTTP request requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum RequiredPermission {
     /// Authentication only: any accepted caller passes, and the handler does further authorization.
     Entry,
     /// Describe the cluster.

@@ -86,13 +86,13 @@ pub use password::{
 };
 pub use random::{random_id, random_salt};
 pub use sasl::{
-    AuthError, Binding, Credentials, DelegationToken, Done, Mechanism, SaslClient, SaslClientError,
-    SaslServer, Step, Strangers, UnknownMechanism, check_password,
+    AuthError, Binding, Credentials, DelegationToken, Mechanism, MockCredentials, SaslClient,
+    SaslClientError, SaslServer, SaslStep, SaslSuccess, UnknownMechanism, check_password,
 };
 pub use secret::Secret;
 pub use tls::{
-    CertificateDates, ClientAuth, ClientTls, DevFiles, Identity, LinkSettings, LinkTls, Live, LoadedTls,
-    PrincipalRules, Protocols, RuleProblem, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
-    TrustStore, UnknownClientAuth, make_dev_certificates,
+    CertificateDates, ClientAuth, ClientTls, DevFiles, LinkTls, LinkTlsSettings, LoadedTls, PrincipalRules,
+    Protocols, ReloadableTls, RuleProblem, ServerConfigs, ServerTls, TlsError, TlsIdentity, TlsSettings,
+    TlsSource, TrustStore, UnknownClientAuth, make_dev_certificates,
 };
 pub use token::{TokenKey, credential_of_token};

@@ -23,6 +23,6 @@ pub use error_code::ErrorCode;
 pub use format::DATA_FORMAT_VERSION;
 pub use ids::{NodeId, TopicId, TopicPartition, Uuid, UuidParseError};
 pub use names::topic_name;
-pub use schemas::{SchemaGuid, SchemaName, SchemaSubjects, Schemas};
+pub use schemas::{SchemaGuid, SchemaLookup, SchemaName, SchemaSubjects};
 pub use servers::{BadServer, parse_servers};
 pub use transport::{BoxFuture, CallError, KafkaApi, Transport};

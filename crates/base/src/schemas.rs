@@ -29,7 +29,7 @@ pub enum SchemaSubjects {
 }
 
 /// Looks up registered schemas.
-pub trait Schemas: Send + Sync + 'static {
+pub trait SchemaLookup: Send + Sync + 'static {
     /// Returns whether a schema is registered under one of these subjects, according to the local state. Does not wait.
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool;
 

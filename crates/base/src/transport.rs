@@ -34,7 +34,12 @@ pub trait KafkaApi: Send + Sync + 'static {
     ///
     /// # Errors
     /// A human-readable reason why there was no response within the timeout.
-    fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>>;
+    fn send_request(
+        &self,
+        node: Option<NodeId>,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, String>>;
 }
 
 /// Why a call to another node failed.

@@ -6,22 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_access::{Operation, Wanted};
-use chronik_auth::{Bearers, Mechanism, SaslServer, Secret, Step};
-use chronik_base::{Clock, NodeId, Schemas};
+use chronik_access::{Operation, RequiredPermission};
+use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
+use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
 use chronik_log::{DataDir, RecoverySummary};
 use chronik_meta::Image;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use chronik_quorum::{Quorum, QuorumError, RaftTiming, Timing};
+use chronik_quorum::{Quorum, QuorumError, QuorumTiming, RaftTiming};
 use chronik_status::{
-    BalanceReport, ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck, TopicSummary,
+    BalanceReport, ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck,
+    TopicSummary,
 };
 
 use crate::access::{
-    Access, Administrator, AdmittedClient, ConnectionContext, CredentialSources, HttpAsker, Listener,
-    Passwords, Unwelcome,
+    Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
+    HttpRejection, HttpRequester, Passwords,
 };
 use crate::administration::Administration;
 use crate::audit::{Audit, AuditEntry, HttpChange};
@@ -30,12 +31,12 @@ use crate::balancer::{Balancer, BalancerParts};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::fetches::Fetches;
 use crate::groups::{ConsumerGroups, Groups};
-use crate::metadata::{Membership, Metadata, MetadataOptions};
+use crate::metadata::{Metadata, MetadataOptions, QuorumMembership};
 use crate::node::Node;
 use crate::on_behalf::OnBehalf;
 use crate::outcome::Outcome;
 use crate::parts::Parts;
-use crate::peer_handler::PeerEar;
+use crate::peer_handler::BrokerPeerHandler;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
 use crate::replicas::{OpenLog, Replicas, Traffic};
@@ -66,11 +67,11 @@ pub struct BrokerOptions {
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The node's role in the metadata quorum.
-    pub membership: Membership,
+    pub membership: QuorumMembership,
     /// Connections to other nodes.
     pub peers: Peers,
     /// The handler of events on these connections. It is bound to the broker at startup.
-    pub ear: Arc<PeerEar>,
+    pub peer_handler: Arc<BrokerPeerHandler>,
     /// The user of `admin.password.file`.
     pub administrator: Option<Administrator>,
     /// The OAUTHBEARER token validator, if that mechanism is enabled.
@@ -99,7 +100,9 @@ impl Broker {
     /// # Errors
     /// The disk cannot be read or written, or holds data in a format that this version does not support.
     pub async fn start(options: BrokerOptions) -> Result<(Arc<Self>, RecoverySummary), BrokerError> {
-        let BrokerOptions { data_dir, clock, membership, peers, ear, administrator, bearers, .. } = options;
+        let BrokerOptions {
+            data_dir, clock, membership, peers, peer_handler, administrator, bearers, ..
+        } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
         let registration = &membership.registration;
         let (id, incarnation, data_path) =
@@ -190,7 +193,7 @@ impl Broker {
             cluster,
             replicas,
         });
-        ear.set(&parts);
+        peer_handler.set(&parts);
         parts.replicas.start();
         let followers = parts.clone();
         // This blocks: it opens logs and may create some.
@@ -232,14 +235,14 @@ impl Broker {
     /// The reason for rejecting it.
     pub async fn admit_http(
         &self,
-        requester: HttpAsker,
-        required: Wanted,
-    ) -> Result<AdmittedClient, Unwelcome> {
+        requester: HttpRequester,
+        required: RequiredPermission,
+    ) -> Result<AdmittedClient, HttpRejection> {
         self.parts.access.admit_http(requester, required).await
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`, which also apply to HTTP.
-    pub fn http_mechanisms<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
+    pub fn http_mechanisms<'a>(&'a self, listener: Option<&'a ClientListener>) -> &'a [Mechanism] {
         self.parts.access.authenticator().enabled(listener)
     }
 
@@ -252,7 +255,7 @@ impl Broker {
         peer: IpAddr,
         server: SaslServer,
         message: Bytes,
-    ) -> Result<(SaslServer, Step), String> {
+    ) -> Result<(SaslServer, SaslStep), String> {
         self.parts.access.authenticator().scram_step(peer, server, message).await
     }
 
@@ -367,7 +370,7 @@ impl Broker {
     }
 
     /// Writes every metric of the broker. It may wait for other nodes for up to a second.
-    pub fn write_metrics(&self, page: &mut Page) {
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
         self.parts.requests.write_metrics(page);
         self.parts.quotas.write_metrics(page);
         self.parts.access.write_metrics(page);
@@ -438,7 +441,7 @@ impl Broker {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub async fn promote(&self, request: PromoteRequest) -> Result<PromoteAnswer, Refusal> {
+    pub async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Refusal> {
         self.parts.administration.promote(request).await
     }
 
@@ -448,7 +451,7 @@ impl Broker {
     }
 
     /// Sets the schema source for topics with schema validation. Only the first call has an effect.
-    pub fn set_schemas(&self, schemas: Arc<dyn Schemas>) {
+    pub fn set_schemas(&self, schemas: Arc<dyn SchemaLookup>) {
         self.parts.schemas.set(schemas);
     }
 
@@ -519,7 +522,7 @@ impl Parts {
 fn metadata_options(
     config: &NodeConfig,
     node: &Node,
-    membership: Membership,
+    membership: QuorumMembership,
     peers: &Peers,
     clock: Arc<dyn Clock>,
 ) -> MetadataOptions {
@@ -530,12 +533,12 @@ fn metadata_options(
         transport: Some(Arc::new(peers.clone())),
         clock,
         durable: !config.ephemeral,
-        timing: Timing {
+        timing: QuorumTiming {
             heartbeat: Duration::from_millis(config.broker_heartbeat_interval_ms),
             session: Duration::from_millis(config.broker_session_timeout_ms),
             shutdown: Duration::from_millis(config.controlled_shutdown_timeout_ms),
             rebalance_delay: Duration::from_secs(config.leader_imbalance_check_interval_seconds),
-            ..Timing::default()
+            ..QuorumTiming::default()
         },
         raft: RaftTiming {
             heartbeat: Duration::from_millis(config.quorum_heartbeat_interval_ms),
@@ -543,6 +546,6 @@ fn metadata_options(
             ..RaftTiming::default()
         },
         rebalance_leaders: config.auto_leader_rebalance_enable,
-        upgrades_by_hand: config.features_upgrade == FeaturesUpgrade::Manual,
+        manual_feature_upgrades: config.features_upgrade == FeaturesUpgrade::Manual,
     }
 }

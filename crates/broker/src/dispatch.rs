@@ -107,7 +107,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
                 outcome
             }))
         }
-        Outcome::Ready(_) | Outcome::NoAnswer => {
+        Outcome::Ready(_) | Outcome::NoResponse => {
             parts.requests.record_response(responder, began, call.requester.connection());
             outcome
         }

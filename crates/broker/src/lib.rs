@@ -44,18 +44,18 @@ mod transactions;
 mod util;
 
 pub use access::{
-    Administrator, AdmittedClient, ClientSoftware, ConnectionContext, HttpAsker, HttpProof, Listener,
-    Passwords, Unwelcome, strangers,
+    Administrator, AdmittedClient, ClientListener, ClientSoftware, ConnectionContext, HttpCredentials,
+    HttpRejection, HttpRequester, Passwords, mock_credentials,
 };
 pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
-pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, Membership, endpoint_name};
+pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
 pub use metric_families::METRIC_SECTIONS;
 pub use node_calls::BESIDE_BROKER;
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
-pub use peer_handler::{ExternalCallHandler, PeerEar};
+pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};
 pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};

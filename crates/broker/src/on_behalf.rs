@@ -66,7 +66,12 @@ impl OnBehalf {
 }
 
 impl KafkaApi for OnBehalf {
-    fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
+    fn send_request(
+        &self,
+        node: Option<NodeId>,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, String>> {
         let node = node.filter(|node| *node != self.parts.node.id);
         let Some(node) = node else {
             let response = execute(self.parts.clone(), self.connection.clone(), request);
@@ -143,11 +148,11 @@ async fn execute(
     let response = match outcome {
         Outcome::Ready(response) => response,
         Outcome::Pending(work) => work.await,
-        Outcome::NoAnswer | Outcome::Later(_) => Response::default(),
+        Outcome::NoResponse | Outcome::Later(_) => Response::default(),
         Outcome::Close(reason) => return Err(reason.to_string()),
     };
-    if response.hold_back_ms > 0 {
-        tokio::time::sleep(Duration::from_millis(response.hold_back_ms.into())).await;
+    if response.throttle_ms > 0 {
+        tokio::time::sleep(Duration::from_millis(response.throttle_ms.into())).await;
     }
     let mut bytes = whole(response).await?;
     Ok(if bytes.len() < LENGTH_BYTES { Bytes::new() } else { bytes.split_off(LENGTH_BYTES) })

@@ -16,7 +16,7 @@ pub enum Outcome {
     /// The request is not ordered yet. The connection processes no other request until the future yields the outcome.
     Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
     /// The request has no response (`acks=0`).
-    NoAnswer,
+    NoResponse,
     /// The frame is malformed, or there is no other way to signal an error. Close the connection after sending all
     /// earlier responses.
     Close(CloseReason),
@@ -30,7 +30,7 @@ pub struct Response {
     /// Whether to close the connection after sending this response.
     pub close: bool,
     /// The quota throttle time in milliseconds, during which the connection reads no further request.
-    pub hold_back_ms: u32,
+    pub throttle_ms: u32,
 }
 
 impl Response {

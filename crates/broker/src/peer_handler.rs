@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
-use chronik_peer::{Handler, InboundLink, PeerEvent, PeerInfo};
+use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
 
 use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
 use crate::audit_topic;
@@ -20,7 +20,7 @@ use crate::shared_topic;
 
 /// The broker's handler for peer connections. It is created first, and bound to the broker once that exists.
 #[derive(Default)]
-pub struct PeerEar {
+pub struct BrokerPeerHandler {
     parts: OnceLock<Weak<Parts>>,
     beside: OnceLock<ExternalCallHandler>,
 }
@@ -28,7 +28,7 @@ pub struct PeerEar {
 /// Handles calls from other nodes that are not for the broker. It runs on the connection's task, and must not block.
 pub type ExternalCallHandler = Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync>;
 
-impl PeerEar {
+impl BrokerPeerHandler {
     /// Routes subsequent calls and messages to `parts`.
     pub(crate) fn set(&self, parts: &Arc<Parts>) {
         let _ = self.parts.set(Arc::downgrade(parts));
@@ -44,7 +44,7 @@ impl PeerEar {
     }
 }
 
-impl Handler for PeerEar {
+impl PeerHandler for BrokerPeerHandler {
     fn call(&self, from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let Some(parts) = self.parts() else { return at_once(Err("the node is starting".to_owned())) };
         match kind {

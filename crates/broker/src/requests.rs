@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use chronik_metrics::{BusyCounter, Histogram, Page};
+use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_protocol::ApiKey;
 use prometheus_client::metrics::counter::Counter;
 
@@ -183,7 +183,7 @@ impl Requests {
     }
 
     /// Writes the request metrics.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let served = || self.by_key.iter().flatten();
         let each = |value: fn(&ApiMetrics) -> u64| served().map(move |one| ([one.api], value(one) as f64));
         page.lines(&families::REQUESTS, each(|one| one.received.get()));

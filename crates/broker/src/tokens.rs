@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
-use chronik_auth::{DelegationToken as TokenLogin, Strangers, TokenKey, credential_of_token};
+use chronik_auth::{DelegationToken as TokenLogin, MockCredentials, TokenKey, credential_of_token};
 use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
 use chronik_meta::{Command, DelegationToken, Image};
@@ -177,7 +177,7 @@ impl Tokens {
     pub(crate) fn credential_for(
         &self,
         image: &Image,
-        strangers: &Strangers,
+        mock_credentials: &MockCredentials,
         id: &str,
         mechanism: ScramMechanism,
     ) -> Option<TokenLogin> {
@@ -187,7 +187,8 @@ impl Tokens {
         let credential = match kept.filter(|(of, _)| *of == hmac) {
             Some((_, credential)) => credential,
             None => {
-                let made = credential_of_token(&hmac, mechanism, &strangers.salt(id, mechanism)).ok()?;
+                let made =
+                    credential_of_token(&hmac, mechanism, &mock_credentials.salt(id, mechanism)).ok()?;
                 let mut credentials = self.credentials.hold();
                 if credentials.len() >= KEPT {
                     credentials.clear();

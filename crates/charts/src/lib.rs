@@ -11,7 +11,7 @@ mod page;
 pub use bars::Bars;
 pub use history::HistoryChart;
 pub use lines::{Axis, Chart, Series, svg};
-pub use page::{Page, Part};
+pub use page::{ReportElement, ReportPage};
 
 /// Formats a number for an axis label: `950`, `1.5k`, `12M`.
 pub fn short(value: f64) -> String {

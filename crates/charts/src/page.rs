@@ -6,18 +6,18 @@ use crate::escape;
 
 /// A page of charts and tables.
 #[derive(Clone, Debug, Default)]
-pub struct Page {
+pub struct ReportPage {
     /// The page title.
     pub title: String,
     /// The names of the series that can be toggled.
     pub series: Vec<String>,
     /// The content, in order.
-    pub parts: Vec<Part>,
+    pub parts: Vec<ReportElement>,
 }
 
 /// An element of a page. Text is plain, and is escaped on rendering.
 #[derive(Clone, Debug)]
-pub enum Part {
+pub enum ReportElement {
     /// A heading.
     Heading(String),
     /// A paragraph.
@@ -47,7 +47,7 @@ const SCRIPT: &str = "for(const box of document.querySelectorAll('nav input'))bo
 for(const part of document.querySelectorAll('[data-series]'))\
 if((part.dataset.series+',').startsWith(box.value+','))part.classList.toggle('off',!box.checked)});";
 
-impl Page {
+impl ReportPage {
     /// Renders the page.
     pub fn html(&self) -> String {
         let mut out = format!(
@@ -72,20 +72,20 @@ impl Page {
     }
 }
 
-impl Part {
+impl ReportElement {
     fn write(&self, out: &mut String) {
         let _ = match self {
-            Part::Heading(text) => writeln!(out, "<h2>{}</h2>", escape(text)),
-            Part::Text(text) => writeln!(out, "<p>{}</p>", escape(text)),
-            Part::List(items) => {
+            ReportElement::Heading(text) => writeln!(out, "<h2>{}</h2>", escape(text)),
+            ReportElement::Text(text) => writeln!(out, "<p>{}</p>", escape(text)),
+            ReportElement::List(items) => {
                 out.push_str("<ul>\n");
                 for item in items {
                     let _ = writeln!(out, "<li>{}</li>", escape(item));
                 }
                 writeln!(out, "</ul>")
             }
-            Part::Picture(svg) => writeln!(out, "<div>{svg}</div>"),
-            Part::Table { columns, rows } => {
+            ReportElement::Picture(svg) => writeln!(out, "<div>{svg}</div>"),
+            ReportElement::Table { columns, rows } => {
                 out.push_str("<table>\n<tr>");
                 for column in columns {
                     let _ = write!(out, "<th>{}</th>", escape(column));
@@ -113,12 +113,12 @@ mod tests {
 
     #[test]
     fn a_page_needs_nothing_from_elsewhere_and_escapes_what_it_is_given() {
-        let page = Page {
+        let page = ReportPage {
             title: "a & b".to_owned(),
             series: vec!["Chronik".to_owned()],
             parts: vec![
-                Part::Text("<script>".to_owned()),
-                Part::Table {
+                ReportElement::Text("<script>".to_owned()),
+                ReportElement::Table {
                     columns: vec!["row".to_owned()],
                     rows: vec![("Chronik".to_owned(), vec!["\"1\"".to_owned()])],
                 },

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use chronik_access::{CLUSTER_NAME, Operation, Pattern, Permission, Principal, ResourceKind};
-use chronik_client::{Acl, AclFilter, Changed, Client};
+use chronik_client::{AclBinding, AclBindingFilter, BatchOutcome, Client};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -140,7 +140,7 @@ pub fn run(args: &AclArgs) -> ExitCode {
 
 /// Returns one ACL for each operation and each resource that supports it. For example, `read,write` on a topic and a
 /// group gives read and write on the topic, and read on the group.
-fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<Acl>> {
+fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<AclBinding>> {
     let resources = rule.resources.all();
     anyhow::ensure!(
         !resources.is_empty(),
@@ -158,7 +158,7 @@ fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<A
     let pairs =
         resources.iter().flat_map(|one| rule.operations.iter().map(move |operation| (one, *operation)));
     let fitting = pairs.filter(|((kind, _), operation)| fits(*operation, *kind));
-    let creations = fitting.map(|((kind, pattern), operation)| Acl {
+    let creations = fitting.map(|((kind, pattern), operation)| AclBinding {
         permission,
         principal: rule.principal.to_string(),
         operation,
@@ -186,8 +186,8 @@ struct AclRow {
     host: String,
 }
 
-impl From<&Acl> for AclRow {
-    fn from(acl: &Acl) -> Self {
+impl From<&AclBinding> for AclRow {
+    fn from(acl: &AclBinding) -> Self {
         Self {
             permission: if acl.permission == Permission::Allow { "allow" } else { "deny" },
             principal: acl.principal.clone(),
@@ -199,7 +199,7 @@ impl From<&Acl> for AclRow {
 }
 
 /// Prints the applied changes and the errors.
-fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
+fn print(args: &AclArgs, changed: BatchOutcome<AclBinding>) -> ExitCode {
     let mut rejections = RejectionCounter::default();
     changed.rejections.iter().for_each(|error| rejections.note(error));
     let shown: Vec<AclRow> = changed.done.iter().map(AclRow::from).collect();
@@ -215,9 +215,14 @@ fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
 }
 
 /// Builds the filters for a principal and resources. An omitted one matches everything.
-fn filters(principal: Option<&Principal>, resources: &Resources) -> Vec<AclFilter> {
-    let of = |resource| AclFilter { principal: principal.cloned(), resource, ..AclFilter::default() };
-    let named: Vec<AclFilter> = resources.all().into_iter().map(|resource| of(Some(resource))).collect();
+fn filters(principal: Option<&Principal>, resources: &Resources) -> Vec<AclBindingFilter> {
+    let of = |resource| AclBindingFilter {
+        principal: principal.cloned(),
+        resource,
+        ..AclBindingFilter::default()
+    };
+    let named: Vec<AclBindingFilter> =
+        resources.all().into_iter().map(|resource| of(Some(resource))).collect();
     if named.is_empty() { vec![of(None)] } else { named }
 }
 
@@ -228,7 +233,7 @@ async fn list(
     resources: &Resources,
 ) -> anyhow::Result<ExitCode> {
     let done = client.acls(&filters(principal, resources)).await?;
-    Ok(print(args, Changed { done, rejections: Vec::new() }))
+    Ok(print(args, BatchOutcome { done, rejections: Vec::new() }))
 }
 
 async fn remove(
@@ -241,7 +246,7 @@ async fn remove(
 }
 
 /// Builds the filters for a removal. Fails if nothing is specified, instead of matching every ACL in the cluster.
-fn removals(principal: Option<&Principal>, resources: &Resources) -> anyhow::Result<Vec<AclFilter>> {
+fn removals(principal: Option<&Principal>, resources: &Resources) -> anyhow::Result<Vec<AclBindingFilter>> {
     anyhow::ensure!(
         principal.is_some() || !resources.all().is_empty(),
         "specify which ACLs to remove: --principal, --topic, --group, --transactional-id or --cluster; \

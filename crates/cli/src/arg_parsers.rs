@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_base::units;
-use chronik_config::Kind;
+use chronik_config::ValueType;
 
 /// The maximum timeout of a request, which carries its milliseconds in 32 bits.
 const WAIT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
@@ -98,7 +98,7 @@ pub fn header(text: &str) -> Result<(String, String), String> {
 pub fn topic_config(text: &str) -> Result<(String, String), String> {
     let (name, value) =
         pair(text).ok_or("expected NAME=VALUE, for example retention.ms=86400000 or retention.ms=1d")?;
-    let is_number = |kind| matches!(kind, Kind::Int { .. } | Kind::Long { .. });
+    let is_number = |kind| matches!(kind, ValueType::Int { .. } | ValueType::Long { .. });
     match chronik_config::topic_setting(&name).filter(|setting| is_number(setting.kind)) {
         // Pass plain numbers through: other brokers may have different limits.
         Some(setting) if value.trim().parse::<i64>().is_err() => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use chronik_base::ErrorCode;
-use chronik_client::{Client, ClientError, Login, Options, Security, SecurityFlags, SecuritySettings};
+use chronik_client::{Client, ClientError, ClientOptions, Login, Security, SecurityFlags, SecuritySettings};
 use clap::Args;
 
 use crate::{arg_parsers, output};
@@ -148,9 +148,9 @@ impl ConnectArgs {
     /// Connects to the cluster.
     pub async fn connect(&self) -> anyhow::Result<Client> {
         let settings = self.settings()?;
-        let options = Options {
+        let options = ClientOptions {
             bootstrap: settings.servers.join(","),
-            client_id: settings.client_id.clone().unwrap_or_else(|| Options::default().client_id),
+            client_id: settings.client_id.clone().unwrap_or_else(|| ClientOptions::default().client_id),
             connect_timeout: settings.connect_timeout,
             request_timeout: settings.timeout,
             security: self.security()?,

@@ -62,7 +62,7 @@ async fn elect(
             Some(partitions)
         }
     };
-    let chronik_placement::Elected { elected, not_needed, rejections: refused, .. } =
+    let chronik_placement::ElectionSummary { elected, not_needed, rejections: refused, .. } =
         chronik_placement::elect(client, unclean, topic_partitions).await?;
     let mut rejections = RejectionCounter::default();
     refused.iter().for_each(|refusal| rejections.note(refusal));

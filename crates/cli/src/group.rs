@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use chronik_base::ErrorCode;
-use chronik_client::{Client, Groups, To};
+use chronik_client::{Client, GroupListing, To};
 use chronik_config::nearest;
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -79,7 +79,7 @@ pub fn named(group: &str) -> String {
 }
 
 async fn list(args: &GroupArgs, client: &Client, states: &[String]) -> anyhow::Result<ExitCode> {
-    let Groups { mut groups, rejections: refused } = client.groups(states).await?;
+    let GroupListing { mut groups, rejections: refused } = client.groups(states).await?;
     let mut rejections = RejectionCounter::default();
     refused.iter().for_each(|error| rejections.note(error));
     groups.sort_by(|a, b| a.group.cmp(&b.group));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_client::{Client, ClientError};
-use chronik_placement::{Cluster, Move, listed, ongoing, summary};
+use chronik_placement::{ClusterLayout, Move, listed, ongoing, summary};
 use chronik_status::count;
 use clap::Args;
 use serde::Serialize;
@@ -33,8 +33,8 @@ pub struct MoveArgs {
 ///
 /// # Errors
 /// The metadata is unavailable. For a missing topic, the error suggests a similar name.
-pub async fn read(client: &Client, topic: Option<&str>) -> Result<Cluster, ClientError> {
-    let found = Cluster::read(client, topic).await;
+pub async fn read(client: &Client, topic: Option<&str>) -> Result<ClusterLayout, ClientError> {
+    let found = ClusterLayout::read(client, topic).await;
     match topic {
         Some(name) => names::with_hint(client, name, found).await,
         None => found,

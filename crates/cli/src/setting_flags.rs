@@ -1,7 +1,7 @@
 //! Generates flags from the settings table, and loads the settings from flags, environment and file.
 
 use chronik_config::{
-    Chapter, ConfigErrors, Kind, Mode, Setting, Settings, Sources, VARIABLE_PREFIX, settings,
+    Chapter, ConfigErrors, Mode, Setting, Settings, Sources, VARIABLE_PREFIX, ValueType, settings,
 };
 use clap::{Arg, ArgMatches, Command};
 
@@ -19,7 +19,7 @@ pub fn add(mut command: Command) -> Command {
 
 fn flag(setting: &'static Setting) -> Arg {
     let mut help = setting.doc.to_owned();
-    if let Some(range) = setting.kind.range().filter(|_| setting.kind != Kind::Bool) {
+    if let Some(range) = setting.kind.range().filter(|_| setting.kind != ValueType::Bool) {
         help.push_str(&format!(" Allowed: {range}."));
     }
     if let Some(default) = setting.default {
@@ -31,16 +31,16 @@ fn flag(setting: &'static Setting) -> Arg {
     let arg = match setting.chapter {
         Chapter::Node => arg,
         // The settings that form a cluster are shown in the short help.
-        Chapter::Cluster if setting.kind == Kind::List(&[]) => arg,
+        Chapter::Cluster if setting.kind == ValueType::List(&[]) => arg,
         chapter => arg.help_heading(chapter.title()).hide_short_help(true),
     };
-    if setting.kind == Kind::Bool {
+    if setting.kind == ValueType::Bool {
         arg.num_args(0..=1).require_equals(true).default_missing_value("true")
     } else {
         // A number may be negative, such as --log-retention-bytes -1.
         arg.allow_hyphen_values(matches!(
             setting.kind,
-            Kind::Short { .. } | Kind::Int { .. } | Kind::Long { .. }
+            ValueType::Short { .. } | ValueType::Int { .. } | ValueType::Long { .. }
         ))
     }
 }
@@ -53,12 +53,18 @@ fn value_name(setting: &Setting) -> &'static str {
         ("listeners" | "advertised.listeners", _) => "NAME://HOST:PORT,...",
         ("listener.security.protocol.map", _) => "NAME:PROTOCOL,...",
         ("data.dir", _) => "DIR",
-        (_, Kind::Bool) => "BOOL",
-        (_, Kind::Short { .. } | Kind::Int { .. } | Kind::Long { .. } | Kind::Double { .. }) => "N",
+        (_, ValueType::Bool) => "BOOL",
+        (
+            _,
+            ValueType::Short { .. }
+            | ValueType::Int { .. }
+            | ValueType::Long { .. }
+            | ValueType::Double { .. },
+        ) => "N",
         ("admin.password.file" | "tls.certificate" | "tls.key", _) => "FILE",
-        (_, Kind::Text | Kind::Secret) => "TEXT",
-        (_, Kind::Choice(_)) => "WORD",
-        (_, Kind::List(_)) => "WORDS",
+        (_, ValueType::Text | ValueType::Secret) => "TEXT",
+        (_, ValueType::Choice(_)) => "WORD",
+        (_, ValueType::List(_)) => "WORDS",
     }
 }
 

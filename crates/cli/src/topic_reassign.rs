@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use chronik_base::{NodeId, topic_name};
 use chronik_client::Client;
-use chronik_placement::{Cluster, Move, listed, ongoing};
+use chronik_placement::{ClusterLayout, Move, listed, ongoing};
 use clap::Args;
 
 use crate::connect::ConnectArgs;
@@ -89,7 +89,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) ->
     reassignment::execute_plan(connect, client, &moves, &how).await
 }
 
-fn planned(args: &ReassignArgs, mut cluster: Cluster) -> anyhow::Result<Vec<Move>> {
+fn planned(args: &ReassignArgs, mut cluster: ClusterLayout) -> anyhow::Result<Vec<Move>> {
     if !args.to_nodes.is_empty() {
         check_nodes(&args.to_nodes, &cluster)?;
         return Ok(cluster.onto(&args.to_nodes, args.replication_factor.map(usize::from))?);
@@ -103,7 +103,7 @@ fn planned(args: &ReassignArgs, mut cluster: Cluster) -> anyhow::Result<Vec<Move
     chosen(&args.replicas.iter().map(target).collect::<Vec<_>>(), &cluster)
 }
 
-fn check_nodes(nodes: &[NodeId], cluster: &Cluster) -> anyhow::Result<()> {
+fn check_nodes(nodes: &[NodeId], cluster: &ClusterLayout) -> anyhow::Result<()> {
     let known = cluster.ids();
     for id in nodes {
         anyhow::ensure!(
@@ -116,7 +116,7 @@ fn check_nodes(nodes: &[NodeId], cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// Returns the moves that bring partitions to their target replicas.
-fn chosen(targets: &[TargetAssignment], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
+fn chosen(targets: &[TargetAssignment], cluster: &ClusterLayout) -> anyhow::Result<Vec<Move>> {
     let mut moves = Vec::new();
     for TargetAssignment { topic, partition, replicas } in targets {
         check_nodes(replicas, cluster)?;
@@ -191,16 +191,16 @@ mod tests {
 
     #[test]
     fn a_plan_by_hand_is_checked_against_the_cluster() {
-        let cluster = || Cluster {
+        let cluster = || ClusterLayout {
             nodes: [1, 2, 3]
-                .map(|id| chronik_placement::Node { id, rack: None, takes_replicas: true })
+                .map(|id| chronik_placement::PlacementNode { id, rack: None, takes_replicas: true })
                 .to_vec(),
             placements: vec![chronik_placement::Placement {
                 topic: "t".to_owned(),
                 partition: 0,
                 replicas: vec![1, 2],
             }],
-            ..Cluster::default()
+            ..ClusterLayout::default()
         };
         let args = |replicas: Vec<(i32, Vec<NodeId>)>, to_nodes: Vec<NodeId>| ReassignArgs {
             topic: Some("t".to_owned()),

@@ -20,7 +20,7 @@ const ANY: i8 = 1;
 
 /// An ACL binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl {
+pub struct AclBinding {
     /// Allow or deny.
     pub permission: Permission,
     /// `User:NAME`; `User:*` matches all principals.
@@ -37,7 +37,7 @@ pub struct Acl {
 
 /// Selects ACLs. The default matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AclFilter {
+pub struct AclBindingFilter {
     /// Matches this principal.
     pub principal: Option<Principal>,
     /// Matches exactly this resource pattern.
@@ -52,7 +52,7 @@ pub struct AclFilter {
 
 /// The result of a batch of changes.
 #[derive(Debug)]
-pub struct Changed<T> {
+pub struct BatchOutcome<T> {
     /// The changes that were applied.
     pub done: Vec<T>,
     /// The errors of the rejected changes.
@@ -62,7 +62,7 @@ pub struct Changed<T> {
 /// Users, with the iteration count of each SCRAM mechanism.
 pub type ScramUsers = BTreeMap<String, BTreeMap<ScramMechanism, i32>>;
 
-impl Acl {
+impl AclBinding {
     /// Formats the resource pattern: `Topic:orders*`.
     pub fn resource(&self) -> String {
         let star = if self.pattern.code() == Pattern::PREFIXED { "*" } else { "" };
@@ -70,8 +70,8 @@ impl Acl {
     }
 
     /// Returns a filter that matches only this ACL.
-    pub fn as_filter(&self) -> AclFilter {
-        AclFilter {
+    pub fn as_filter(&self) -> AclBindingFilter {
+        AclBindingFilter {
             principal: self.principal.parse().ok(),
             resource: Some((self.kind, self.pattern.clone())),
             operation: Some(self.operation),
@@ -106,7 +106,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the request fails or is rejected.
-    pub async fn acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, ClientError> {
+    pub async fn acls(&self, filters: &[AclBindingFilter]) -> Result<Vec<AclBinding>, ClientError> {
         let mut acls = Vec::new();
         for filter in filters {
             let resource = filter.resource.as_ref();
@@ -126,7 +126,10 @@ impl Client {
             for resource in &response.resources {
                 let about = (resource.resource_type, &*resource.resource_name, resource.pattern_type);
                 acls.extend(resource.acls.iter().filter_map(|acl| {
-                    Acl::from_codes(about, (&acl.principal, &acl.host, acl.operation, acl.permission_type))
+                    AclBinding::from_codes(
+                        about,
+                        (&acl.principal, &acl.host, acl.operation, acl.permission_type),
+                    )
                 }));
             }
         }
@@ -137,8 +140,8 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the request gets no response.
-    pub async fn create_acls(&self, acls: Vec<Acl>) -> Result<Changed<Acl>, ClientError> {
-        let creation = |acl: &Acl| AclCreation {
+    pub async fn create_acls(&self, acls: Vec<AclBinding>) -> Result<BatchOutcome<AclBinding>, ClientError> {
+        let creation = |acl: &AclBinding| AclCreation {
             resource_type: acl.kind.code(),
             resource_name: Str::from(acl.pattern.name()),
             resource_pattern_type: acl.pattern.code(),
@@ -149,7 +152,7 @@ impl Client {
         };
         let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
         let response = self.send(To::Controller, &request).await?;
-        let mut changed = Changed { done: Vec::new(), rejections: Vec::new() };
+        let mut changed = BatchOutcome { done: Vec::new(), rejections: Vec::new() };
         for (acl, result) in acls.into_iter().zip(&response.results) {
             match ClientError::check(result.error_code, result.error_message.as_deref(), || acl.resource()) {
                 Ok(()) => changed.done.push(acl),
@@ -163,8 +166,11 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the request gets no response.
-    pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Changed<Acl>, ClientError> {
-        let filter = |filter: &AclFilter| {
+    pub async fn delete_acls(
+        &self,
+        filters: &[AclBindingFilter],
+    ) -> Result<BatchOutcome<AclBinding>, ClientError> {
+        let filter = |filter: &AclBindingFilter| {
             let resource = filter.resource.as_ref();
             DeleteAclsFilter {
                 resource_type_filter: resource.map_or(ANY, |(kind, _)| kind.code()),
@@ -178,13 +184,13 @@ impl Client {
         };
         let request = DeleteAclsRequest { filters: filters.iter().map(filter).collect() };
         let response = self.send(To::Controller, &request).await?;
-        let mut changed = Changed { done: Vec::new(), rejections: Vec::new() };
+        let mut changed = BatchOutcome { done: Vec::new(), rejections: Vec::new() };
         for result in &response.filter_results {
             let message = result.error_message.as_deref();
             let checked = ClientError::check(result.error_code, message, || "cannot delete ACL".to_owned());
             changed.rejections.extend(checked.err());
             changed.done.extend(result.matching_acls.iter().filter_map(|acl| {
-                Acl::from_codes(
+                AclBinding::from_codes(
                     (acl.resource_type, &acl.resource_name, acl.pattern_type),
                     (&acl.principal, &acl.host, acl.operation, acl.permission_type),
                 )

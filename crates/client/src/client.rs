@@ -20,7 +20,7 @@ const TRANSACTION: i8 = 1;
 
 /// Connection options.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct ClientOptions {
     /// The bootstrap servers, `HOST:PORT[,HOST:PORT...]`.
     pub bootstrap: String,
     /// The client id.
@@ -33,7 +33,7 @@ pub struct Options {
     pub security: Security,
 }
 
-impl Default for Options {
+impl Default for ClientOptions {
     fn default() -> Self {
         Self {
             bootstrap: "localhost:9092".into(),
@@ -91,7 +91,7 @@ pub struct Client {
 }
 
 struct ClientInner {
-    options: Options,
+    options: ClientOptions,
     /// The in-process transport, for a client inside a node.
     within: Option<Arc<dyn KafkaApi>>,
     bootstrap: Vec<String>,
@@ -164,7 +164,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::BadAddress`]; [`ClientError::Authentication`] if no server accepts the connection and one rejects
     /// it; otherwise [`ClientError::NoBootstrap`] with the reason for each server.
-    pub async fn connect(options: Options) -> Result<Self, ClientError> {
+    pub async fn connect(options: ClientOptions) -> Result<Self, ClientError> {
         let bootstrap = chronik_base::parse_servers(&options.bootstrap)?;
         let client = Self::new(options, bootstrap, None);
         client.any().await?;
@@ -173,17 +173,17 @@ impl Client {
 
     /// Creates an in-process client that acts as the principal of `api`. It needs no connection and is cheap to create.
     /// Only the timeouts and the client id of `options` are used.
-    pub fn within(api: Arc<dyn KafkaApi>, options: Options) -> Self {
+    pub fn within(api: Arc<dyn KafkaApi>, options: ClientOptions) -> Self {
         Self::new(options, Vec::new(), Some(api))
     }
 
-    fn new(options: Options, bootstrap: Vec<String>, within: Option<Arc<dyn KafkaApi>>) -> Self {
+    fn new(options: ClientOptions, bootstrap: Vec<String>, within: Option<Arc<dyn KafkaApi>>) -> Self {
         let (connections, known) = (AsyncMutex::default(), Mutex::default());
         Self { shared: Arc::new(ClientInner { options, within, bootstrap, connections, known }) }
     }
 
     /// Returns the client's options.
-    pub fn options(&self) -> &Options {
+    pub fn options(&self) -> &ClientOptions {
         &self.shared.options
     }
 

@@ -6,7 +6,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use chronik_access::ScramMechanism;
-use chronik_auth::{ClientTls, Identity, Mechanism, Protocols, Secret, Source, TrustStore};
+use chronik_auth::{ClientTls, Mechanism, Protocols, Secret, TlsIdentity, TlsSource, TrustStore};
 
 use crate::{Login, SecuritySettings};
 
@@ -170,7 +170,7 @@ impl ClientProperties {
         };
         let mut tls = (is_tls || ca.is_some()).then(|| self.tls());
         if let (Some(tls), Some(ca)) = (&mut tls, ca) {
-            tls.trust = Some(TrustStore { source: Source::File(ca.into()), password: None });
+            tls.trust = Some(TrustStore { source: TlsSource::File(ca.into()), password: None });
         }
         Ok(SecuritySettings { tls, login })
     }
@@ -194,9 +194,10 @@ impl ClientProperties {
     }
 
     /// Returns the first of these properties that is set: file names first, then inline PEM.
-    fn source(&self, files: &[&str], texts: &[&str]) -> Option<Source> {
-        let file = files.iter().find_map(|name| self.get(name)).map(|path| Source::File(path.into()));
-        let text = |name: &&str| Some(Source::Text { setting: (*name).to_owned(), pem: self.secret(name)? });
+    fn source(&self, files: &[&str], texts: &[&str]) -> Option<TlsSource> {
+        let file = files.iter().find_map(|name| self.get(name)).map(|path| TlsSource::File(path.into()));
+        let text =
+            |name: &&str| Some(TlsSource::Text { setting: (*name).to_owned(), pem: self.secret(name)? });
         file.or_else(|| texts.iter().find_map(text))
     }
 
@@ -261,7 +262,7 @@ impl ClientProperties {
             &["ssl.truststore.certificates", "ssl.ca.pem"],
         );
         ClientTls {
-            identity: certificate.map(|certificate| Identity {
+            identity: certificate.map(|certificate| TlsIdentity {
                 certificate,
                 key,
                 store_password: self.secret("ssl.keystore.password"),
@@ -392,7 +393,7 @@ mod tests {
             let text = format!("security.protocol=SSL\n{trust}=a\\nb\n{certificate}=c\n{key}=d");
             let tls = SecuritySettings::from_properties(&text).unwrap().tls.unwrap();
             let source =
-                |name: &str, pem: &str| Source::Text { setting: name.to_owned(), pem: Secret::from(pem) };
+                |name: &str, pem: &str| TlsSource::Text { setting: name.to_owned(), pem: Secret::from(pem) };
             assert_eq!(tls.trust.unwrap().source, source(trust, "a\nb"));
             let identity = tls.identity.unwrap();
             assert_eq!(identity.certificate, source(certificate, "c"));
@@ -429,8 +430,8 @@ mod tests {
             ("SCRAM-SHA-256", "alice", "b")
         );
         assert!(!login.is_delegation_token);
-        assert_eq!(tls.trust.unwrap().source, Source::File("new.pem".into()));
-        assert_eq!(tls.identity.unwrap().certificate, Source::File("me.pem".into()));
+        assert_eq!(tls.trust.unwrap().source, TlsSource::File("new.pem".into()));
+        assert_eq!(tls.identity.unwrap().certificate, TlsSource::File("me.pem".into()));
         assert_eq!(properties.unused().count(), 0);
     }
 

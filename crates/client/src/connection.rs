@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
 use crate::security::Stream;
-use crate::{ClientError, Login, Options};
+use crate::{ClientError, ClientOptions, Login};
 
 /// The maximum response size, in bytes.
 const RESPONSE_MAX: usize = 512 << 20;
@@ -37,7 +37,7 @@ const FIRST_API_VERSIONS: i16 = 3;
 ///
 /// # Errors
 /// Returns the reason for the failure, without the address.
-pub async fn greet(address: &str, options: &Options) -> Result<ApiVersionsResponse, String> {
+pub async fn greet(address: &str, options: &ClientOptions) -> Result<ApiVersionsResponse, String> {
     match BrokerConnection::greet(address, options).await {
         Ok((_, served)) => Ok(served),
         Err(OpenError::Unreachable(reason) | OpenError::Rejected(reason)) => Err(reason),
@@ -79,7 +79,7 @@ pub(crate) struct BrokerConnection {
 
 impl BrokerConnection {
     /// Connects, negotiates API versions, and authenticates.
-    pub(crate) async fn open(address: &str, options: &Options) -> Result<Self, OpenError> {
+    pub(crate) async fn open(address: &str, options: &ClientOptions) -> Result<Self, OpenError> {
         Self::greet(address, options).await.map(|(connection, _)| connection)
     }
 
@@ -87,7 +87,7 @@ impl BrokerConnection {
     pub(crate) async fn within(
         api: Arc<dyn KafkaApi>,
         node: Option<NodeId>,
-        options: &Options,
+        options: &ClientOptions,
     ) -> Result<Self, String> {
         let address = node.map_or_else(|| "this node".to_owned(), |node| format!("node {node}"));
         let mut connection = Self::new(address, BrokerTransport::Within(api, node), options);
@@ -96,7 +96,7 @@ impl BrokerConnection {
         Ok(connection)
     }
 
-    fn new(address: String, way: BrokerTransport, options: &Options) -> Self {
+    fn new(address: String, way: BrokerTransport, options: &ClientOptions) -> Self {
         Self {
             address,
             way,
@@ -108,7 +108,7 @@ impl BrokerConnection {
         }
     }
 
-    async fn greet(address: &str, options: &Options) -> Result<(Self, ApiVersionsResponse), OpenError> {
+    async fn greet(address: &str, options: &ClientOptions) -> Result<(Self, ApiVersionsResponse), OpenError> {
         let stream = match timeout(options.connect_timeout, options.security.connect(address)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
@@ -319,7 +319,7 @@ impl BrokerConnection {
         let stream = match &mut self.way {
             BrokerTransport::Stream(stream) => stream,
             BrokerTransport::Within(way, node) => {
-                let reply = way.ask(*node, without_length(frame), limit).await;
+                let reply = way.send_request(*node, without_length(frame), limit).await;
                 return reply.map_err(|problem| io(io::Error::other(problem)));
             }
         };

@@ -35,7 +35,7 @@ pub struct GroupSummary {
 
 /// A listing of groups.
 #[derive(Debug, Default)]
-pub struct Groups {
+pub struct GroupListing {
     /// The groups, unordered.
     pub groups: Vec<GroupSummary>,
     /// The errors of brokers that did not list their groups.
@@ -101,12 +101,12 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no broker is reachable.
-    pub async fn groups(&self, states: &[String]) -> Result<Groups, ClientError> {
+    pub async fn groups(&self, states: &[String]) -> Result<GroupListing, ClientError> {
         let request =
             ListGroupsRequest { states_filter: states.iter().map(Str::from).collect(), ..Default::default() };
         // Each broker lists only the groups that it coordinates, so query all of them.
         let brokers = self.metadata(Some(&[]), false).await?.brokers;
-        let mut found = Groups::default();
+        let mut found = GroupListing::default();
         for broker in brokers {
             let response = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =

@@ -25,17 +25,17 @@ mod security;
 mod topics;
 mod transactions;
 
-pub use access::{Acl, AclFilter, Changed, ScramUsers};
-pub use chronik_auth::{ClientTls, Identity, Mechanism, Secret, Source, TrustStore, random_id};
+pub use access::{AclBinding, AclBindingFilter, BatchOutcome, ScramUsers};
+pub use chronik_auth::{ClientTls, Mechanism, Secret, TlsIdentity, TlsSource, TrustStore, random_id};
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
-pub use client::{Client, Options, PartitionMetadata, To, TopicMetadata};
+pub use client::{Client, ClientOptions, PartitionMetadata, To, TopicMetadata};
 pub use client_properties::{ClientProperties, PropertiesError};
 pub use configs::ConfigOwner;
 pub use connection::greet;
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
-pub use groups::{GroupDescription, GroupMember, GroupOffset, GroupSummary, Groups};
+pub use groups::{GroupDescription, GroupListing, GroupMember, GroupOffset, GroupSummary};
 pub use http::{HttpError, HttpUrl, get_json, post_json};
 pub use http_scram::ScramParameters;
 pub use json_record::{JsonRecord, json_headers};

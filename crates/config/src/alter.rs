@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::ConfigError;
 use crate::node;
-use crate::setting::Kind;
+use crate::setting::ValueType;
 use crate::settings::Settings;
 use crate::topic::topic_setting;
 
@@ -33,7 +33,7 @@ impl AlterOp {
 
 /// The kind of the altered resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum AlterScope {
     /// A topic's settings.
     Topic,
     /// A node's settings.
@@ -53,7 +53,7 @@ pub type SettingChange = (String, Option<String>);
 /// # Errors
 /// APPEND or SUBTRACT on a setting that is not a list.
 pub fn alter(
-    scope: Scope,
+    scope: AlterScope,
     name: &str,
     op: AlterOp,
     value: &str,
@@ -66,16 +66,18 @@ pub fn alter(
         AlterOp::Append | AlterOp::Subtract => {}
     }
     let known = match scope {
-        Scope::Topic => {
+        AlterScope::Topic => {
             topic_setting(name).map(|setting| (setting.kind, setting.default_value(settings).to_string()))
         }
-        Scope::Node => node::setting(name)
+        AlterScope::Node => node::setting(name)
             .map(|setting| (setting.kind, settings.get(name).map(ToString::to_string).unwrap_or_default())),
-        Scope::Other => None,
+        AlterScope::Other => None,
     };
     let default = match (scope, known) {
-        (_, Some((Kind::List(_), default))) => default,
-        (Scope::Node, None) => return Err(ConfigError::conflict(format!("Unknown config name: {name}"))),
+        (_, Some((ValueType::List(_), default))) => default,
+        (AlterScope::Node, None) => {
+            return Err(ConfigError::conflict(format!("Unknown config name: {name}")));
+        }
         _ => {
             let op = if op == AlterOp::Append { "APPEND" } else { "SUBTRACT" };
             return Err(ConfigError::conflict(format!(
@@ -116,7 +118,7 @@ pub fn changed(current: &BTreeMap<String, String>, changes: &[SettingChange]) ->
 pub fn kept(name: &str, value: &str) -> String {
     let kinds =
         [topic_setting(name).map(|setting| setting.kind), node::setting(name).map(|setting| setting.kind)];
-    if kinds.contains(&Some(Kind::Bool)) { value.trim().to_ascii_lowercase() } else { value.to_owned() }
+    if kinds.contains(&Some(ValueType::Bool)) { value.trim().to_ascii_lowercase() } else { value.to_owned() }
 }
 
 #[cfg(test)]
@@ -128,7 +130,7 @@ mod tests {
         let settings = Settings::defaults();
         let none = BTreeMap::new();
         let policy = |op, value, current: &BTreeMap<String, String>| {
-            alter(Scope::Topic, "cleanup.policy", op, value, current, &settings).unwrap().1.unwrap()
+            alter(AlterScope::Topic, "cleanup.policy", op, value, current, &settings).unwrap().1.unwrap()
         };
         assert_eq!(policy(AlterOp::Append, "compact", &none), "delete,compact");
         assert_eq!(policy(AlterOp::Append, "delete", &none), "delete");
@@ -142,22 +144,24 @@ mod tests {
         let error = |scope, name, op| {
             alter(scope, name, op, "1", &BTreeMap::new(), &settings).unwrap_err().to_string()
         };
-        for (scope, name) in
-            [(Scope::Topic, "retention.ms"), (Scope::Topic, "no.such"), (Scope::Other, "no.such")]
-        {
+        for (scope, name) in [
+            (AlterScope::Topic, "retention.ms"),
+            (AlterScope::Topic, "no.such"),
+            (AlterScope::Other, "no.such"),
+        ] {
             assert_eq!(
                 error(scope, name, AlterOp::Append),
                 format!("Can't APPEND to key {name} because its type is not LIST.")
             );
         }
-        assert_eq!(error(Scope::Node, "no.such", AlterOp::Subtract), "Unknown config name: no.such");
+        assert_eq!(error(AlterScope::Node, "no.such", AlterOp::Subtract), "Unknown config name: no.such");
     }
 
     #[test]
     fn delete_goes_back_to_the_default_and_takes_unknown_names() {
         let settings = Settings::defaults();
         let current = BTreeMap::from([("retention.ms".to_owned(), "1".to_owned())]);
-        for scope in [Scope::Topic, Scope::Node, Scope::Other] {
+        for scope in [AlterScope::Topic, AlterScope::Node, AlterScope::Other] {
             for name in ["retention.ms", "no.such"] {
                 let change = alter(scope, name, AlterOp::Delete, "", &current, &settings).unwrap();
                 assert_eq!(change, (name.to_owned(), None));

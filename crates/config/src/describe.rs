@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::listeners::Listener;
+use crate::listeners::ListenerConfig;
 use crate::node;
-use crate::setting::{Kind, Setting, UpdateMode};
+use crate::setting::{Setting, UpdateMode, ValueType};
 use crate::settings::{SettingSource, Settings};
 use crate::topic::{TopicSetting, topic_settings};
 use crate::value::Value;
@@ -40,7 +40,7 @@ impl From<&SettingSource> for ConfigSource {
 
 /// One setting in a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Described {
+pub struct DescribedSetting {
     /// The setting's name.
     pub name: &'static str,
     /// The value, or `None` if it is unset.
@@ -53,7 +53,7 @@ pub struct Described {
     pub source: ConfigSource,
     /// The values that were set, the effective one first.
     pub synonyms: Vec<Synonym>,
-    /// The type code: see [`Kind::describe_configs_type`](crate::Kind::describe_configs_type).
+    /// The type code: see [`ValueType::describe_configs_type`](crate::ValueType::describe_configs_type).
     pub config_type: i8,
     /// The setting's description.
     pub documentation: &'static str,
@@ -71,7 +71,7 @@ pub struct Synonym {
 }
 
 /// Describes every setting of a topic with `overrides`, on a node with `settings`.
-pub fn describe_topic(overrides: &BTreeMap<String, String>, settings: &Settings) -> Vec<Described> {
+pub fn describe_topic(overrides: &BTreeMap<String, String>, settings: &Settings) -> Vec<DescribedSetting> {
     topic_settings().iter().map(|setting| describe_topic_setting(setting, overrides, settings)).collect()
 }
 
@@ -79,7 +79,7 @@ fn describe_topic_setting(
     setting: &TopicSetting,
     overrides: &BTreeMap<String, String>,
     settings: &Settings,
-) -> Described {
+) -> DescribedSetting {
     let mut synonyms: Vec<Synonym> = Vec::new();
     let own = overrides.get(setting.name).and_then(|text| match setting.parse(text).ok()? {
         // Languages format floating-point numbers differently, and tools compare the text with what they set.
@@ -99,7 +99,7 @@ fn describe_topic_setting(
             synonyms.push(Synonym { name: default.name, value: layer.value.to_string(), source });
         }
     }
-    Described {
+    DescribedSetting {
         name: setting.name,
         value: Some(own.unwrap_or_else(|| setting.default_value(settings).to_string())),
         read_only: false,
@@ -120,7 +120,7 @@ const REPORTED_ONLY_IF_SET: [&str; 3] = [
 ];
 
 /// Describes every setting of a node, including those that tools look up under Kafka's names.
-pub fn describe_node(settings: &Settings) -> Vec<Described> {
+pub fn describe_node(settings: &Settings) -> Vec<DescribedSetting> {
     let kafka_entries: Vec<_> = describe_with_kafka_names(settings).collect();
     let has_kafka_form = |name: &str| kafka_entries.iter().any(|entry| entry.name == name);
     let is_omitted =
@@ -133,7 +133,7 @@ pub fn describe_node(settings: &Settings) -> Vec<Described> {
 
 /// Describes settings that have another name in Chronik, or are unset, with Kafka's names and formats. They are
 /// read-only.
-fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = Described> {
+fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = DescribedSetting> {
     let get = |name| settings.get(name).map(ToString::to_string).filter(|value| !value.is_empty());
     let is = |name, value: &str| get(name).as_deref() == Some(value);
     let protocol = match (is("security", "required"), is("tls.required", "true")) {
@@ -142,7 +142,7 @@ fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = Descri
         (true, false) => "SASL_PLAINTEXT",
         (true, true) => "SASL_SSL",
     };
-    let named = |address: fn(&Listener) -> &str| {
+    let named = |address: fn(&ListenerConfig) -> &str| {
         let listeners = settings.listeners().iter().map(|listener| {
             let name = listener.name.as_deref().unwrap_or(protocol);
             format!("{name}://{}", address(listener))
@@ -165,12 +165,12 @@ fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = Descri
         // Static even if it is a default here: a Kafka broker gets these from its file, and client test suites expect
         // that.
         let source = ConfigSource::StaticBroker;
-        Some(Described { name, value, read_only: true, source, synonyms: Vec::new(), ..described })
+        Some(DescribedSetting { name, value, read_only: true, source, synonyms: Vec::new(), ..described })
     })
 }
 
 /// Describes the dynamic cluster-wide defaults (`cluster`), which belong to the broker resource with an empty name.
-pub fn describe_cluster_defaults(cluster: &BTreeMap<String, String>) -> Vec<Described> {
+pub fn describe_cluster_defaults(cluster: &BTreeMap<String, String>) -> Vec<DescribedSetting> {
     let settings = Settings::defaults().with_dynamic(cluster, &BTreeMap::new());
     node::settings()
         .iter()
@@ -179,8 +179,8 @@ pub fn describe_cluster_defaults(cluster: &BTreeMap<String, String>) -> Vec<Desc
         .collect()
 }
 
-fn describe_node_setting(setting: &Setting, settings: &Settings) -> Described {
-    let is_sensitive = setting.kind == Kind::Secret;
+fn describe_node_setting(setting: &Setting, settings: &Settings) -> DescribedSetting {
+    let is_sensitive = setting.kind == ValueType::Secret;
     let synonyms: Vec<Synonym> = settings
         .layers(setting.name)
         .iter()
@@ -190,7 +190,7 @@ fn describe_node_setting(setting: &Setting, settings: &Settings) -> Described {
             source: ConfigSource::from(&layer.source),
         })
         .collect();
-    Described {
+    DescribedSetting {
         name: setting.name,
         value: settings.get(setting.name).filter(|_| !is_sensitive).map(ToString::to_string),
         read_only: setting.change == UpdateMode::AtStart,

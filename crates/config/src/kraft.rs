@@ -5,7 +5,7 @@ use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
 use crate::file::FileEntry;
 use crate::listener_text::split_name;
-use crate::listeners::Listener;
+use crate::listeners::ListenerConfig;
 use crate::node::NodeConfig;
 use crate::settings::Settings;
 
@@ -76,8 +76,8 @@ impl KraftQuorum {
         if !config.peers.is_empty() || !config.join.is_empty() {
             return None;
         }
-        let port = settings.listener_of_nodes().and_then(Listener::port).unwrap_or_default();
-        let listener = settings.listener_of_nodes().map_or("listen", Listener::title);
+        let port = settings.listener_of_nodes().and_then(ListenerConfig::port).unwrap_or_default();
+        let listener = settings.listener_of_nodes().map_or("listen", ListenerConfig::title);
         if has_role("broker") && !has_role("controller") {
             let advice = format!(
                 "Chronik has no dedicated controllers: the brokers are the voters. On three brokers (on \

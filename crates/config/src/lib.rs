@@ -40,21 +40,22 @@ mod topic;
 mod value;
 
 pub use address::{HostPort, Peer};
-pub use alter::{AlterOp, Scope, SettingChange as ConfigChange, alter, changed, kept};
+pub use alter::{AlterOp, AlterScope, SettingChange as ConfigChange, alter, changed, kept};
 pub use describe::{
-    ConfigSource, Described, Synonym, describe_cluster_defaults, describe_node, describe_topic,
+    ConfigSource, DescribedSetting, Synonym, describe_cluster_defaults, describe_node, describe_topic,
 };
 pub use error::{ConfigError, ConfigErrors};
 pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
-pub use listeners::{Listener, Protocol};
+pub use listeners::{ListenerConfig, Protocol};
 pub use markdown::render_markdown;
 pub use mode::Mode;
 pub use node::{NodeConfig, setting, settings};
 pub use search_schema::{FieldType, SearchSchema};
-pub use security::{Authorizer, ClusterEncryption, Principals, Security};
+pub use security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 pub use setting::{
-    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, Kind, Setting, Unit, UpdateMode, VARIABLE_PREFIX,
+    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, Setting, Unit, UpdateMode, VARIABLE_PREFIX,
+    ValueType,
 };
 pub use settings::{IgnoredVariable, Layer, SettingSource, Settings, Sources, validate_dynamic};
 pub use suggest::nearest;

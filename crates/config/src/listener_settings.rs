@@ -1,7 +1,7 @@
 //! Per-listener settings: `listener.name.NAME.SETTING`, as in Kafka.
 
 use crate::kafka_names;
-use crate::listeners::Listener;
+use crate::listeners::ListenerConfig;
 use crate::node::{NodeConfig, setting};
 use crate::setting::{Setting, VARIABLE_PREFIX};
 use crate::settings::{Layer, Settings};
@@ -104,7 +104,7 @@ pub(crate) fn find_variable(variable: &str) -> Option<(String, &'static Setting)
 
 impl Settings {
     /// Returns the node's settings with one listener's overrides applied.
-    pub fn config_of(&self, listener: &Listener) -> NodeConfig {
+    pub fn config_of(&self, listener: &ListenerConfig) -> NodeConfig {
         let Some(key) = listener.name.as_deref().map(key_of) else { return NodeConfig::from_settings(self) };
         let own = || self.of_listeners.iter().filter(|own| own.listener == key);
         let mut settings = self.clone();
@@ -123,7 +123,7 @@ impl Settings {
     }
 
     /// Returns whether a listener has overrides.
-    pub fn has_own(&self, listener: &Listener) -> bool {
+    pub fn has_own(&self, listener: &ListenerConfig) -> bool {
         let key = listener.name.as_deref().map(key_of);
         self.of_listeners.iter().any(|own| Some(&own.listener) == key.as_ref())
     }

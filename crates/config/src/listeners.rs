@@ -45,14 +45,14 @@ impl Protocol {
     }
 
     /// Whether clients must authenticate with SASL.
-    pub fn signs_in(self) -> bool {
+    pub fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 }
 
 /// One of the node's listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
+pub struct ListenerConfig {
     /// The uppercase name. The listener of `listen` has none.
     pub name: Option<String>,
     /// The bind address, as HOST:PORT.
@@ -65,7 +65,7 @@ pub struct Listener {
     pub is_for_nodes: bool,
 }
 
-impl Listener {
+impl ListenerConfig {
     /// Returns the name to use in messages.
     pub fn title(&self) -> &str {
         self.name.as_deref().unwrap_or("listen")
@@ -80,12 +80,12 @@ impl Listener {
 impl Settings {
     /// Returns the node's listeners. The first is the main one, which nodes without listener support advertise to
     /// clients.
-    pub fn listeners(&self) -> &[Listener] {
+    pub fn listeners(&self) -> &[ListenerConfig] {
         &self.listeners
     }
 
     /// Returns the inter-broker listener.
-    pub fn listener_of_nodes(&self) -> Option<&Listener> {
+    pub fn listener_of_nodes(&self) -> Option<&ListenerConfig> {
         self.listeners.iter().find(|listener| listener.is_for_nodes)
     }
 
@@ -160,7 +160,7 @@ fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), Strin
 }
 
 /// Returns the single listener defined by `listen`.
-fn alone(settings: &Settings) -> Result<Listener, String> {
+fn alone(settings: &Settings) -> Result<ListenerConfig, String> {
     if settings.source("listener.security.protocol.map") != &SettingSource::Default {
         return Err(format!(
             "{} requires `listeners`, which is not set: set it, or use security and tls.required instead",
@@ -183,22 +183,27 @@ fn alone(settings: &Settings) -> Result<Listener, String> {
         }
     };
     let listen = text("listen").unwrap_or_default();
-    Ok(Listener { name: None, listen, advertise, protocol: None, is_for_nodes: true })
+    Ok(ListenerConfig { name: None, listen, advertise, protocol: None, is_for_nodes: true })
 }
 
 /// Returns the listeners in `listeners`, except Kafka controller listeners.
-fn several(settings: &Settings) -> Result<Vec<Listener>, String> {
+fn several(settings: &Settings) -> Result<Vec<ListenerConfig>, String> {
     goes_before(settings, "listeners", "listen")?;
     let listeners = quoted(settings, "listeners");
-    let mut found: Vec<Listener> = Vec::new();
+    let mut found: Vec<ListenerConfig> = Vec::new();
     for part in list(settings, "listeners") {
         let (name, listen) = split_name(part);
         if name.as_deref().is_some_and(|name| is_controllers(settings, name)) {
             continue;
         }
         let protocol = name.as_deref().map_or(Ok(None), |name| protocol_of(settings, name))?;
-        let listener =
-            Listener { name, listen: listen.to_owned(), advertise: None, protocol, is_for_nodes: false };
+        let listener = ListenerConfig {
+            name,
+            listen: listen.to_owned(),
+            advertise: None,
+            protocol,
+            is_for_nodes: false,
+        };
         if let Some(other) = found.iter().find(|other| other.name == listener.name) {
             return Err(match &listener.name {
                 Some(name) => format!(
@@ -250,20 +255,21 @@ fn protocol_of(settings: &Settings, name: &str) -> Result<Option<Protocol>, Stri
 }
 
 /// Returns whether two listeners certainly bind the same address and port. Names are not resolved.
-fn overlap(one: &Listener, other: &Listener) -> bool {
-    let host = |listener: &Listener| listener.listen.rsplit_once(':').map(|(host, _)| host.to_lowercase());
+fn overlap(one: &ListenerConfig, other: &ListenerConfig) -> bool {
+    let host =
+        |listener: &ListenerConfig| listener.listen.rsplit_once(':').map(|(host, _)| host.to_lowercase());
     let (Some(a), Some(b)) = (host(one), host(other)) else { return false };
     let is_ipv4 = |host: &str| host.parse::<core::net::Ipv4Addr>().is_ok();
     let covers = |all: &str, host: &str| all == "[::]" || (all == "0.0.0.0" && is_ipv4(host));
     one.port() == other.port() && one.port() != Some(0) && (a == b || covers(&a, &b) || covers(&b, &a))
 }
 
-fn names(listeners: &[Listener]) -> String {
-    listeners.iter().map(Listener::title).collect::<Vec<_>>().join(", ")
+fn names(listeners: &[ListenerConfig]) -> String {
+    listeners.iter().map(ListenerConfig::title).collect::<Vec<_>>().join(", ")
 }
 
 /// Assigns each listener its advertised address.
-fn advertise(settings: &Settings, listeners: &mut [Listener]) -> Result<(), String> {
+fn advertise(settings: &Settings, listeners: &mut [ListenerConfig]) -> Result<(), String> {
     let known = names(listeners);
     for part in list(settings, "advertised.listeners") {
         let (name, address) = split_name(part);
@@ -297,7 +303,7 @@ fn advertise(settings: &Settings, listeners: &mut [Listener]) -> Result<(), Stri
 }
 
 /// Marks the inter-broker listener.
-fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(), String> {
+fn choose_for_nodes(settings: &Settings, listeners: &mut [ListenerConfig]) -> Result<(), String> {
     let known = names(listeners);
     let wanted = settings.get("inter.broker.listener.name").map(|name| name.to_string().to_uppercase());
     let found = match &wanted {
@@ -325,7 +331,7 @@ fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(
 }
 
 /// Checks that per-listener settings refer to existing listeners.
-fn own_settings_fit(settings: &Settings, listeners: &[Listener]) -> Result<(), String> {
+fn own_settings_fit(settings: &Settings, listeners: &[ListenerConfig]) -> Result<(), String> {
     let is_known = |key: &str| {
         listeners
             .iter()

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use crate::kafka::WITHOUT_EFFECT;
 use crate::kafka_names::{KAFKA_DIFFERENCES, READ_AT_START, REFUSED, RENAMED};
 use crate::node;
-use crate::setting::{Chapter, Kind, Unit, UpdateMode};
+use crate::setting::{Chapter, Unit, UpdateMode, ValueType};
 use crate::topic;
 
 /// Topic settings that the metadata quorum uses to elect leaders. Its decisions must be the same on every
@@ -98,16 +98,16 @@ fn names<'a>(names: impl Iterator<Item = &'a str>) -> String {
     names.map(written).collect::<Vec<_>>().join(", ")
 }
 
-fn kind(kind: Kind, unit: Unit) -> String {
+fn kind(kind: ValueType, unit: Unit) -> String {
     let name = match kind {
-        Kind::Bool => return "true or false".to_owned(),
-        Kind::Short { .. } | Kind::Int { .. } | Kind::Long { .. } => "integer",
-        Kind::Double { .. } => "number",
-        Kind::Text => return "text".to_owned(),
-        Kind::Secret => return "secret text".to_owned(),
-        Kind::Choice(words) => return format!("`{}`", words.join("`, `")),
-        Kind::List([]) => return "list".to_owned(),
-        Kind::List(words) => return format!("list of `{}`", words.join("`, `")),
+        ValueType::Bool => return "true or false".to_owned(),
+        ValueType::Short { .. } | ValueType::Int { .. } | ValueType::Long { .. } => "integer",
+        ValueType::Double { .. } => "number",
+        ValueType::Text => return "text".to_owned(),
+        ValueType::Secret => return "secret text".to_owned(),
+        ValueType::Choice(words) => return format!("`{}`", words.join("`, `")),
+        ValueType::List([]) => return "list".to_owned(),
+        ValueType::List(words) => return format!("list of `{}`", words.join("`, `")),
     };
     let unit = match unit.to_string() {
         unit if unit.is_empty() => unit,

@@ -2,7 +2,7 @@
 
 use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
-use crate::listeners::Listener;
+use crate::listeners::ListenerConfig;
 use crate::node::NodeConfig;
 use crate::settings::{SettingSource, Settings};
 
@@ -27,7 +27,7 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
     let config = NodeConfig::from_settings(settings);
     let mut errors = Vec::new();
     let mut error = |message: String| errors.push(ConfigError::conflict(message));
-    let own_port = settings.listener_of_nodes().and_then(Listener::port);
+    let own_port = settings.listener_of_nodes().and_then(ListenerConfig::port);
     match mode {
         Mode::Standalone => {
             if !config.peers.is_empty() {
@@ -168,7 +168,7 @@ impl Settings {
             }
         }
         warnings.extend(self.unopened_listeners().map(|name| {
-            let nodes = self.listener_of_nodes().map_or("listen", Listener::title);
+            let nodes = self.listener_of_nodes().map_or("listen", ListenerConfig::title);
             format!(
                 "the listener {name} is not opened: it is in controller.listener.names, and all \
                  inter-broker traffic uses {nodes}"
@@ -190,7 +190,7 @@ impl Settings {
             ));
         }
         let own = config.peers.iter().find(|peer| peer.id == config.node_id);
-        if let (Some(own), Some(port)) = (own, self.listener_of_nodes().and_then(Listener::port))
+        if let (Some(own), Some(port)) = (own, self.listener_of_nodes().and_then(ListenerConfig::port))
             && port != own.address.port
         {
             warnings.push(format!(

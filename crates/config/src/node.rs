@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 use crate::address::{HostPort, Peer};
 use crate::ip_range::IpRange;
 use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
-use crate::security::{Authorizer, ClusterEncryption, Principals, Security};
-use crate::setting::{Chapter, Kind, Setting, Unit, UpdateMode};
+use crate::security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
+use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
 use crate::settings::Settings;
 use crate::topic;
 use crate::value::{
@@ -57,458 +57,458 @@ macro_rules! node_settings {
 node_settings! {
     /// This node's id in the cluster. It is stored in the data directory at first startup; starting later with a
     /// different id fails.
-    node_id: i32 = "node.id", Kind::int_from(0), None, Some("1"), AtStart, Node;
+    node_id: i32 = "node.id", ValueType::int_from(0), None, Some("1"), AtStart, Node;
     /// The listen address, as HOST:PORT; port 0 picks a free port. The Kafka protocol and HTTP share it.
-    listen: String = "listen", Kind::Text, None, Some("127.0.0.1:9092"), AtStart, Node;
+    listen: String = "listen", ValueType::Text, None, Some("127.0.0.1:9092"), AtStart, Node;
     /// The address advertised to clients, as HOST:PORT. Defaults to the local address of each client's connection.
     /// Required behind address translation (containers, proxies, port forwarding).
-    advertise: Option<String> = "advertise", Kind::Text, None, None, AtStart, Node;
+    advertise: Option<String> = "advertise", ValueType::Text, None, None, AtStart, Node;
     /// The directory for all of the node's data.
-    data_dir: String = "data.dir", Kind::Text, None, Some("./chronik-data"), AtStart, Node;
+    data_dir: String = "data.dir", ValueType::Text, None, Some("./chronik-data"), AtStart, Node;
     /// This node's rack or availability zone. Replicas are spread across racks, and consumers in the same rack fetch
     /// from this node (KIP-392). Alias: `--rack`.
-    broker_rack: Option<String> = "broker.rack", Kind::Text, None, None, AtStart, Node;
+    broker_rack: Option<String> = "broker.rack", ValueType::Text, None, None, AtStart, Node;
     /// The number of threads that serve connections; 0 means one per CPU.
-    worker_threads: usize = "worker.threads", Kind::Int { min: 0, max: 1024 }, None, Some("0"), AtStart, Node;
+    worker_threads: usize = "worker.threads", ValueType::Int { min: 0, max: 1024 }, None, Some("0"), AtStart, Node;
     /// The level for logging to standard error: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as
     /// `info,chronik_log=debug`.
-    log_level: String = "log.level", Kind::Text, None, Some("info"), AtStart, Node;
+    log_level: String = "log.level", ValueType::Text, None, Some("info"), AtStart, Node;
     /// The log format: `text`, or `json` (one object per line, for log collectors).
-    log_format: LogFormat = "log.format", Kind::Choice(LogFormat::WORDS), None, Some("text"), AtStart, Node;
+    log_format: LogFormat = "log.format", ValueType::Choice(LogFormat::WORDS), None, Some("text"), AtStart, Node;
     /// Store data in a temporary directory that is deleted on shutdown, and print one JSON line with the address when
     /// ready. For test suites.
-    ephemeral: bool = "ephemeral", Kind::Bool, None, Some("false"), AtStart, Node;
+    ephemeral: bool = "ephemeral", ValueType::Bool, None, Some("false"), AtStart, Node;
     /// Shut down when standard input closes, so that the node exits with its parent process.
-    until_stdin_closes: bool = "until.stdin.closes", Kind::Bool, None, Some("false"), AtStart, Node;
+    until_stdin_closes: bool = "until.stdin.closes", ValueType::Bool, None, Some("false"), AtStart, Node;
 
     /// The voters of the cluster, including this node, each as ID@HOST:PORT. Use the same list on each of the 2, 3 or 5
     /// nodes. A new cluster forms only when all of them are running and none has data. An empty node that finds an
     /// existing cluster among them joins it as a voter. Only `chronik cluster remove-voter` removes a voter. For
     /// `chronik raft-cluster`.
-    peers: Vec<Peer> = "peers", Kind::List(&[]), None, Some(""), AtStart, Cluster;
+    peers: Vec<Peer> = "peers", ValueType::List(&[]), None, Some(""), AtStart, Cluster;
     /// Nodes of a running cluster, as HOST:PORT, which this node joins as an observer (without a vote). Any node will
     /// do; several are tried in order. For an additional node of a raft cluster, or a follower of a standalone node.
-    join: Vec<HostPort> = "join", Kind::List(&[]), None, Some(""), AtStart, Cluster;
+    join: Vec<HostPort> = "join", ValueType::List(&[]), None, Some(""), AtStart, Cluster;
     /// Empty nodes, as HOST:PORT, that become followers of this node. Each gets a replica of every topic. For `chronik
     /// standalone`.
-    replication_followers: Vec<HostPort> = "replication.followers", Kind::List(&[]), None, Some(""), AtStart, Cluster;
+    replication_followers: Vec<HostPort> = "replication.followers", ValueType::List(&[]), None, Some(""), AtStart, Cluster;
     /// The metadata leader fences a broker after this long without a heartbeat, and elects new leaders for its
     /// partitions. A broker that exits or refuses connections is detected immediately.
-    broker_session_timeout_ms: u64 = "broker.session.timeout.ms", Kind::Int { min: 100, max: 600_000 }, Millis, Some("1500"), AtStart, Cluster;
+    broker_session_timeout_ms: u64 = "broker.session.timeout.ms", ValueType::Int { min: 100, max: 600_000 }, Millis, Some("1500"), AtStart, Cluster;
     /// How often a broker sends a heartbeat to the metadata leader.
-    broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", Kind::Int { min: 10, max: 60_000 }, Millis, Some("200"), AtStart, Cluster;
+    broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", ValueType::Int { min: 10, max: 60_000 }, Millis, Some("200"), AtStart, Cluster;
     /// The metadata leader's lease. A voter starts an election after about twice this time without contact from the
     /// leader, or immediately if the leader's process has exited.
-    quorum_election_timeout_ms: u64 = "quorum.election.timeout.ms", Kind::Long { min: 50, max: 60_000 }, Millis, Some("500"), AtStart, Cluster;
+    quorum_election_timeout_ms: u64 = "quorum.election.timeout.ms", ValueType::Long { min: 50, max: 60_000 }, Millis, Some("500"), AtStart, Cluster;
     /// How often the metadata leader sends heartbeats to the other voters.
-    quorum_heartbeat_interval_ms: u64 = "quorum.heartbeat.interval.ms", Kind::Long { min: 10, max: 10_000 }, Millis, Some("100"), AtStart, Cluster;
+    quorum_heartbeat_interval_ms: u64 = "quorum.heartbeat.interval.ms", ValueType::Long { min: 10, max: 10_000 }, Millis, Some("100"), AtStart, Cluster;
     /// Transfer partition leadership to other nodes before shutting down, so that no request fails.
-    controlled_shutdown_enable: bool = "controlled.shutdown.enable", Kind::Bool, None, Some("true"), AtStart, Cluster;
+    controlled_shutdown_enable: bool = "controlled.shutdown.enable", ValueType::Bool, None, Some("true"), AtStart, Cluster;
     /// The maximum duration of a controlled shutdown, after which the node shuts down regardless.
-    controlled_shutdown_timeout_ms: u64 = "controlled.shutdown.timeout.ms", Kind::Long { min: 0, max: 600_000 }, Millis, Some("10s"), AtStart, Cluster;
+    controlled_shutdown_timeout_ms: u64 = "controlled.shutdown.timeout.ms", ValueType::Long { min: 0, max: 600_000 }, Millis, Some("10s"), AtStart, Cluster;
     /// Periodically restore leadership to each partition's preferred leader (its first replica). If disabled, use
     /// `chronik cluster rebalance`.
-    auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", Kind::Bool, None, Some("true"), Running, Cluster;
+    auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", ValueType::Bool, None, Some("true"), Running, Cluster;
     /// How often the metadata leader checks for partitions that are not on their preferred leader.
-    leader_imbalance_check_interval_seconds: u64 = "leader.imbalance.check.interval.seconds", Kind::long_from(1), Seconds, Some("300"), AtStart, Cluster;
+    leader_imbalance_check_interval_seconds: u64 = "leader.imbalance.check.interval.seconds", ValueType::long_from(1), Seconds, Some("300"), AtStart, Cluster;
     /// Cordons a node, so that it gets no new replicas (KIP-1066): `*`, or its data directory. Effective only as a
     /// dynamic per-broker setting, which `chronik cluster cordon` sets.
-    cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", Kind::List(&[]), None, Some(""), Running, Cluster;
+    cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", ValueType::List(&[]), None, Some(""), Running, Cluster;
     /// Keeps partition leadership off a node, even across restarts. Its replicas stay in place. Effective only as a
     /// dynamic per-broker setting, which `chronik cluster maintenance` sets.
-    maintenance_mode: bool = "maintenance.mode", Kind::Bool, None, Some("false"), Running, Cluster;
+    maintenance_mode: bool = "maintenance.mode", ValueType::Bool, None, Some("false"), Running, Cluster;
     /// When the cluster enables the features of a newer Chronik version: `automatic` as soon as all nodes support them,
     /// `manual` when an operator runs `kafka-features.sh`. Until then, nodes of the earlier version can join. The
     /// metadata leader's value applies, so set the same value on all nodes.
-    features_upgrade: FeaturesUpgrade = "features.upgrade", Kind::Choice(FeaturesUpgrade::WORDS), None, Some("automatic"), AtStart, Cluster;
+    features_upgrade: FeaturesUpgrade = "features.upgrade", ValueType::Choice(FeaturesUpgrade::WORDS), None, Some("automatic"), AtStart, Cluster;
     /// The background balancer of a raft cluster: `off`, `dry-run` (it only plans) or `on`. It runs on the
     /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/guides/balancing.md`.
-    balancer_mode: BalancerMode = "balancer.mode", Kind::Choice(BalancerMode::WORDS), None, Some("off"), Running, Cluster;
+    balancer_mode: BalancerMode = "balancer.mode", ValueType::Choice(BalancerMode::WORDS), None, Some("off"), Running, Cluster;
     /// The balancer's goals: `disk` moves replicas by disk use, and `leaders` moves leaders by load. With neither, it
     /// only re-replicates from dead nodes.
-    balancer_goals: Vec<String> = "balancer.goals", Kind::List(&["disk", "leaders"]), None, Some("disk,leaders"), Running, Cluster;
+    balancer_goals: Vec<String> = "balancer.goals", ValueType::List(&["disk", "leaders"]), None, Some("disk,leaders"), Running, Cluster;
     /// The balancer re-creates a node's replicas elsewhere once the node has been down for this long. If unset, they
     /// stay in place.
-    balancer_dead_node_timeout_ms: Option<u64> = "balancer.dead.node.timeout.ms", Kind::long_from(1_000), Millis, None, Running, Cluster;
+    balancer_dead_node_timeout_ms: Option<u64> = "balancer.dead.node.timeout.ms", ValueType::long_from(1_000), Millis, None, Running, Cluster;
     /// How often the balancer collects disk use and load, and plans. Load is averaged over ten intervals.
-    balancer_interval_ms: u64 = "balancer.interval.ms", Kind::Long { min: 100, max: 86_400_000 }, Millis, Some("1m"), Running, Cluster;
+    balancer_interval_ms: u64 = "balancer.interval.ms", ValueType::Long { min: 100, max: 86_400_000 }, Millis, Some("1m"), Running, Cluster;
     /// The maximum number of partitions that the balancer copies at once, and of leaders that it changes in one round.
-    balancer_max_concurrent_moves: usize = "balancer.max.concurrent.moves", Kind::Int { min: 1, max: 1_000 }, None, Some("4"), Running, Cluster;
+    balancer_max_concurrent_moves: usize = "balancer.max.concurrent.moves", ValueType::Int { min: 1, max: 1_000 }, None, Some("4"), Running, Cluster;
     /// The maximum bytes per second that each node sends for the balancer's moves; 0 is unlimited.
     /// `replication.throttle.bytes.per.sec` applies as well.
-    balancer_throttle_bytes_per_sec: u64 = "balancer.throttle.bytes.per.sec", Kind::long_from(0), Bytes, Some("50MiB"), Running, Cluster;
+    balancer_throttle_bytes_per_sec: u64 = "balancer.throttle.bytes.per.sec", ValueType::long_from(0), Bytes, Some("50MiB"), Running, Cluster;
     /// The balancer starts no copy that would fill the target's file system beyond this percentage.
-    balancer_disk_max_percent: u64 = "balancer.disk.max.percent", Kind::Int { min: 1, max: 100 }, None, Some("80"), Running, Cluster;
+    balancer_disk_max_percent: u64 = "balancer.disk.max.percent", ValueType::Int { min: 1, max: 100 }, None, Some("80"), Running, Cluster;
     /// Two nodes are balanced if their disk use or load differs by at most this percentage of the average.
-    balancer_tolerance_percent: u64 = "balancer.tolerance.percent", Kind::Int { min: 1, max: 1_000 }, None, Some("10"), Running, Cluster;
+    balancer_tolerance_percent: u64 = "balancer.tolerance.percent", ValueType::Int { min: 1, max: 1_000 }, None, Some("10"), Running, Cluster;
     /// The balancer ignores a smaller difference in disk use between two nodes.
-    balancer_min_disk_gap_bytes: u64 = "balancer.min.disk.gap.bytes", Kind::long_from(1), Bytes, Some("1GiB"), Running, Cluster;
+    balancer_min_disk_gap_bytes: u64 = "balancer.min.disk.gap.bytes", ValueType::long_from(1), Bytes, Some("1GiB"), Running, Cluster;
     /// The balancer ignores a smaller difference in load between two nodes.
-    balancer_min_load_gap_bytes_per_sec: u64 = "balancer.min.load.gap.bytes.per.sec", Kind::long_from(1), Bytes, Some("1MiB"), Running, Cluster;
+    balancer_min_load_gap_bytes_per_sec: u64 = "balancer.min.load.gap.bytes.per.sec", ValueType::long_from(1), Bytes, Some("1MiB"), Running, Cluster;
 
     /// The maximum time that `acks=all` waits for the in-sync replicas, regardless of the request's timeout.
-    replication_timeout_ms: u64 = "replication.timeout.ms", Kind::Long { min: 1, max: 3_600_000 }, Millis, Some("30s"), AtStart, Replication;
+    replication_timeout_ms: u64 = "replication.timeout.ms", ValueType::Long { min: 1, max: 3_600_000 }, Millis, Some("30s"), AtStart, Replication;
     /// A follower that has not caught up with its leader for this long is removed from the ISR. An unreachable follower
     /// is removed immediately.
-    replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long { min: 100, max: 3_600_000 }, Millis, Some("30s"), AtStart, Replication;
+    replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", ValueType::Long { min: 100, max: 3_600_000 }, Millis, Some("30s"), AtStart, Replication;
     /// The maximum bytes per second that a node sends to followers that are catching up; 0 is unlimited. In-sync
     /// followers are never throttled.
-    replication_throttle_bytes_per_sec: u64 = "replication.throttle.bytes.per.sec", Kind::long_from(0), Bytes, Some("0"), Running, Replication;
+    replication_throttle_bytes_per_sec: u64 = "replication.throttle.bytes.per.sec", ValueType::long_from(0), Bytes, Some("0"), Running, Replication;
     /// Kafka's name for `replication.throttle.bytes.per.sec`, which its tools set during a reassignment. The lower of
     /// the two applies.
-    leader_replication_throttled_rate: u64 = "leader.replication.throttled.rate", Kind::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
+    leader_replication_throttled_rate: u64 = "leader.replication.throttled.rate", ValueType::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
     /// Accepted because Kafka's tools set it along with `leader.replication.throttled.rate`. Only the leader's limit
     /// throttles replication.
-    follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", Kind::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
+    follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", ValueType::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
     /// Accepted for Kafka's tools. A node has one data directory, so replicas never move between directories.
-    replica_alter_log_dirs_io_max_bytes_per_second: u64 = "replica.alter.log.dirs.io.max.bytes.per.second", Kind::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
+    replica_alter_log_dirs_io_max_bytes_per_second: u64 = "replica.alter.log.dirs.io.max.bytes.per.second", ValueType::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
     /// Which replica a consumer fetches from: `rack` directs a consumer that sets `client.rack` to an in-sync replica
     /// with the same `broker.rack`; `leader` directs all consumers to the leader. Kafka's class names for both are
     /// accepted too.
-    replica_selector_class: ReplicaSelector = "replica.selector.class", Kind::Choice(ReplicaSelector::WORDS), None, Some("rack"), AtStart, Replication;
+    replica_selector_class: ReplicaSelector = "replica.selector.class", ValueType::Choice(ReplicaSelector::WORDS), None, Some("rack"), AtStart, Replication;
 
     /// When `acks=all` is acknowledged: `disk` after an fsync, which survives a power loss; `os` once the records are
     /// in the page cache, as in Kafka, which survives only a process crash.
-    flush: Flush = "flush", Kind::Choice(Flush::WORDS), None, Some("disk"), AtStart, Durability;
+    flush: Flush = "flush", ValueType::Choice(Flush::WORDS), None, Some("disk"), AtStart, Durability;
     /// The maximum delay before records produced with `acks=1` or `acks=0` are fsynced.
-    flush_ms: u64 = "flush.ms", Kind::Long { min: 1, max: 3_600_000 }, Millis, Some("1s"), AtStart, Durability;
+    flush_ms: u64 = "flush.ms", ValueType::Long { min: 1, max: 3_600_000 }, Millis, Some("1s"), AtStart, Durability;
     /// Memory for records that are in the journal but not yet in their segments; it also serves tail reads. A
     /// checkpoint starts when it is half full, and appends wait when it is full. A replica that is catching up pauses
     /// while this much copied data awaits an fsync.
-    journal_memory_bytes: u64 = "journal.memory.bytes", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), AtStart, Durability;
+    journal_memory_bytes: u64 = "journal.memory.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), AtStart, Durability;
     /// The size at which the journal rolls over to a new file.
-    journal_segment_bytes: u64 = "journal.segment.bytes", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("16MiB"), AtStart, Durability;
+    journal_segment_bytes: u64 = "journal.segment.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("16MiB"), AtStart, Durability;
     /// An append of at least this size bypasses the journal and goes directly to its segment, so that bulk loads are
     /// not written twice.
-    journal_direct_bytes: usize = "journal.direct.bytes", Kind::int_from(1), Bytes, Some("64KiB"), AtStart, Durability;
+    journal_direct_bytes: usize = "journal.direct.bytes", ValueType::int_from(1), Bytes, Some("64KiB"), AtStart, Durability;
     /// The maximum interval between checkpoints, which move the journal's records into their segments. Records after
     /// the last checkpoint are replayed on recovery from a crash.
-    checkpoint_interval_ms: u64 = "checkpoint.interval.ms", Kind::Long { min: 100, max: 86_400_000 }, Millis, Some("30s"), AtStart, Durability;
+    checkpoint_interval_ms: u64 = "checkpoint.interval.ms", ValueType::Long { min: 100, max: 86_400_000 }, Millis, Some("30s"), AtStart, Durability;
 
     /// The maximum request size in bytes. A larger request closes its connection.
-    socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::int_from(1024), Bytes, Some("100MiB"), AtStart, Limits;
+    socket_request_max_bytes: usize = "socket.request.max.bytes", ValueType::int_from(1024), Bytes, Some("100MiB"), AtStart, Limits;
     /// The maximum number of topics, partitions, groups and other array elements in one request. A request with more
     /// closes its connection. Each element uses up to about 600 bytes of memory while the request is handled. Keep it
     /// above twice `max.partitions.per.node`, so that a request can list every topic and partition.
-    request_max_elements: usize = "request.max.elements", Kind::int_from(1000), None, Some("250000"), AtStart, Limits;
+    request_max_elements: usize = "request.max.elements", ValueType::int_from(1000), None, Some("250000"), AtStart, Limits;
     /// The maximum number of client connections. Additional ones are closed, unless another principal or address holds
     /// far more than its share. Inter-broker connections and health probes are exempt.
-    max_connections: usize = "max.connections", Kind::int_from(1), None, Some("100000"), AtStart, Limits;
+    max_connections: usize = "max.connections", ValueType::int_from(1), None, Some("100000"), AtStart, Limits;
     /// The maximum number of client connections from one address. Additional ones are closed.
-    max_connections_per_ip: usize = "max.connections.per.ip", Kind::int_from(1), None, Some("2147483647"), AtStart, Limits;
+    max_connections_per_ip: usize = "max.connections.per.ip", ValueType::int_from(1), None, Some("2147483647"), AtStart, Limits;
     /// A connection that is idle for this long is closed.
-    connections_max_idle_ms: u64 = "connections.max.idle.ms", Kind::long_from(1_000), Millis, Some("10min"), AtStart, Limits;
+    connections_max_idle_ms: u64 = "connections.max.idle.ms", ValueType::long_from(1_000), Millis, Some("10min"), AtStart, Limits;
     /// The size of the memory pool for received requests that have no response yet, across all connections. One
     /// principal can use at most half of it. Requests that do not fit complete one after another from a separate
     /// reserve: a third of the pool's size plus `socket.request.max.bytes`.
-    queued_max_request_bytes: usize = "queued.max.request.bytes", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Limits;
+    queued_max_request_bytes: usize = "queued.max.request.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Limits;
     /// The maximum bytes of requests that await responses on one connection. A single request may be larger.
-    connection_queued_max_bytes: usize = "connection.queued.max.bytes", Kind::int_from(1024), Bytes, Some("16MiB"), AtStart, Limits;
+    connection_queued_max_bytes: usize = "connection.queued.max.bytes", ValueType::int_from(1024), Bytes, Some("16MiB"), AtStart, Limits;
     /// The maximum number of open log files. The least recently used are closed.
-    max_open_files: usize = "max.open.files", Kind::int_from(16), None, Some("2048"), AtStart, Limits;
+    max_open_files: usize = "max.open.files", ValueType::int_from(16), None, Some("2048"), AtStart, Limits;
     /// The maximum number of partitions in the cluster, not counting replicas, and therefore on any node. Creating more
     /// is rejected.
-    max_partitions_per_node: usize = "max.partitions.per.node", Kind::int_from(1), None, Some("100000"), Running, Limits;
+    max_partitions_per_node: usize = "max.partitions.per.node", ValueType::int_from(1), None, Some("100000"), Running, Limits;
     /// The maximum number of idempotent and transactional producer ids that the node tracks, each counted once per
     /// partition that it has written to. At the limit, a batch from a producer that is new to its partition gets
     /// POLICY_VIOLATION.
-    max_producer_ids_per_node: u64 = "max.producer.ids.per.node", Kind::long_from(1), None, Some("5000000"), Running, Limits;
+    max_producer_ids_per_node: u64 = "max.producer.ids.per.node", ValueType::long_from(1), None, Some("5000000"), Running, Limits;
     /// The maximum size of a record batch when it is decompressed for validation. A larger batch is rejected.
-    max_decompressed_bytes: usize = "max.decompressed.bytes", Kind::int_from(1024), Bytes, Some("64MiB"), AtStart, Limits;
+    max_decompressed_bytes: usize = "max.decompressed.bytes", ValueType::int_from(1024), Bytes, Some("64MiB"), AtStart, Limits;
     /// The number of quota windows. A client may burst up to its quota for this many windows minus one, and is then
     /// throttled to the quota.
-    quota_window_num: u32 = "quota.window.num", Kind::int_from(1), None, Some("11"), AtStart, Limits;
+    quota_window_num: u32 = "quota.window.num", ValueType::int_from(1), None, Some("11"), AtStart, Limits;
     /// The length of one quota window.
-    quota_window_size_seconds: u32 = "quota.window.size.seconds", Kind::int_from(1), Seconds, Some("1"), AtStart, Limits;
+    quota_window_size_seconds: u32 = "quota.window.size.seconds", ValueType::int_from(1), Seconds, Some("1"), AtStart, Limits;
     /// The number of quota windows for `controller_mutation_rate`. A burst may use all of them.
-    controller_quota_window_num: u32 = "controller.quota.window.num", Kind::int_from(1), None, Some("11"), AtStart, Limits;
+    controller_quota_window_num: u32 = "controller.quota.window.num", ValueType::int_from(1), None, Some("11"), AtStart, Limits;
     /// The length of one `controller_mutation_rate` quota window.
-    controller_quota_window_size_seconds: u32 = "controller.quota.window.size.seconds", Kind::int_from(1), Seconds, Some("1"), AtStart, Limits;
+    controller_quota_window_size_seconds: u32 = "controller.quota.window.size.seconds", ValueType::int_from(1), Seconds, Some("1"), AtStart, Limits;
 
     /// Multiple listeners instead of the single `listen` address, each as NAME://HOST:PORT, such as
     /// `INNER://0.0.0.0:9092,OUTER://0.0.0.0:9094`. Clients of a listener receive every node's address for that
     /// listener. Without a host, a listener binds all addresses. See `docs/guides/deploy.md`.
-    listeners: Vec<String> = "listeners", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    listeners: Vec<String> = "listeners", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
     /// The address that each listener advertises to its clients, as NAME://HOST:PORT. A listener without an entry
     /// advertises the address that the client connected to.
-    advertised_listeners: Vec<String> = "advertised.listeners", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    advertised_listeners: Vec<String> = "advertised.listeners", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
     /// Each listener's security protocol, as NAME:PROTOCOL. `SSL` is TLS, `SASL_PLAINTEXT` is SASL authentication,
     /// `SASL_SSL` is both, and `PLAINTEXT` is neither. If unset, `security` and `tls.required` apply to every listener
     /// not named `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. A listener may also have overrides, such as
     /// `listener.name.outer.ssl.client.auth`.
-    listener_security_protocol_map: Vec<String> = "listener.security.protocol.map", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    listener_security_protocol_map: Vec<String> = "listener.security.protocol.map", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
     /// The listener for inter-broker connections; by default the first one. The other listeners reject such
     /// connections.
-    inter_broker_listener_name: Option<String> = "inter.broker.listener.name", Kind::Text, None, None, AtStart, Listeners;
+    inter_broker_listener_name: Option<String> = "inter.broker.listener.name", ValueType::Text, None, None, AtStart, Listeners;
     /// Kafka's controller listeners. They are not opened: all inter-broker traffic uses `inter.broker.listener.name`.
-    controller_listener_names: Vec<String> = "controller.listener.names", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    controller_listener_names: Vec<String> = "controller.listener.names", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
     /// IP addresses and CIDR ranges of load balancers that begin each connection with a PROXY protocol header
     /// (version 1 or 2), which names the client. From these addresses, only health probes and other nodes may
     /// omit the header. From any other address a header is rejected. For one listener:
     /// `listener.name.NAME.proxy.protocol.trusted.addresses`.
-    proxy_protocol_trusted_addresses: Vec<IpRange> = "proxy.protocol.trusted.addresses", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    proxy_protocol_trusted_addresses: Vec<IpRange> = "proxy.protocol.trusted.addresses", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
 
     /// The authentication mode. `open`: no authentication. `mixed`: unauthenticated clients are still served, and ACLs
     /// apply to authenticated ones; for migrating an open cluster. `required`: clients must authenticate with SASL or a
     /// client certificate (mTLS). See `docs/guides/security.md`.
-    security: Security = "security", Kind::Choice(Security::WORDS), None, Some("open"), AtStart, Security;
+    security: SecurityMode = "security", ValueType::Choice(SecurityMode::WORDS), None, Some("open"), AtStart, SecurityMode;
     /// The node's certificate file, in PEM, PKCS#12 or JKS format. If set, the port accepts TLS as well as plaintext.
     /// The file is reloaded when it changes.
-    tls_certificate: Option<String> = "tls.certificate", Kind::Text, None, None, AtStart, Security;
+    tls_certificate: Option<String> = "tls.certificate", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The certificate's private key file, if the key is not in the certificate file.
-    tls_key: Option<String> = "tls.key", Kind::Text, None, None, AtStart, Security;
+    tls_key: Option<String> = "tls.key", ValueType::Text, None, None, AtStart, SecurityMode;
     /// Reject clients that do not use TLS.
-    tls_required: bool = "tls.required", Kind::Bool, None, Some("false"), AtStart, Security;
+    tls_required: bool = "tls.required", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
     /// Kafka's name for `tls.certificate`.
-    ssl_keystore_location: Option<String> = "ssl.keystore.location", Kind::Text, None, None, AtStart, Security;
+    ssl_keystore_location: Option<String> = "ssl.keystore.location", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The password of the key store, if it is PKCS#12 or JKS.
-    ssl_keystore_password: Option<Password> = "ssl.keystore.password", Kind::Secret, None, None, AtStart, Security;
+    ssl_keystore_password: Option<Password> = "ssl.keystore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The password of the private key, if it differs from the key store's.
-    ssl_key_password: Option<Password> = "ssl.key.password", Kind::Secret, None, None, AtStart, Security;
+    ssl_key_password: Option<Password> = "ssl.key.password", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The certificate chain as inline PEM, instead of a file.
-    ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain", Kind::Text, None, None, AtStart, Security;
+    ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The private key as inline PEM, instead of a file.
-    ssl_keystore_key: Option<Password> = "ssl.keystore.key", Kind::Secret, None, None, AtStart, Security;
+    ssl_keystore_key: Option<Password> = "ssl.keystore.key", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The file with the CA certificates that verify client certificates, in PEM, PKCS#12 or JKS format.
-    ssl_truststore_location: Option<String> = "ssl.truststore.location", Kind::Text, None, None, AtStart, Security;
+    ssl_truststore_location: Option<String> = "ssl.truststore.location", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The password of the trust store.
-    ssl_truststore_password: Option<Password> = "ssl.truststore.password", Kind::Secret, None, None, AtStart, Security;
+    ssl_truststore_password: Option<Password> = "ssl.truststore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The trusted CA certificates as inline PEM, instead of a file.
-    ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates", Kind::Text, None, None, AtStart, Security;
+    ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates", ValueType::Text, None, None, AtStart, SecurityMode;
     /// Whether TLS clients authenticate with a certificate (mTLS): `none`, `requested` or `required`.
-    ssl_client_auth: String = "ssl.client.auth", Kind::Choice(&["none", "requested", "required"]), None, Some("none"), AtStart, Security;
+    ssl_client_auth: String = "ssl.client.auth", ValueType::Choice(&["none", "requested", "required"]), None, Some("none"), AtStart, SecurityMode;
     /// Rules that map a certificate's distinguished name to a principal: a comma-separated list of
     /// `RULE:PATTERN/REPLACEMENT/[LU]`, or `DEFAULT` for the unchanged name. The first matching rule applies.
-    ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules", Kind::Text, None, Some("DEFAULT"), AtStart, Security;
+    ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules", ValueType::Text, None, Some("DEFAULT"), AtStart, SecurityMode;
     /// The enabled TLS versions.
-    ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols", Kind::List(&["TLSv1.2", "TLSv1.3"]), None, Some("TLSv1.2,TLSv1.3"), AtStart, Security;
+    ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols", ValueType::List(&["TLSv1.2", "TLSv1.3"]), None, Some("TLSv1.2,TLSv1.3"), AtStart, SecurityMode;
     /// The enabled TLS cipher suites. If empty, all secure suites are enabled.
-    ssl_cipher_suites: Vec<String> = "ssl.cipher.suites", Kind::List(&[]), None, Some(""), AtStart, Security;
+    ssl_cipher_suites: Vec<String> = "ssl.cipher.suites", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
     /// The file with the password of the super user `User:admin`, which exists as long as this is set. Use it to
     /// bootstrap the first administrator, or to regain access when all other credentials are lost.
-    admin_password_file: Option<String> = "admin.password.file", Kind::Text, None, None, AtStart, Security;
+    admin_password_file: Option<String> = "admin.password.file", ValueType::Text, None, None, AtStart, SecurityMode;
     /// A file whose first line is the shared secret for inter-broker authentication. Nodes prove knowledge of the
     /// secret without sending it. A secret on the second line is also accepted, for rotation without downtime. The file
     /// is reloaded when it changes. See `docs/guides/inter-broker-authentication.md`.
-    cluster_secret_file: Option<String> = "cluster.secret.file", Kind::Text, None, None, AtStart, Security;
+    cluster_secret_file: Option<String> = "cluster.secret.file", ValueType::Text, None, None, AtStart, SecurityMode;
     /// Reject nodes that do not authenticate. Set it to `false` while enabling inter-broker authentication with a
     /// rolling restart. Applies only with `cluster.secret.file` or `cluster.principals`.
-    cluster_secret_required: bool = "cluster.secret.required", Kind::Bool, None, Some("true"), AtStart, Security;
+    cluster_secret_required: bool = "cluster.secret.required", ValueType::Bool, None, Some("true"), AtStart, SecurityMode;
     /// The principals of the cluster's nodes for inter-broker mTLS, as in `User:CN=node1;User:CN=node2`. A node whose
     /// certificate maps to one of them needs no secret. Requires `tls.certificate` and `ssl.truststore.location`. See
     /// `docs/guides/inter-broker-authentication.md`.
-    cluster_principals: Principals = "cluster.principals", Kind::Text, None, Some(""), AtStart, Security;
+    cluster_principals: Principals = "cluster.principals", ValueType::Text, None, Some(""), AtStart, SecurityMode;
     /// Whether authenticated nodes encrypt inter-broker traffic: `preferred` encrypts with every node that supports it,
     /// `required` rejects the others, and `off` saves CPU time on a private network. Applies only with
     /// `cluster.secret.file` or `cluster.principals`.
-    cluster_encryption: ClusterEncryption = "cluster.encryption", Kind::Choice(ClusterEncryption::WORDS), None, Some("preferred"), AtStart, Security;
+    cluster_encryption: ClusterEncryption = "cluster.encryption", ValueType::Choice(ClusterEncryption::WORDS), None, Some("preferred"), AtStart, SecurityMode;
     /// The enabled SASL mechanisms. PLAIN sends the password itself and OAUTHBEARER sends the token, so use them only
     /// with TLS.
-    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", Kind::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
+    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, SecurityMode;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.
-    sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", Kind::Text, None, None, AtStart, Security;
+    sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The CAs to trust for an `https` JWKS URL instead of the operating system's, in a PEM, PKCS#12 or JKS file.
     /// The file is read again for each request. Kafka takes this from the options in `sasl.jaas.config`.
-    sasl_oauthbearer_jwks_endpoint_truststore_location: Option<String> = "sasl.oauthbearer.jwks.endpoint.truststore.location", Kind::Text, None, None, AtStart, Security;
+    sasl_oauthbearer_jwks_endpoint_truststore_location: Option<String> = "sasl.oauthbearer.jwks.endpoint.truststore.location", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The password of the JWKS endpoint's trust store.
-    sasl_oauthbearer_jwks_endpoint_truststore_password: Option<Password> = "sasl.oauthbearer.jwks.endpoint.truststore.password", Kind::Secret, None, None, AtStart, Security;
+    sasl_oauthbearer_jwks_endpoint_truststore_password: Option<Password> = "sasl.oauthbearer.jwks.endpoint.truststore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The maximum age of the cached JWKS. It is also refreshed when a token needs a new key.
-    sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::long_from(1), Millis, Some("1h"), AtStart, Security;
+    sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms", ValueType::long_from(1), Millis, Some("1h"), AtStart, SecurityMode;
     /// The issuer that a token must have.
-    sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", Kind::Text, None, None, AtStart, Security;
+    sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", ValueType::Text, None, None, AtStart, SecurityMode;
     /// The accepted audiences. A token must have one of them.
-    sasl_oauthbearer_expected_audience: Vec<String> = "sasl.oauthbearer.expected.audience", Kind::List(&[]), None, Some(""), AtStart, Security;
+    sasl_oauthbearer_expected_audience: Vec<String> = "sasl.oauthbearer.expected.audience", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
     /// The allowed clock skew between the identity provider and this node.
-    sasl_oauthbearer_clock_skew_seconds: i64 = "sasl.oauthbearer.clock.skew.seconds", Kind::int_from(0), Seconds, Some("30"), AtStart, Security;
+    sasl_oauthbearer_clock_skew_seconds: i64 = "sasl.oauthbearer.clock.skew.seconds", ValueType::int_from(0), Seconds, Some("30"), AtStart, SecurityMode;
     /// The token claim that contains the user name.
-    sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", Kind::Text, None, Some("sub"), AtStart, Security;
+    sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", ValueType::Text, None, Some("sub"), AtStart, SecurityMode;
     /// The token claim that contains the scopes.
-    sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", Kind::Text, None, Some("scope"), AtStart, Security;
+    sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", ValueType::Text, None, Some("scope"), AtStart, SecurityMode;
     /// The required scopes. A token must have all of them.
-    sasl_oauthbearer_expected_scope: Vec<String> = "sasl.oauthbearer.expected.scope", Kind::List(&[]), None, Some(""), AtStart, Security;
+    sasl_oauthbearer_expected_scope: Vec<String> = "sasl.oauthbearer.expected.scope", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
     /// Accept tokens for any audience without a warning if `sasl.oauthbearer.expected.audience` is not set.
-    sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience", Kind::Bool, None, Some("false"), AtStart, Security;
+    sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
     /// Accept tokens from any issuer without a warning if `sasl.oauthbearer.expected.issuer` is not set.
-    sasl_oauthbearer_allow_unverified_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer", Kind::Bool, None, Some("false"), AtStart, Security;
+    sasl_oauthbearer_allow_unverified_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
     /// The secret key for delegation tokens: any text, the same on all nodes. If unset, it is derived from the cluster
     /// secret (`cluster.secret.file`); without either, delegation tokens are disabled. Changing it invalidates all
     /// tokens.
-    delegation_token_secret_key: Option<Password> = "delegation.token.secret.key", Kind::Secret, None, None, AtStart, Security;
+    delegation_token_secret_key: Option<Password> = "delegation.token.secret.key", ValueType::Secret, None, None, AtStart, SecurityMode;
     /// The maximum lifetime of a delegation token, regardless of renewals.
-    delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms", Kind::long_from(1), Millis, Some("7d"), AtStart, Security;
+    delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms", ValueType::long_from(1), Millis, Some("7d"), AtStart, SecurityMode;
     /// How long a delegation token is valid without renewal.
-    delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms", Kind::long_from(1), Millis, Some("1d"), AtStart, Security;
+    delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms", ValueType::long_from(1), Millis, Some("1d"), AtStart, SecurityMode;
     /// An authenticated client must re-authenticate after this time or be disconnected (KIP-368); 0 disables
     /// re-authentication.
-    connections_max_reauth_ms: u64 = "connections.max.reauth.ms", Kind::long_from(0), Millis, Some("0"), AtStart, Security;
+    connections_max_reauth_ms: u64 = "connections.max.reauth.ms", ValueType::long_from(0), Millis, Some("0"), AtStart, SecurityMode;
     /// The maximum request size before a client has completed required authentication. A larger request closes its
     /// connection.
-    sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", Kind::int_from(1024), Bytes, Some("512KiB"), AtStart, Security;
+    sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", ValueType::int_from(1024), Bytes, Some("512KiB"), AtStart, SecurityMode;
     /// The time allowed for the TLS handshake and, if required, for authentication. After it, the connection is closed.
-    authentication_timeout_ms: u64 = "authentication.timeout.ms", Kind::long_from(100), Millis, Some("30s"), AtStart, Security;
+    authentication_timeout_ms: u64 = "authentication.timeout.ms", ValueType::long_from(100), Millis, Some("30s"), AtStart, SecurityMode;
     /// The delay before the response to a failed authentication, which slows down password guessing.
-    connection_failed_authentication_delay_ms: u64 = "connection.failed.authentication.delay.ms", Kind::int_from(0), Millis, Some("100"), AtStart, Security;
+    connection_failed_authentication_delay_ms: u64 = "connection.failed.authentication.delay.ms", ValueType::int_from(0), Millis, Some("100"), AtStart, SecurityMode;
     /// Enables ACL authorization, even if `security` is `open`: `acl`, or the name of Kafka's authorizer class.
-    authorizer_class_name: Option<Authorizer> = "authorizer.class.name", Kind::Choice(Authorizer::WORDS), None, None, AtStart, Security;
+    authorizer_class_name: Option<Authorizer> = "authorizer.class.name", ValueType::Choice(Authorizer::WORDS), None, None, AtStart, SecurityMode;
     /// Principals that are allowed every operation, as in `User:admin;User:alice`.
-    super_users: Principals = "super.users", Kind::Text, None, Some(""), AtStart, Security;
+    super_users: Principals = "super.users", ValueType::Text, None, Some(""), AtStart, SecurityMode;
     /// Allow all principals to access a resource that has no ACL.
-    allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found", Kind::Bool, None, Some("false"), AtStart, Security;
+    allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
     /// A topic for the audit log: one record for every change and every denied request, with its principal, client
     /// address and operation. The topic is created if it does not exist. Audit events are always written to the node's
     /// log too.
-    audit_topic: Option<String> = "audit.topic", Kind::Text, None, None, AtStart, Security;
+    audit_topic: Option<String> = "audit.topic", ValueType::Text, None, None, AtStart, SecurityMode;
 
     /// The default number of partitions for new topics.
-    num_partitions: i32 = "num.partitions", Kind::int_from(1), None, Some("1"), Running, Topics;
+    num_partitions: i32 = "num.partitions", ValueType::int_from(1), None, Some("1"), Running, Topics;
     /// The default replication factor for new topics. -1 derives it from the number of nodes: up to 3 in a raft
     /// cluster, and one replica per node for a standalone node with followers.
-    default_replication_factor: i16 = "default.replication.factor", Kind::Int { min: -1, max: 32_767 }, None, Some("-1"), Running, Topics;
+    default_replication_factor: i16 = "default.replication.factor", ValueType::Int { min: -1, max: 32_767 }, None, Some("-1"), Running, Topics;
     /// Automatically create a topic that a client requests and that does not exist.
-    auto_create_topics_enable: bool = "auto.create.topics.enable", Kind::Bool, None, Some("true"), Running, Topics;
+    auto_create_topics_enable: bool = "auto.create.topics.enable", ValueType::Bool, None, Some("true"), Running, Topics;
     /// Allow topics to be deleted.
-    delete_topic_enable: bool = "delete.topic.enable", Kind::Bool, None, Some("true"), Running, Topics;
+    delete_topic_enable: bool = "delete.topic.enable", ValueType::Bool, None, Some("true"), Running, Topics;
     /// An idempotent producer's state expires this long after its last batch.
-    producer_id_expiration_ms: i64 = "producer.id.expiration.ms", Kind::long_from(1), Millis, Some("1d"), AtStart, Topics;
+    producer_id_expiration_ms: i64 = "producer.id.expiration.ms", ValueType::long_from(1), Millis, Some("1d"), AtStart, Topics;
 
     /// The number of partitions with which the offsets topic is created.
-    offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions", Kind::int_from(1), None, Some("50"), AtStart, Groups;
+    offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions", ValueType::int_from(1), None, Some("50"), AtStart, Groups;
     /// The replication factor with which the offsets topic is created. -1 works as in `default.replication.factor`.
-    offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor", Kind::short_from(-1), None, Some("-1"), AtStart, Groups;
+    offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor", ValueType::short_from(-1), None, Some("-1"), AtStart, Groups;
     /// The segment size with which the offsets topic is created.
-    offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes", Kind::int_from(1024), Bytes, Some("100MiB"), AtStart, Groups;
+    offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes", ValueType::int_from(1024), Bytes, Some("100MiB"), AtStart, Groups;
     /// Committed offsets expire this long after their group becomes empty or, for topics that the group does not
     /// subscribe to, after the commit.
-    offsets_retention_minutes: i32 = "offsets.retention.minutes", Kind::int_from(1), Minutes, Some("7d"), AtStart, Groups;
+    offsets_retention_minutes: i32 = "offsets.retention.minutes", ValueType::int_from(1), Minutes, Some("7d"), AtStart, Groups;
     /// How often the node checks for expired committed offsets.
-    offsets_retention_check_interval_ms: u64 = "offsets.retention.check.interval.ms", Kind::long_from(1), Millis, Some("10min"), AtStart, Groups;
+    offsets_retention_check_interval_ms: u64 = "offsets.retention.check.interval.ms", ValueType::long_from(1), Millis, Some("10min"), AtStart, Groups;
     /// The maximum size of the metadata committed with an offset.
-    offset_metadata_max_bytes: usize = "offset.metadata.max.bytes", Kind::int_from(0), Bytes, Some("4096"), AtStart, Groups;
+    offset_metadata_max_bytes: usize = "offset.metadata.max.bytes", ValueType::int_from(0), Bytes, Some("4096"), AtStart, Groups;
     /// The minimum session timeout that a member may request.
-    group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms", Kind::int_from(1), Millis, Some("6s"), AtStart, Groups;
+    group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms", ValueType::int_from(1), Millis, Some("6s"), AtStart, Groups;
     /// The maximum session timeout that a member may request.
-    group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms", Kind::int_from(1), Millis, Some("30min"), AtStart, Groups;
+    group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms", ValueType::int_from(1), Millis, Some("30min"), AtStart, Groups;
     /// How long a new group waits for more members before its first rebalance. Kafka's default of 3 s delays the first
     /// message.
-    group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", Kind::int_from(0), Millis, Some("50ms"), AtStart, Groups;
+    group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", ValueType::int_from(0), Millis, Some("50ms"), AtStart, Groups;
     /// The maximum number of members in one group.
-    group_max_size: i32 = "group.max.size", Kind::int_from(1), None, Some("2147483647"), AtStart, Groups;
+    group_max_size: i32 = "group.max.size", ValueType::int_from(1), None, Some("2147483647"), AtStart, Groups;
     /// The maximum number of groups that one node coordinates. A request that would create another is rejected with
     /// `POLICY_VIOLATION`; stored groups always load.
-    max_groups_per_node: usize = "max.groups.per.node", Kind::int_from(1), None, Some("250000"), Running, Groups;
+    max_groups_per_node: usize = "max.groups.per.node", ValueType::int_from(1), None, Some("250000"), Running, Groups;
     /// The maximum number of committed offsets across all groups that one node coordinates. At the limit, a group can
     /// commit only for partitions that it already has an offset for.
-    max_offsets_per_node: usize = "max.offsets.per.node", Kind::int_from(1), None, Some("2500000"), Running, Groups;
+    max_offsets_per_node: usize = "max.offsets.per.node", ValueType::int_from(1), None, Some("2500000"), Running, Groups;
     /// The maximum number of members across all groups that one node coordinates, including member ids that were
     /// assigned but not yet used.
-    max_group_members_per_node: usize = "max.group.members.per.node", Kind::int_from(1), None, Some("100000"), Running, Groups;
+    max_group_members_per_node: usize = "max.group.members.per.node", ValueType::int_from(1), None, Some("100000"), Running, Groups;
     /// The maximum bytes of group ids, member ids, subscriptions, assignments and offset metadata across all groups
     /// that one node coordinates.
-    max_group_bytes_per_node: usize = "max.group.bytes.per.node", Kind::Long { min: 1024, max: 1 << 40 }, Bytes, Some("256MiB"), Running, Groups;
+    max_group_bytes_per_node: usize = "max.group.bytes.per.node", ValueType::Long { min: 1024, max: 1 << 40 }, Bytes, Some("256MiB"), Running, Groups;
 
     /// The maximum transaction timeout that a producer may request.
-    transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms", Kind::int_from(1), Millis, Some("15min"), AtStart, Transactions;
+    transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms", ValueType::int_from(1), Millis, Some("15min"), AtStart, Transactions;
     /// A transactional id expires this long after its last transaction.
-    transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms", Kind::int_from(1), Millis, Some("7d"), AtStart, Transactions;
+    transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms", ValueType::int_from(1), Millis, Some("7d"), AtStart, Transactions;
     /// The maximum number of transactional ids that one node coordinates; a long id counts once per 256 bytes.
     /// Additional ids are rejected with `POLICY_VIOLATION`; stored ids always load.
-    max_transactional_ids_per_node: usize = "max.transactional.ids.per.node", Kind::int_from(1), None, Some("500000"), Running, Transactions;
+    max_transactional_ids_per_node: usize = "max.transactional.ids.per.node", ValueType::int_from(1), None, Some("500000"), Running, Transactions;
     /// The maximum number of partitions in open transactions, across all transactional ids that one node coordinates.
-    max_transaction_partitions_per_node: usize = "max.transaction.partitions.per.node", Kind::int_from(1), None, Some("500000"), Running, Transactions;
+    max_transaction_partitions_per_node: usize = "max.transaction.partitions.per.node", ValueType::int_from(1), None, Some("500000"), Running, Transactions;
     /// How often the node checks for expired transactional ids.
-    transaction_remove_expired_interval_ms: u64 = "transaction.remove.expired.transaction.cleanup.interval.ms", Kind::int_from(1), Millis, Some("1h"), AtStart, Transactions;
+    transaction_remove_expired_interval_ms: u64 = "transaction.remove.expired.transaction.cleanup.interval.ms", ValueType::int_from(1), Millis, Some("1h"), AtStart, Transactions;
     /// The number of partitions with which the transaction state topic is created.
-    transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions", Kind::int_from(1), None, Some("50"), AtStart, Transactions;
+    transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions", ValueType::int_from(1), None, Some("50"), AtStart, Transactions;
     /// The replication factor with which the transaction state topic is created. -1 works as in
     /// `default.replication.factor`.
-    transaction_state_log_replication_factor: i16 = "transaction.state.log.replication.factor", Kind::short_from(-1), None, Some("-1"), AtStart, Transactions;
+    transaction_state_log_replication_factor: i16 = "transaction.state.log.replication.factor", ValueType::short_from(-1), None, Some("-1"), AtStart, Transactions;
     /// `min.insync.replicas` of the transaction state topic, capped at one less than its replication factor.
-    transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr", Kind::int_from(1), None, Some("2"), AtStart, Transactions;
+    transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr", ValueType::int_from(1), None, Some("2"), AtStart, Transactions;
     /// The segment size of the transaction state topic.
-    transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes", Kind::int_from(1024), Bytes, Some("100MiB"), AtStart, Transactions;
+    transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes", ValueType::int_from(1024), Bytes, Some("100MiB"), AtStart, Transactions;
 
     /// The maximum bytes in a fetch response, regardless of the client's limit. The first batch is always returned
     /// whole.
-    fetch_max_bytes: i32 = "fetch.max.bytes", Kind::int_from(1024), Bytes, Some("55MiB"), AtStart, Fetching;
+    fetch_max_bytes: i32 = "fetch.max.bytes", ValueType::int_from(1024), Bytes, Some("55MiB"), AtStart, Fetching;
     /// The maximum number of cached fetch sessions (KIP-227). Without a session, a client lists all its partitions in
     /// every fetch.
-    max_incremental_fetch_session_cache_slots: usize = "max.incremental.fetch.session.cache.slots", Kind::int_from(0), None, Some("1000"), AtStart, Fetching;
+    max_incremental_fetch_session_cache_slots: usize = "max.incremental.fetch.session.cache.slots", ValueType::int_from(0), None, Some("1000"), AtStart, Fetching;
 
     /// How often the node checks for segments that exceed their retention.
-    log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms", Kind::long_from(1), Millis, Some("5min"), AtStart, Cleaning;
+    log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms", ValueType::long_from(1), Millis, Some("5min"), AtStart, Cleaning;
     /// Compact topics that have `cleanup.policy=compact`. If disabled, they grow without bound.
-    log_cleaner_enable: bool = "log.cleaner.enable", Kind::Bool, None, Some("true"), AtStart, Cleaning;
+    log_cleaner_enable: bool = "log.cleaner.enable", ValueType::Bool, None, Some("true"), AtStart, Cleaning;
     /// How long the log cleaner waits when there is nothing to clean.
-    log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms", Kind::long_from(0), Millis, Some("15s"), Running, Cleaning;
+    log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms", ValueType::long_from(0), Millis, Some("15s"), Running, Cleaning;
     /// Memory for the log cleaner's offset map.
-    log_cleaner_dedupe_buffer_size: usize = "log.cleaner.dedupe.buffer.size", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), Running, Cleaning;
+    log_cleaner_dedupe_buffer_size: usize = "log.cleaner.dedupe.buffer.size", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), Running, Cleaning;
     /// The maximum bytes per second that the log cleaner reads and writes.
-    log_cleaner_io_max_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second", Kind::Double { min: 1024.0, max: f64::MAX }, Bytes, Some("67108864"), Running, Cleaning;
+    log_cleaner_io_max_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second", ValueType::Double { min: 1024.0, max: f64::MAX }, Bytes, Some("67108864"), Running, Cleaning;
     /// The bytes per second that the scrubber reads to find corrupt records in stored segments; 0 disables it.
-    log_scrubber_io_max_bytes_per_second: u64 = "log.scrubber.io.max.bytes.per.second", Kind::long_from(0), Bytes, Some("8MiB"), Running, Cleaning;
+    log_scrubber_io_max_bytes_per_second: u64 = "log.scrubber.io.max.bytes.per.second", ValueType::long_from(0), Bytes, Some("8MiB"), Running, Cleaning;
     /// The pause between two passes of the scrubber. The first pass begins at most ten minutes after startup.
-    log_scrubber_interval_ms: u64 = "log.scrubber.interval.ms", Kind::long_from(1), Millis, Some("7d"), Running, Cleaning;
+    log_scrubber_interval_ms: u64 = "log.scrubber.interval.ms", ValueType::long_from(1), Millis, Some("7d"), Running, Cleaning;
 
     /// Whether HTTP requests may change state: `local` only on listeners that are loopback or require authentication,
     /// `on` everywhere, `off` never.
-    http_writes: HttpWrites = "http.writes", Kind::Choice(HttpWrites::WORDS), None, Some("local"), AtStart, Http;
+    http_writes: HttpWrites = "http.writes", ValueType::Choice(HttpWrites::WORDS), None, Some("local"), AtStart, Http;
     /// Additional host names allowed in HTTP requests; `*` allows all. Always allowed are IP addresses, `localhost`,
     /// the machine's name, the names in `listen`, `advertise` and `peers`, and names that exist only on private
     /// networks (`kafka`, `chronik.shop.svc`). This protects against DNS rebinding.
-    http_hosts: Vec<String> = "http.hosts", Kind::List(&[]), None, Some(""), AtStart, Http;
+    http_hosts: Vec<String> = "http.hosts", ValueType::List(&[]), None, Some(""), AtStart, Http;
     /// The origins allowed to make cross-origin requests and read the responses (CORS), such as
     /// `https://console.example.com`; `*` allows all.
-    http_cors_origins: Vec<String> = "http.cors.origins", Kind::List(&[]), None, Some(""), AtStart, Http;
+    http_cors_origins: Vec<String> = "http.cors.origins", ValueType::List(&[]), None, Some(""), AtStart, Http;
     /// The timeout for an HTTP request, including receiving its body, until the response headers are ready. Some routes
     /// have their own timeout.
-    http_request_timeout_ms: u64 = "http.request.timeout.ms", Kind::Long { min: 10, max: 3_600_000 }, Millis, Some("30s"), AtStart, Http;
+    http_request_timeout_ms: u64 = "http.request.timeout.ms", ValueType::Long { min: 10, max: 3_600_000 }, Millis, Some("30s"), AtStart, Http;
     /// A browser session expires after being idle for this long, and must authenticate again.
-    http_session_timeout_ms: u64 = "http.session.timeout.ms", Kind::Long { min: 1_000, max: 31_536_000_000 }, Millis, Some("12h"), AtStart, Http;
+    http_session_timeout_ms: u64 = "http.session.timeout.ms", ValueType::Long { min: 1_000, max: 31_536_000_000 }, Millis, Some("12h"), AtStart, Http;
     /// The maximum size of an HTTP request body. Some routes have their own limit.
-    http_request_max_bytes: usize = "http.request.max.bytes", Kind::int_from(1024), Bytes, Some("64KiB"), AtStart, Http;
+    http_request_max_bytes: usize = "http.request.max.bytes", ValueType::int_from(1024), Bytes, Some("64KiB"), AtStart, Http;
     /// The maximum number of HTTP connections. Additional ones get 503 and are closed. Health probes are exempt.
-    http_max_connections: usize = "http.max.connections", Kind::int_from(1), None, Some("1000"), AtStart, Http;
+    http_max_connections: usize = "http.max.connections", ValueType::int_from(1), None, Some("1000"), AtStart, Http;
     /// The maximum number of concurrent HTTP requests per principal on a node, including event streams. Additional ones
     /// get 429. Does not apply to listeners without authentication.
-    http_max_requests_per_principal: usize = "http.max.requests.per.principal", Kind::int_from(1), None, Some("250"), AtStart, Http;
+    http_max_requests_per_principal: usize = "http.max.requests.per.principal", ValueType::int_from(1), None, Some("250"), AtStart, Http;
     /// The maximum number of REST proxy consumer instances on a node. Creating another gets 503.
-    http_max_consumers: usize = "http.max.consumers", Kind::int_from(1), None, Some("1000"), AtStart, Http;
+    http_max_consumers: usize = "http.max.consumers", ValueType::int_from(1), None, Some("1000"), AtStart, Http;
     /// The maximum number of REST proxy consumer instances per principal on a node. Creating another gets 429. Does not
     /// apply to listeners without authentication.
-    http_max_consumers_per_principal: usize = "http.max.consumers.per.principal", Kind::int_from(1), None, Some("250"), AtStart, Http;
+    http_max_consumers_per_principal: usize = "http.max.consumers.per.principal", ValueType::int_from(1), None, Some("250"), AtStart, Http;
     /// Size of all registered schema versions at which the schema registry rejects new ones. Every node keeps them in
     /// memory. Soft-deleted versions count until they are deleted permanently.
-    schema_registry_max_bytes: usize = "schema.registry.max.bytes", Kind::Long { min: 1 << 10, max: 1 << 40 }, Bytes, Some("256MiB"), AtStart, Http;
+    schema_registry_max_bytes: usize = "schema.registry.max.bytes", ValueType::Long { min: 1 << 10, max: 1 << 40 }, Bytes, Some("256MiB"), AtStart, Http;
 
     /// The maximum number of per-partition (or per-partition and follower) series for each metric. Beyond it, the
     /// series with the largest lag are kept. 0 omits them all; their totals are still exported.
-    metrics_partitions_max: usize = "metrics.partitions.max", Kind::int_from(0), None, Some("2000"), Running, Observability;
+    metrics_partitions_max: usize = "metrics.partitions.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// The maximum number of series per consumer group and partition for each metric, like `metrics.partitions.max`.
-    metrics_groups_max: usize = "metrics.groups.max", Kind::int_from(0), None, Some("2000"), Running, Observability;
+    metrics_groups_max: usize = "metrics.groups.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// A request that takes longer than this is logged with a latency breakdown; 0 disables the slow request log. The
     /// wait time requested by a fetch or a group member does not count.
-    slow_request_ms: u64 = "slow.request.ms", Kind::long_from(0), Millis, Some("1s"), AtStart, Observability;
+    slow_request_ms: u64 = "slow.request.ms", ValueType::long_from(0), Millis, Some("1s"), AtStart, Observability;
     /// The OTLP/HTTP endpoint for traces and metrics, such as `http://127.0.0.1:4318`. Defaults to the standard
     /// `OTEL_EXPORTER_OTLP_ENDPOINT`; if neither is set, nothing is exported. `OTEL_SERVICE_NAME` and
     /// `OTEL_RESOURCE_ATTRIBUTES` also apply. Requires a binary built with the `otlp` feature.
-    otlp_endpoint: Option<String> = "otlp.endpoint", Kind::Text, None, None, AtStart, Observability;
+    otlp_endpoint: Option<String> = "otlp.endpoint", ValueType::Text, None, None, AtStart, Observability;
     /// Trace one in this many produce requests.
-    otlp_trace_every: u64 = "otlp.trace.every", Kind::long_from(1), None, Some("100"), AtStart, Observability;
+    otlp_trace_every: u64 = "otlp.trace.every", ValueType::long_from(1), None, Some("100"), AtStart, Observability;
     /// How often metrics are exported.
-    otlp_metrics_interval_ms: u64 = "otlp.metrics.interval.ms", Kind::long_from(100), Millis, Some("15s"), AtStart, Observability;
+    otlp_metrics_interval_ms: u64 = "otlp.metrics.interval.ms", ValueType::long_from(100), Millis, Some("15s"), AtStart, Observability;
 
     /// Index topics that have `search.enabled=true`, and serve searches. If disabled, search uses no threads, memory or
     /// disk.
-    search_enabled: bool = "search.enabled", Kind::Bool, None, Some("true"), AtStart, Search;
+    search_enabled: bool = "search.enabled", ValueType::Bool, None, Some("true"), AtStart, Search;
     /// Memory for search: half for indexing, a quarter for the aggregations of one query. Index files are
     /// memory-mapped, and use the page cache in addition.
-    search_memory: usize = "search.memory", Kind::Long { min: 32 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Search;
+    search_memory: usize = "search.memory", ValueType::Long { min: 32 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Search;
     /// The maximum bytes of records in one search response. A response that reaches the limit is marked as partial and
     /// says where to continue.
-    search_response_max_bytes: usize = "search.answer.max.bytes", Kind::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
+    search_response_max_bytes: usize = "search.answer.max.bytes", ValueType::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
     /// The query timeout. A query that times out returns the results found so far, and says so.
-    search_timeout_ms: u64 = "search.timeout.ms", Kind::long_from(1), Millis, Some("5s"), AtStart, Search;
+    search_timeout_ms: u64 = "search.timeout.ms", ValueType::long_from(1), Millis, Some("5s"), AtStart, Search;
 }
 
 /// Returns every node setting in documentation order, including topic defaults and Kafka settings that have no effect.

@@ -6,7 +6,7 @@ use crate::error::ConfigError;
 use crate::file::FileEntry;
 use crate::kafka_names;
 use crate::node;
-use crate::setting::Kind;
+use crate::setting::ValueType;
 
 /// Returns whether a file that is not valid TOML is meant as a properties file. Quoted values indicate TOML with a
 /// syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
@@ -77,7 +77,7 @@ fn instead(name: &str, value: &str) -> Option<String> {
     }
     let text = || match node::setting(name) {
         Some(setting) if setting.inert => format!("remove {name}: it has no effect"),
-        Some(setting) if setting.kind != Kind::Secret => {
+        Some(setting) if setting.kind != ValueType::Secret => {
             format!("strings must be quoted: use {name} = {value:?}")
         }
         // It may be a password, and errors end up in logs.

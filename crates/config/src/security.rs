@@ -6,7 +6,7 @@ use crate::value::{FromValue, Value};
 
 /// The authentication mode (`security`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Security {
+pub enum SecurityMode {
     /// No authentication.
     #[default]
     Open,
@@ -16,12 +16,12 @@ pub enum Security {
     Required,
 }
 
-impl Security {
+impl SecurityMode {
     /// The accepted values.
     pub const WORDS: &'static [&'static str] = &["open", "mixed", "required"];
 }
 
-impl FromValue for Security {
+impl FromValue for SecurityMode {
     fn from_value(value: Option<&Value>) -> Option<Self> {
         let Some(Value::Text(text)) = value else { return None };
         match text.as_str() {

@@ -10,7 +10,7 @@ pub struct Setting {
     /// The dotted name; the same as Kafka's if Kafka has the setting.
     pub name: &'static str,
     /// The value's type and range.
-    pub kind: Kind,
+    pub kind: ValueType,
     /// The unit of a plain number.
     pub unit: Unit,
     /// The default as text; `None` for an optional setting.
@@ -29,7 +29,7 @@ pub struct Setting {
 
 /// The type of a setting's value, with its range.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Kind {
+pub enum ValueType {
     /// `true` or `false`.
     Bool,
     /// An integer of Kafka's type SHORT.
@@ -169,7 +169,7 @@ impl Setting {
     /// Returns whether the setting has a flag. Settings without effect have none, and neither do secrets, because every
     /// user of the machine can see a process's arguments.
     pub fn has_flag(&self) -> bool {
-        !self.inert && self.kind != Kind::Secret
+        !self.inert && self.kind != ValueType::Secret
     }
 
     /// The command line flag without its dashes: `message-max-bytes`.
@@ -202,47 +202,47 @@ pub const CONFIG_FILE_VARIABLE: &str = "CHRONIK_CONFIG";
 /// environment in which a node is started.
 pub const COMMAND_CONFIG_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 
-impl Kind {
-    /// Shorthand for a [`Kind::Int`] from `min` up.
-    pub const fn int_from(min: i64) -> Kind {
-        Kind::Int { min, max: i32::MAX as i64 }
+impl ValueType {
+    /// Shorthand for a [`ValueType::Int`] from `min` up.
+    pub const fn int_from(min: i64) -> ValueType {
+        ValueType::Int { min, max: i32::MAX as i64 }
     }
 
-    /// Shorthand for a [`Kind::Short`] from `min` up.
-    pub const fn short_from(min: i64) -> Kind {
-        Kind::Short { min, max: i16::MAX as i64 }
+    /// Shorthand for a [`ValueType::Short`] from `min` up.
+    pub const fn short_from(min: i64) -> ValueType {
+        ValueType::Short { min, max: i16::MAX as i64 }
     }
 
-    /// Shorthand for a [`Kind::Long`] from `min` up.
-    pub const fn long_from(min: i64) -> Kind {
-        Kind::Long { min, max: i64::MAX }
+    /// Shorthand for a [`ValueType::Long`] from `min` up.
+    pub const fn long_from(min: i64) -> ValueType {
+        ValueType::Long { min, max: i64::MAX }
     }
 
     /// Returns this type's code in DescribeConfigs version 3 (KIP-569).
     pub fn describe_configs_type(self) -> i8 {
         match self {
-            Kind::Bool => 1,
-            Kind::Text | Kind::Choice(_) => 2,
-            Kind::Int { .. } => 3,
-            Kind::Short { .. } => 4,
-            Kind::Long { .. } => 5,
-            Kind::Double { .. } => 6,
-            Kind::List(_) => 7,
-            Kind::Secret => 9,
+            ValueType::Bool => 1,
+            ValueType::Text | ValueType::Choice(_) => 2,
+            ValueType::Int { .. } => 3,
+            ValueType::Short { .. } => 4,
+            ValueType::Long { .. } => 5,
+            ValueType::Double { .. } => 6,
+            ValueType::List(_) => 7,
+            ValueType::Secret => 9,
         }
     }
 
     /// The type's name in Kafka's messages: `INT`, `LONG`, …
     pub fn kafka_name(self) -> &'static str {
         match self {
-            Kind::Bool => "BOOLEAN",
-            Kind::Text | Kind::Choice(_) => "STRING",
-            Kind::Int { .. } => "INT",
-            Kind::Short { .. } => "SHORT",
-            Kind::Long { .. } => "LONG",
-            Kind::Double { .. } => "DOUBLE",
-            Kind::List(_) => "LIST",
-            Kind::Secret => "PASSWORD",
+            ValueType::Bool => "BOOLEAN",
+            ValueType::Text | ValueType::Choice(_) => "STRING",
+            ValueType::Int { .. } => "INT",
+            ValueType::Short { .. } => "SHORT",
+            ValueType::Long { .. } => "LONG",
+            ValueType::Double { .. } => "DOUBLE",
+            ValueType::List(_) => "LIST",
+            ValueType::Secret => "PASSWORD",
         }
     }
 
@@ -257,15 +257,15 @@ impl Kind {
             }
         }
         match self {
-            Kind::Bool => Some("true or false".to_owned()),
-            Kind::Short { min, max } => bounds(min, max, i64::from(i16::MAX)),
-            Kind::Int { min, max } => bounds(min, max, i64::from(i32::MAX)),
-            Kind::Long { min, max } => bounds(min, max, i64::MAX),
-            Kind::Double { min, max } => Some(format!("{min} to {max}")),
-            Kind::Text | Kind::Secret => None,
-            Kind::Choice(words) => Some(format!("one of {}", words.join(", "))),
-            Kind::List([]) => None,
-            Kind::List(words) => Some(format!("a list of {}", words.join(", "))),
+            ValueType::Bool => Some("true or false".to_owned()),
+            ValueType::Short { min, max } => bounds(min, max, i64::from(i16::MAX)),
+            ValueType::Int { min, max } => bounds(min, max, i64::from(i32::MAX)),
+            ValueType::Long { min, max } => bounds(min, max, i64::MAX),
+            ValueType::Double { min, max } => Some(format!("{min} to {max}")),
+            ValueType::Text | ValueType::Secret => None,
+            ValueType::Choice(words) => Some(format!("one of {}", words.join(", "))),
+            ValueType::List([]) => None,
+            ValueType::List(words) => Some(format!("a list of {}", words.join(", "))),
         }
     }
 }

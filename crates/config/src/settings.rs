@@ -10,7 +10,7 @@ use crate::ip_range::IpRange;
 use crate::kraft;
 use crate::listener_settings::{self, ListenerOverride};
 use crate::listener_text::{read_advertised_listeners, read_listeners, read_protocols};
-use crate::listeners::{self, Listener};
+use crate::listeners::{self, ListenerConfig};
 use crate::mode::{self, Mode};
 use crate::node::{index_of, setting, settings};
 use crate::security::Principals;
@@ -101,7 +101,7 @@ pub struct Settings {
     /// Warnings about ignored parts of a properties file.
     pub(crate) file_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
-    pub(crate) listeners: Vec<Listener>,
+    pub(crate) listeners: Vec<ListenerConfig>,
     pub(crate) of_listeners: Vec<ListenerOverride>,
 }
 

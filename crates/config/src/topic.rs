@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
 use crate::search_schema::SearchSchema;
-use crate::setting::{Chapter, Kind, Setting, Unit, UpdateMode};
+use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
 use crate::settings::Settings;
 use crate::value::{
     self, CleanupPolicy, CompressionType, FromValue, Style, SubjectNameStrategy, TimestampType, Value,
@@ -16,7 +16,7 @@ pub struct TopicSetting {
     /// Kafka's name.
     pub name: &'static str,
     /// The value's type and range.
-    pub kind: Kind,
+    pub kind: ValueType,
     /// The unit of a plain number.
     pub unit: Unit,
     /// The node settings that hold the default, in order of precedence. The last one has its own default.
@@ -81,135 +81,135 @@ macro_rules! topic_settings {
 topic_settings! {
     /// The cleanup policy: `delete` removes segments that exceed the retention limits, and `compact` keeps the last
     /// record of each key. Both may be combined. With neither, everything is kept.
-    cleanup_policy: CleanupPolicy = "cleanup.policy", Kind::List(&["compact", "delete"]), None, "delete",
+    cleanup_policy: CleanupPolicy = "cleanup.policy", ValueType::List(&["compact", "delete"]), None, "delete",
         ["log.cleanup.policy" None Some("delete")];
     /// The gzip level for broker-side compression; -1 is gzip's default.
-    compression_gzip_level: i32 = "compression.gzip.level", Kind::Int { min: -1, max: 9 }, None, "-1",
+    compression_gzip_level: i32 = "compression.gzip.level", ValueType::Int { min: -1, max: 9 }, None, "-1",
         ["compression.gzip.level" None Some("-1")];
     /// Accepted but has no effect: the broker's LZ4 has a single level.
-    compression_lz4_level: i32 = "compression.lz4.level", Kind::Int { min: 1, max: 17 }, None, "9",
+    compression_lz4_level: i32 = "compression.lz4.level", ValueType::Int { min: 1, max: 17 }, None, "9",
         ["compression.lz4.level" None Some("9")], inert;
     /// The compression of stored records: `producer` keeps the producer's compression; any other value recompresses
     /// batches that use a different codec.
-    compression_type: CompressionType = "compression.type", Kind::Choice(CompressionType::WORDS), None, "producer",
+    compression_type: CompressionType = "compression.type", ValueType::Choice(CompressionType::WORDS), None, "producer",
         ["compression.type" None Some("producer")];
     /// The Zstandard level for broker-side compression.
-    compression_zstd_level: i32 = "compression.zstd.level", Kind::Int { min: -131_072, max: 22 }, None, "3",
+    compression_zstd_level: i32 = "compression.zstd.level", ValueType::Int { min: -131_072, max: 22 }, None, "3",
         ["compression.zstd.level" None Some("3")];
     /// How long a tombstone is retained in a compacted topic after its key was cleaned, so that consumers can see it.
-    delete_retention_ms: i64 = "delete.retention.ms", Kind::long_from(0), Millis, "1d",
+    delete_retention_ms: i64 = "delete.retention.ms", ValueType::long_from(0), Millis, "1d",
         ["log.cleaner.delete.retention.ms" Millis Some("1d")];
     /// Accepted but has no effect: share groups, which would use the topic as a dead-letter queue, are not supported
     /// yet.
-    errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable", Kind::Bool, None, "false",
+    errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable", ValueType::Bool, None, "false",
         [], inert;
     /// Accepted but has no effect: a deleted segment's files are removed when their last reader closes them.
-    file_delete_delay_ms: i64 = "file.delete.delay.ms", Kind::long_from(0), Millis, "60000",
+    file_delete_delay_ms: i64 = "file.delete.delay.ms", ValueType::long_from(0), Millis, "60000",
         ["log.segment.delete.delay.ms" Millis Some("60000")], inert;
     /// Accepted but has no effect: with `flush=disk`, `acks=all` is acknowledged after an fsync, regardless of the
     /// number of records.
-    flush_messages: i64 = "flush.messages", Kind::long_from(1), None, "9223372036854775807",
+    flush_messages: i64 = "flush.messages", ValueType::long_from(1), None, "9223372036854775807",
         ["log.flush.interval.messages" None Some("9223372036854775807")], inert;
     /// Accepted but has no effect: the node's `flush.ms` controls when records produced with `acks=1` or `acks=0` are
     /// fsynced.
-    flush_ms: i64 = "flush.ms", Kind::long_from(0), Millis, "9223372036854775807",
+    flush_ms: i64 = "flush.ms", ValueType::long_from(0), Millis, "9223372036854775807",
         ["log.flush.interval.ms" Millis None, "log.flush.scheduler.interval.ms" Millis Some("9223372036854775807")], inert;
     /// Accepted but has no effect: Kafka's tools set it, but the throttle applies to every replica that is catching up.
-    follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas", Kind::List(&[]), None, "",
+    follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas", ValueType::List(&[]), None, "",
         [], inert;
     /// The number of bytes between entries of the offset index.
-    index_interval_bytes: i32 = "index.interval.bytes", Kind::int_from(0), Bytes, "4096",
+    index_interval_bytes: i32 = "index.interval.bytes", ValueType::int_from(0), Bytes, "4096",
         ["log.index.interval.bytes" Bytes Some("4096")];
     /// Accepted but has no effect: Kafka's tools set it, but the throttle applies to every replica that is catching up.
-    leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas", Kind::List(&[]), None, "",
+    leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas", ValueType::List(&[]), None, "",
         [], inert;
     /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
-    local_retention_bytes: i64 = "local.retention.bytes", Kind::long_from(-2), Bytes, "-2",
+    local_retention_bytes: i64 = "local.retention.bytes", ValueType::long_from(-2), Bytes, "-2",
         ["log.local.retention.bytes" Bytes Some("-2")], inert;
     /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
-    local_retention_ms: i64 = "local.retention.ms", Kind::long_from(-2), Millis, "-2",
+    local_retention_ms: i64 = "local.retention.ms", ValueType::long_from(-2), Millis, "-2",
         ["log.local.retention.ms" Millis Some("-2")], inert;
     /// The maximum time that a record remains uncompacted.
-    max_compaction_lag_ms: i64 = "max.compaction.lag.ms", Kind::long_from(1), Millis, "9223372036854775807",
+    max_compaction_lag_ms: i64 = "max.compaction.lag.ms", ValueType::long_from(1), Millis, "9223372036854775807",
         ["log.cleaner.max.compaction.lag.ms" Millis Some("9223372036854775807")];
     /// The maximum size of a record batch when it is decompressed for validation. The lower of this and the node's
     /// `max.decompressed.bytes` applies.
-    max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes", Kind::Int { min: 1, max: 2_147_483_639 }, Bytes, "2147483639",
+    max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes", ValueType::Int { min: 1, max: 2_147_483_639 }, Bytes, "2147483639",
         ["max.decompressed.message.bytes" Bytes Some("2147483639")];
     /// The maximum size of a record batch, as sent by the producer.
-    max_message_bytes: i32 = "max.message.bytes", Kind::int_from(0), Bytes, "1048588",
+    max_message_bytes: i32 = "max.message.bytes", ValueType::int_from(0), Bytes, "1048588",
         ["message.max.bytes" Bytes Some("1048588")];
     /// How far ahead of the broker's clock a record's timestamp may be.
-    message_timestamp_after_max_ms: i64 = "message.timestamp.after.max.ms", Kind::long_from(0), Millis, "1h",
+    message_timestamp_after_max_ms: i64 = "message.timestamp.after.max.ms", ValueType::long_from(0), Millis, "1h",
         ["log.message.timestamp.after.max.ms" Millis Some("1h")];
     /// How far behind the broker's clock a record's timestamp may be.
-    message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms", Kind::long_from(0), Millis, "9223372036854775807",
+    message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms", ValueType::long_from(0), Millis, "9223372036854775807",
         ["log.message.timestamp.before.max.ms" Millis Some("9223372036854775807")];
     /// The source of a record's timestamp: the producer's clock, or the broker's clock at append time.
-    message_timestamp_type: TimestampType = "message.timestamp.type", Kind::Choice(TimestampType::WORDS), None, "CreateTime",
+    message_timestamp_type: TimestampType = "message.timestamp.type", ValueType::Choice(TimestampType::WORDS), None, "CreateTime",
         ["log.message.timestamp.type" None Some("CreateTime")];
     /// A compacted topic is cleaned when this fraction of its log is dirty.
-    min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio", Kind::Double { min: 0.0, max: 1.0 }, None, "0.5",
+    min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio", ValueType::Double { min: 0.0, max: 1.0 }, None, "0.5",
         ["log.cleaner.min.cleanable.ratio" None Some("0.5")];
     /// The minimum time that a record remains uncompacted.
-    min_compaction_lag_ms: i64 = "min.compaction.lag.ms", Kind::long_from(0), Millis, "0",
+    min_compaction_lag_ms: i64 = "min.compaction.lag.ms", ValueType::long_from(0), Millis, "0",
         ["log.cleaner.min.compaction.lag.ms" Millis Some("0")];
     /// `acks=all` writes are rejected while the ISR has fewer replicas than this. It is capped at the replication
     /// factor.
-    min_insync_replicas: i32 = "min.insync.replicas", Kind::int_from(1), None, "1",
+    min_insync_replicas: i32 = "min.insync.replicas", ValueType::int_from(1), None, "1",
         ["min.insync.replicas" None Some("1")];
     /// Accepted but has no effect: segments are not preallocated.
-    preallocate: bool = "preallocate", Kind::Bool, None, "false",
+    preallocate: bool = "preallocate", ValueType::Bool, None, "false",
         ["log.preallocate" None Some("false")], inert;
     /// Accepted but has no effect: tiered storage is not supported yet.
-    remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes", Kind::long_from(-1), Bytes, "-1",
+    remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes", ValueType::long_from(-1), Bytes, "-1",
         ["log.remote.copy.lag.bytes" Bytes Some("-1")], inert;
     /// Accepted but has no effect: tiered storage is not supported yet.
-    remote_copy_lag_ms: i64 = "remote.copy.lag.ms", Kind::long_from(-1), Millis, "0",
+    remote_copy_lag_ms: i64 = "remote.copy.lag.ms", ValueType::long_from(-1), Millis, "0",
         ["log.remote.copy.lag.ms" Millis Some("0")], inert;
     /// Accepted but has no effect: tiered storage is not supported yet.
-    remote_log_copy_disable: bool = "remote.log.copy.disable", Kind::Bool, None, "false",
+    remote_log_copy_disable: bool = "remote.log.copy.disable", ValueType::Bool, None, "false",
         [], inert;
     /// Accepted but has no effect: tiered storage is not supported yet.
-    remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", Kind::Bool, None, "false",
+    remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", ValueType::Bool, None, "false",
         [], inert;
     /// Tiered storage is not supported yet: only `false` is accepted.
-    remote_storage_enable: bool = "remote.storage.enable", Kind::Bool, None, "false", [];
+    remote_storage_enable: bool = "remote.storage.enable", ValueType::Bool, None, "false", [];
     /// A partition's oldest segments are deleted when it exceeds this size; a negative value is unlimited.
-    retention_bytes: i64 = "retention.bytes", Kind::long_from(i64::MIN), Bytes, "-1",
+    retention_bytes: i64 = "retention.bytes", ValueType::long_from(i64::MIN), Bytes, "-1",
         ["log.retention.bytes" Bytes Some("-1")];
     /// Segments are deleted when their newest record is older than this; -1 is unlimited.
-    retention_ms: i64 = "retention.ms", Kind::long_from(-1), Millis, "7d",
+    retention_ms: i64 = "retention.ms", ValueType::long_from(-1), Millis, "7d",
         ["log.retention.ms" Millis None, "log.retention.minutes" Minutes None, "log.retention.hours" Hours Some("168")];
     /// Reject records whose keys do not use a schema that is registered for the topic.
-    schema_validation_key: bool = "schema.validation.key", Kind::Bool, None, "false", [];
+    schema_validation_key: bool = "schema.validation.key", ValueType::Bool, None, "false", [];
     /// The subjects under which a record's schema must be registered: `TOPIC-key` and `TOPIC-value`, those with the
     /// prefix `TOPIC-`, or any. The values are the serializers' subject name strategies.
-    schema_validation_subject: SubjectNameStrategy = "schema.validation.subject.name.strategy", Kind::Choice(SubjectNameStrategy::WORDS), None, "TopicNameStrategy", [];
+    schema_validation_subject: SubjectNameStrategy = "schema.validation.subject.name.strategy", ValueType::Choice(SubjectNameStrategy::WORDS), None, "TopicNameStrategy", [];
     /// Reject records whose values do not use a schema that is registered for the topic. Tombstones are accepted.
-    schema_validation_value: bool = "schema.validation.value", Kind::Bool, None, "false", [];
+    schema_validation_value: bool = "schema.validation.value", ValueType::Bool, None, "false", [];
     /// Index the topic's records for search. Existing records are indexed first.
-    search_enabled: bool = "search.enabled", Kind::Bool, None, "false", [];
+    search_enabled: bool = "search.enabled", ValueType::Bool, None, "false", [];
     /// How fields of JSON values are indexed: `NAME:TYPE,…` with the types `auto`, `keyword`, `text`, `long`, `double`,
     /// `boolean`, `date` and `none`; the name `*` matches all other fields. If empty, types are inferred from the
     /// values. A change rebuilds the index.
-    search_schema: String = "search.schema", Kind::Text, None, "", [];
+    search_schema: String = "search.schema", ValueType::Text, None, "", [];
     /// The size at which the log rolls to a new segment.
-    segment_bytes: i32 = "segment.bytes", Kind::int_from(14), Bytes, "1GiB",
+    segment_bytes: i32 = "segment.bytes", ValueType::int_from(14), Bytes, "1GiB",
         ["log.segment.bytes" Bytes Some("1GiB")];
     /// Accepted but has no effect: indexes grow with their segment.
-    segment_index_bytes: i32 = "segment.index.bytes", Kind::int_from(4), Bytes, "10MiB",
+    segment_index_bytes: i32 = "segment.index.bytes", ValueType::int_from(4), Bytes, "10MiB",
         ["log.index.size.max.bytes" Bytes Some("10MiB")], inert;
     /// The maximum jitter subtracted from `segment.ms`, chosen at random for each topic, so that segments do not all
     /// roll at once.
-    segment_jitter_ms: i64 = "segment.jitter.ms", Kind::long_from(0), Millis, "0",
+    segment_jitter_ms: i64 = "segment.jitter.ms", ValueType::long_from(0), Millis, "0",
         ["log.roll.jitter.ms" Millis None, "log.roll.jitter.hours" Hours Some("0")];
     /// The log rolls to a new segment when the current segment's first record is older than this.
-    segment_ms: i64 = "segment.ms", Kind::long_from(1), Millis, "7d",
+    segment_ms: i64 = "segment.ms", ValueType::long_from(1), Millis, "7d",
         ["log.roll.ms" Millis None, "log.roll.hours" Hours Some("168")];
     /// Elect an out-of-sync replica when no in-sync replica remains. The partition stays available, but acknowledged
     /// records are lost.
-    unclean_leader_election_enable: bool = "unclean.leader.election.enable", Kind::Bool, None, "false",
+    unclean_leader_election_enable: bool = "unclean.leader.election.enable", ValueType::Bool, None, "false",
         ["unclean.leader.election.enable" None Some("false")];
 }
 
@@ -241,9 +241,9 @@ pub(crate) fn node_defaults() -> impl Iterator<Item = Setting> {
 }
 
 /// Returns the type of a setting in minutes or hours: Kafka's INT, with an equivalent lower bound.
-fn whole_units(kind: Kind) -> Kind {
+fn whole_units(kind: ValueType) -> ValueType {
     match kind {
-        Kind::Long { min, .. } => Kind::int_from(min.max(i64::from(i32::MIN))),
+        ValueType::Long { min, .. } => ValueType::int_from(min.max(i64::from(i32::MIN))),
         other => other,
     }
 }

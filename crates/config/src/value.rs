@@ -5,22 +5,22 @@ use std::fmt;
 
 use chronik_base::units;
 
-use crate::setting::{Kind, Unit};
+use crate::setting::{Unit, ValueType};
 
 /// A value that fits the type and range of its setting.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Of a [`Kind::Bool`].
+    /// Of a [`ValueType::Bool`].
     Bool(bool),
-    /// Of a [`Kind::Short`], [`Kind::Int`] or [`Kind::Long`], in the setting's unit.
+    /// Of a [`ValueType::Short`], [`ValueType::Int`] or [`ValueType::Long`], in the setting's unit.
     Int(i64),
-    /// Of a [`Kind::Double`].
+    /// Of a [`ValueType::Double`].
     Double(f64),
-    /// Of a [`Kind::Text`] or [`Kind::Choice`].
+    /// Of a [`ValueType::Text`] or [`ValueType::Choice`].
     Text(String),
-    /// Of a [`Kind::Secret`].
+    /// Of a [`ValueType::Secret`].
     Secret(Password),
-    /// Of a [`Kind::List`].
+    /// Of a [`ValueType::List`].
     List(Vec<String>),
 }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Value {
 ///
 /// # Errors
 /// The text is not valid for this kind. The message uses Kafka's wording.
-pub fn normalized(kind: Kind, unit: Unit, text: &str) -> Result<String, String> {
+pub fn normalized(kind: ValueType, unit: Unit, text: &str) -> Result<String, String> {
     parse(kind, unit, text, Style::Human).map(|value| value.to_string())
 }
 
@@ -77,13 +77,13 @@ pub enum Style {
 }
 
 /// Parses `text` as a value of `kind`. The error uses Kafka's wording.
-pub(crate) fn parse(kind: Kind, unit: Unit, text: &str, style: Style) -> Result<Value, String> {
+pub(crate) fn parse(kind: ValueType, unit: Unit, text: &str, style: Style) -> Result<Value, String> {
     let text = text.trim();
     match kind {
-        Kind::Bool if text.eq_ignore_ascii_case("true") => Ok(Value::Bool(true)),
-        Kind::Bool if text.eq_ignore_ascii_case("false") => Ok(Value::Bool(false)),
-        Kind::Bool => Err("Expected value to be either true or false".to_owned()),
-        Kind::Short { min, max } | Kind::Int { min, max } | Kind::Long { min, max } => {
+        ValueType::Bool if text.eq_ignore_ascii_case("true") => Ok(Value::Bool(true)),
+        ValueType::Bool if text.eq_ignore_ascii_case("false") => Ok(Value::Bool(false)),
+        ValueType::Bool => Err("Expected value to be either true or false".to_owned()),
+        ValueType::Short { min, max } | ValueType::Int { min, max } | ValueType::Long { min, max } => {
             let number = match style {
                 Style::Kafka => text.strip_prefix('+').unwrap_or(text).parse().ok(),
                 Style::Human => human_number(unit, text),
@@ -97,7 +97,7 @@ pub(crate) fn parse(kind: Kind, unit: Unit, text: &str, style: Style) -> Result<
             }
             Ok(Value::Int(number))
         }
-        Kind::Double { min, max } => {
+        ValueType::Double { min, max } => {
             let plain = text.parse::<f64>().ok();
             let number = match style {
                 Style::Kafka => plain,
@@ -112,13 +112,13 @@ pub(crate) fn parse(kind: Kind, unit: Unit, text: &str, style: Style) -> Result<
             }
             Ok(Value::Double(number))
         }
-        Kind::Text => Ok(Value::Text(text.to_owned())),
-        Kind::Secret => Ok(Value::Secret(Password(text.to_owned()))),
-        Kind::Choice(words) => match words.iter().find(|word| **word == text) {
+        ValueType::Text => Ok(Value::Text(text.to_owned())),
+        ValueType::Secret => Ok(Value::Secret(Password(text.to_owned()))),
+        ValueType::Choice(words) => match words.iter().find(|word| **word == text) {
             Some(word) => Ok(Value::Text((*word).to_owned())),
             None => Err(format!("String must be one of: {}", words.join(", "))),
         },
-        Kind::List(words) => {
+        ValueType::List(words) => {
             let (mut parts, mut seen) = (Vec::new(), BTreeSet::new());
             for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
                 if !words.is_empty() && !words.contains(&part) {
@@ -159,7 +159,7 @@ fn human_number(unit: Unit, text: &str) -> Option<i64> {
 }
 
 /// Returns Kafka's error message, plus the accepted forms for human input.
-fn not_a_number(kind: Kind, unit: Unit, style: Style) -> String {
+fn not_a_number(kind: ValueType, unit: Unit, style: Style) -> String {
     let hint = match (style, unit) {
         (Style::Kafka, _) | (_, Unit::None) => String::new(),
         (Style::Human, Unit::Bytes) => {
@@ -448,7 +448,7 @@ mod tests {
 
     #[test]
     fn human_readable_units_are_parsed() {
-        let size = |text| parse(Kind::long_from(0), Unit::Bytes, text, Style::Human);
+        let size = |text| parse(ValueType::long_from(0), Unit::Bytes, text, Style::Human);
         assert_eq!(size("64MiB"), Ok(Value::Int(64 << 20)));
         assert_eq!(size("1 kB"), Ok(Value::Int(1_000)));
         assert_eq!(size("1_000"), Ok(Value::Int(1_000)));
@@ -482,14 +482,15 @@ mod tests {
             size("1 lot").unwrap_err(),
             "Not a number of type LONG; use a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB"
         );
-        let hours = |text| parse(Kind::int_from(-1), Unit::Hours, text, Style::Human);
-        let rate = |text| parse(Kind::Double { min: 0.0, max: f64::MAX }, Unit::Bytes, text, Style::Human);
+        let hours = |text| parse(ValueType::int_from(-1), Unit::Hours, text, Style::Human);
+        let rate =
+            |text| parse(ValueType::Double { min: 0.0, max: f64::MAX }, Unit::Bytes, text, Style::Human);
         assert_eq!((rate("10MB"), rate("0.5")), (Ok(Value::Double(1e7)), Ok(Value::Double(0.5))));
         assert_eq!(hours("7d"), Ok(Value::Int(168)));
         assert_eq!(hours("-1"), Ok(Value::Int(-1)));
         assert!(hours("90m").unwrap_err().contains("7d"));
         assert_eq!(hours("1.5 days"), Ok(Value::Int(36)));
-        let millis = |text| parse(Kind::long_from(-1), Unit::Millis, text, Style::Human);
+        let millis = |text| parse(ValueType::long_from(-1), Unit::Millis, text, Style::Human);
         for (text, ms) in [
             ("7 days", 604_800_000),
             ("1 Week", 604_800_000),
@@ -499,18 +500,18 @@ mod tests {
         ] {
             assert_eq!(millis(text), Ok(Value::Int(ms)), "{text}");
         }
-        assert!(parse(Kind::long_from(0), Unit::Bytes, "64MiB", Style::Kafka).is_err());
-        assert!(parse(Kind::long_from(0), Unit::None, "5s", Style::Human).is_err());
+        assert!(parse(ValueType::long_from(0), Unit::Bytes, "64MiB", Style::Kafka).is_err());
+        assert!(parse(ValueType::long_from(0), Unit::None, "5s", Style::Human).is_err());
     }
 
     #[test]
     fn errors_are_in_kafkas_words() {
         let error = |kind, text| parse(kind, Unit::None, text, Style::Kafka).unwrap_err();
-        assert_eq!(error(Kind::long_from(-1), "x"), "Not a number of type LONG");
-        assert_eq!(error(Kind::long_from(-1), "-2"), "Value must be at least -1");
-        assert_eq!(error(Kind::Bool, "yes"), "Expected value to be either true or false");
-        assert_eq!(error(Kind::List(&["a", "b"]), "a,c"), "String must be one of: a, b");
-        assert_eq!(error(Kind::Double { min: 0.0, max: 1.0 }, "1.5"), "Value must be no more than 1");
+        assert_eq!(error(ValueType::long_from(-1), "x"), "Not a number of type LONG");
+        assert_eq!(error(ValueType::long_from(-1), "-2"), "Value must be at least -1");
+        assert_eq!(error(ValueType::Bool, "yes"), "Expected value to be either true or false");
+        assert_eq!(error(ValueType::List(&["a", "b"]), "a,c"), "String must be one of: a, b");
+        assert_eq!(error(ValueType::Double { min: 0.0, max: 1.0 }, "1.5"), "Value must be no more than 1");
     }
 
     #[test]

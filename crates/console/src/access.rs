@@ -1,9 +1,9 @@
 //! The access page: lists and edits users, ACLs and quotas.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind};
-use chronik_client::{Acl, AclFilter, ClientError, ScramUsers, Secret};
+use chronik_client::{AclBinding, AclBindingFilter, ClientError, ScramUsers, Secret};
 use chronik_http::axum::response::Response;
-use chronik_http::{Asker, Routes};
+use chronik_http::{Requester, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
@@ -23,22 +23,22 @@ const KINDS: [(ResourceKind, &str); 4] = [
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_access").for_the_served(), show)
+        .add(page(PATH, "console_access").for_authenticated(), show)
         .add(page_form("/console/access/rules", "console_create_acl"), create_acl)
         .add(page_form("/console/access/rules/delete", "console_delete_acl"), delete_acl)
         .add(page_form("/console/access/users", "console_set_password"), set_password)
         .add(page_form("/console/access/users/delete", "console_delete_user"), delete_user)
 }
 
-async fn show(requester: Asker) -> Result<ConsolePage, PageError> {
+async fn show(requester: Requester) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let users = refused_as_none(client.users().await)?;
-    let acls = refused_as_none(client.acls(&[AclFilter::default()]).await)?;
+    let acls = refused_as_none(client.acls(&[AclBindingFilter::default()]).await)?;
     let quotas = refused_as_none(client.quotas().await)?;
     let may_alter = may_with_cluster(&requester, Right::Alter);
     let body = html! {
         h1 { "Access" }
-        @if !requester.may_sign_in {
+        @if !requester.is_authentication_enabled {
             p.hint { "Authentication is disabled on this node, so ACLs are not enforced. See " code { "docs/guides/security.md" } " to secure it." }
         }
         h2 { "Users" }
@@ -48,7 +48,7 @@ async fn show(requester: Asker) -> Result<ConsolePage, PageError> {
         }
         h2 { "ACLs" }
         @match &acls {
-            None if !requester.may_sign_in => { p { "There are no ACLs while authentication is disabled." } }
+            None if !requester.is_authentication_enabled => { p { "There are no ACLs while authentication is disabled." } }
             None => { p { "You are not authorized to view ACLs." } }
             Some(acls) => { (rules_of(acls, may_alter)) }
         }
@@ -105,7 +105,7 @@ fn users_of(users: &ScramUsers, may_alter: bool) -> Markup {
     }
 }
 
-fn rules_of(acls: &[Acl], may_alter: bool) -> Markup {
+fn rules_of(acls: &[AclBinding], may_alter: bool) -> Markup {
     html! {
         @if acls.is_empty() { p { "There are no ACLs." } }
         @else {
@@ -132,7 +132,7 @@ fn rules_of(acls: &[Acl], may_alter: bool) -> Markup {
     }
 }
 
-fn removal_of(acl: &Acl) -> Markup {
+fn removal_of(acl: &AclBinding) -> Markup {
     let fields = [
         ("permission", acl.permission.code().to_string()),
         ("principal", acl.principal.clone()),
@@ -174,7 +174,7 @@ fn right_of(name: &str) -> Result<Right, PageError> {
     Ok(found.ok_or_else(|| bad(format!("unknown operation {name:?}")))?)
 }
 
-async fn create_acl(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn create_acl(requester: Requester, form: Form) -> Result<Response, PageError> {
     let principal: Principal = form
         .needed("principal")?
         .parse()
@@ -192,7 +192,7 @@ async fn create_acl(requester: Asker, form: Form) -> Result<Response, PageError>
             }
         }
     };
-    let acl = Acl {
+    let acl = AclBinding {
         permission: if form.text("permission") == Some("deny") {
             Permission::Deny
         } else {
@@ -207,14 +207,14 @@ async fn create_acl(requester: Asker, form: Form) -> Result<Response, PageError>
     first(client_of(&requester).create_acls(vec![acl]).await?.rejections)
 }
 
-async fn delete_acl(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn delete_acl(requester: Requester, form: Form) -> Result<Response, PageError> {
     let code = |name: &str| Ok::<i8, PageError>(form.number(name)?.unwrap_or_default());
     let name = form.needed("resource")?.to_owned();
     let is_prefixed = code("pattern")? == Pattern::PREFIXED;
     let kind = ResourceKind::from_code(code("kind")?)
         .ok_or_else(|| bad("the resource type is missing".to_owned()))?;
     let is_allowed = code("permission")? == Permission::Allow.code();
-    let acl = Acl {
+    let acl = AclBinding {
         permission: if is_allowed { Permission::Allow } else { Permission::Deny },
         principal: form.needed("principal")?.to_owned(),
         operation: right_of(form.needed("operation")?)?,
@@ -233,7 +233,7 @@ fn first(rejections: Vec<ClientError>) -> Result<Response, PageError> {
     }
 }
 
-async fn set_password(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn set_password(requester: Requester, form: Form) -> Result<Response, PageError> {
     let password = Secret::from(form.raw("password").unwrap_or_default());
     if password.expose().is_empty() {
         return Err(bad("password is required".to_owned()).into());
@@ -242,7 +242,7 @@ async fn set_password(requester: Asker, form: Form) -> Result<Response, PageErro
     Ok(go_to(PATH))
 }
 
-async fn delete_user(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn delete_user(requester: Requester, form: Form) -> Result<Response, PageError> {
     let (client, name) = (client_of(&requester), form.needed("name")?);
     let mechanisms = client.users().await?.remove(name).unwrap_or_default();
     client.delete_user(name, mechanisms.into_keys()).await?;

@@ -40,7 +40,7 @@ impl Asset {
 }
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
-    routes.add(page("/console/assets/{version}/{name}", "console_asset").for_everybody(), show)
+    routes.add(page("/console/assets/{version}/{name}", "console_asset").public(), show)
 }
 
 async fn show(Path((version, name)): Path<(String, String)>) -> Result<Response, ApiError> {

@@ -10,7 +10,7 @@ use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_client::{Client, ClientError, GroupDescription, MoveTo, OffsetMove, To, TopicPartition};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
-use chronik_http::{Asker, Path, Query, Routes};
+use chronik_http::{Path, Query, Requester, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -45,13 +45,13 @@ struct ResetTarget {
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_groups").for_the_served(), list)
-        .add(page("/console/groups/{group}", "console_group").for_the_served(), show)
+        .add(page(PATH, "console_groups").for_authenticated(), list)
+        .add(page("/console/groups/{group}", "console_group").for_authenticated(), show)
         .add(page_form("/console/groups/{group}/offsets", "console_reset_group"), reset)
         .add(page_form("/console/groups/{group}/delete", "console_delete_group"), delete)
 }
 
-async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
+async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let mut found = client.groups(&[]).await?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
@@ -97,7 +97,7 @@ async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
 
 async fn show(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Path(group): Path<String>,
     Query(target): Query<ResetTarget>,
 ) -> Result<ConsolePage, PageError> {
@@ -275,7 +275,7 @@ async fn moves(client: &Client, group: &str, target: &ResetTarget) -> Result<Vec
     Ok(client.plan_moves(&partitions, &committed, to).await?)
 }
 
-async fn reset(requester: Asker, Path(group): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn reset(requester: Requester, Path(group): Path<String>, form: Form) -> Result<Response, PageError> {
     let text = |name| form.text(name).unwrap_or_default().to_owned();
     let target = ResetTarget { to: text("to"), value: text("value"), topic: text("topic") };
     let client = client_of(&requester);
@@ -286,7 +286,7 @@ async fn reset(requester: Asker, Path(group): Path<String>, form: Form) -> Resul
     }
 }
 
-async fn delete(requester: Asker, Path(group): Path<String>) -> Result<Response, PageError> {
+async fn delete(requester: Requester, Path(group): Path<String>) -> Result<Response, PageError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
     let response = client_of(&requester).send(To::Group(&group), &request).await?;
     for result in &response.results {

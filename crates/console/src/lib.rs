@@ -35,10 +35,10 @@ use chronik_status::{ClusterStatus, TopicSummary};
 use crate::page::page;
 
 pub use groups::LAG_INTERVAL;
-pub use samples::{Figures, History, SAMPLE_INTERVAL};
+pub use samples::{MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
 
 /// The node state that the console reads.
-pub trait Node: Send + Sync + 'static {
+pub trait ConsoleBackend: Send + Sync + 'static {
     /// Returns the node's view of the cluster.
     fn status(&self) -> ClusterStatus;
 
@@ -51,8 +51,8 @@ pub trait Node: Send + Sync + 'static {
 
 /// State shared by all pages.
 pub(crate) struct Console {
-    node: Arc<dyn Node>,
-    history: Arc<History>,
+    node: Arc<dyn ConsoleBackend>,
+    history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
 }
 
@@ -64,12 +64,16 @@ async fn nothing(uri: Uri) -> ApiError {
 }
 
 /// Returns the console's routes.
-pub fn routes(node: Arc<dyn Node>, history: Arc<History>, registry: Arc<Registry>) -> Routes {
+pub fn routes(
+    node: Arc<dyn ConsoleBackend>,
+    history: Arc<MetricsHistory>,
+    registry: Arc<Registry>,
+) -> Routes {
     let routes = Routes::new("console", "Web console")
         .add(page("/console", "console").sees_cluster(), overview::show)
         .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show);
     let routes = reassignments::add(quotas::add(routes));
-    let routes = routes.add(page("/console/{*path}", "console_nothing").for_everybody(), nothing);
+    let routes = routes.add(page("/console/{*path}", "console_nothing").public(), nothing);
     let routes =
         session::add(assets::add(access::add(new_schema::add(schemas::add(transactions::add(routes))))));
     groups::add(records::add(topic::add(topics::add(routes)))).with_state(Arc::new(Console {

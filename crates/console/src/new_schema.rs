@@ -5,8 +5,8 @@ use std::time::Instant;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Asker, Query, Routes, What};
-use chronik_schema_registry::{NewSchema, Reference, Refusal, SchemaType, SubjectSchema};
+use chronik_http::{ApiError, AuditDetail, Query, Requester, Routes};
+use chronik_schema_registry::{NewSchema, Reference, RegistryError, SchemaType, SubjectSchema};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -27,10 +27,10 @@ const TYPES: [(SchemaType, &str); 3] =
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_new_schema").for_the_served(), begin)
+        .add(page(PATH, "console_new_schema").for_authenticated(), begin)
         .add(
             own_form("/console/new-schema/check", "console_check_schema")
-                .for_the_served()
+                .for_authenticated()
                 .body_limit(FORM_BYTES_MAX),
             check,
         )
@@ -84,13 +84,13 @@ fn reference(line: &str) -> Result<Reference, ApiError> {
 }
 
 /// Formats a rejection for display: the error, followed by its reasons.
-fn words_of(refusal: &Refusal) -> Vec<String> {
+fn words_of(refusal: &RegistryError) -> Vec<String> {
     if refusal.words().is_empty() { vec![refusal.to_string()] } else { refusal.words().to_vec() }
 }
 
 async fn begin(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Query(NewSchemaQuery { subject }): Query<NewSchemaQuery>,
 ) -> Result<ConsolePage, PageError> {
     let known = console.registry.subject(&subject).await.map_err(schemas::unavailable)?;
@@ -112,7 +112,7 @@ async fn begin(
     ))
 }
 
-async fn check(State(console): State<SharedConsole>, requester: Asker, form: Form) -> ConsolePage {
+async fn check(State(console): State<SharedConsole>, requester: Requester, form: Form) -> ConsolePage {
     let draft = SchemaDraft::of(&form);
     let outcome = match draft.schema() {
         Ok(new) => {
@@ -124,7 +124,7 @@ async fn check(State(console): State<SharedConsole>, requester: Asker, form: For
     render_outcome(&console, &requester, &draft, outcome).await
 }
 
-async fn register(State(console): State<SharedConsole>, requester: Asker, form: Form) -> Response {
+async fn register(State(console): State<SharedConsole>, requester: Requester, form: Form) -> Response {
     let draft = SchemaDraft::of(&form);
     let (status, recorded, words) = match draft.schema() {
         Ok(new) => match console.registry.register_for(&requester, &draft.subject, new).await {
@@ -132,14 +132,16 @@ async fn register(State(console): State<SharedConsole>, requester: Asker, form: 
                 let SubjectSchema { subject, version, id, .. } = &found;
                 let mut response = go_to(&format!("{}/{}", schemas::PATH, in_path(subject)));
                 response.extensions_mut().insert(match is_new {
-                    true => What::This(format!("registered schema {id} as version {version} of {subject}")),
-                    false => What::Nothing,
+                    true => {
+                        AuditDetail::This(format!("registered schema {id} as version {version} of {subject}"))
+                    }
+                    false => AuditDetail::Nothing,
                 });
                 return response;
             }
             Err(refusal) => (refusal.status(), refusal.recorded(), words_of(&refusal)),
         },
-        Err(error) => (error.status().as_u16(), What::Nothing, vec![error.body().message.clone()]),
+        Err(error) => (error.status().as_u16(), AuditDetail::Nothing, vec![error.body().message.clone()]),
     };
     let mut response = render_outcome(&console, &requester, &draft, Err(words)).await.into_response();
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -150,7 +152,7 @@ async fn register(State(console): State<SharedConsole>, requester: Asker, form: 
 /// Renders the form with its outcome.
 async fn render_outcome(
     console: &Console,
-    requester: &Asker,
+    requester: &Requester,
     draft: &SchemaDraft,
     outcome: DraftOutcome,
 ) -> ConsolePage {

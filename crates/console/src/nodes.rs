@@ -1,7 +1,7 @@
 //! The nodes page: addresses, leadership, and the metadata quorum.
 
 use chronik_access::Operation as Right;
-use chronik_http::Asker;
+use chronik_http::Requester;
 use chronik_http::axum::extract::State;
 use chronik_status::{ClusterStatus, count, duration};
 use maud::{Markup, html};
@@ -11,7 +11,7 @@ use crate::page::{ConsolePage, MenuSection, may_with_cluster};
 use crate::reassignments;
 use crate::values::number;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> ConsolePage {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
     let status = console.node.status();
     let leader = status.metadata.leader;
     // A single node has nowhere to move replicas to.

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use chronik_charts::{HistoryChart as Chart, Series};
-use chronik_http::Asker;
+use chronik_http::Requester;
 use chronik_http::axum::extract::State;
 use chronik_status::{ClusterStatus, Severity, bytes, duration};
 use maud::{Markup, PreEscaped, html};
 
 use crate::SharedConsole;
 use crate::page::{ConsolePage, MenuSection};
-use crate::samples::{Figures, SAMPLE_INTERVAL, average_wait_ms, rate};
+use crate::samples::{MetricsSample, SAMPLE_INTERVAL, average_wait_ms, rate};
 use crate::values::number;
 
 const HOUR_SECONDS: f64 = 3600.0;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Asker) -> ConsolePage {
+pub(crate) async fn show(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
     let status = console.node.status();
     let body = html! {
         h1 { "Overview" }
@@ -66,10 +66,10 @@ fn word_of(severity: Severity) -> &'static str {
     }
 }
 
-fn tiles(status: &ClusterStatus, latest: Option<(Figures, Figures, f64)>) -> Markup {
+fn tiles(status: &ClusterStatus, latest: Option<(MetricsSample, MetricsSample, f64)>) -> Markup {
     let totals = &status.totals;
     let live = status.brokers.iter().filter(|broker| !broker.fenced).count();
-    let (before, now, seconds) = latest.unwrap_or((Figures::default(), Figures::default(), 1.0));
+    let (before, now, seconds) = latest.unwrap_or((MetricsSample::default(), MetricsSample::default(), 1.0));
     let disk = now.disk;
     html! {
         dl.tiles {

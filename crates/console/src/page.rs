@@ -4,7 +4,7 @@ use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_client::ClientError;
 use chronik_http::axum::http::{HeaderValue, StatusCode, Uri, header};
 use chronik_http::axum::response::{Html, IntoResponse, Redirect, Response};
-use chronik_http::{ApiError, Asker, Operation};
+use chronik_http::{ApiError, Operation, Requester};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::assets;
@@ -71,7 +71,7 @@ pub(crate) struct ConsolePage {
 
 impl ConsolePage {
     pub(crate) fn new(
-        requester: &Asker,
+        requester: &Requester,
         section: MenuSection,
         title: impl Into<String>,
         body: Markup,
@@ -193,16 +193,16 @@ fn failure(error: &ApiError) -> Response {
 }
 
 /// Returns whether `requester` is authorized for an operation on a topic, so that the page offers it.
-pub(crate) fn may_with_topic(requester: &Asker, right: Right, topic: &str) -> bool {
+pub(crate) fn may_with_topic(requester: &Requester, right: Right, topic: &str) -> bool {
     requester.may_write && requester.rights.sees(right, ResourceKind::Topic, topic)
 }
 
 /// Returns whether `requester` is authorized for an operation on a group.
-pub(crate) fn may_with_group(requester: &Asker, right: Right, group: &str) -> bool {
+pub(crate) fn may_with_group(requester: &Requester, right: Right, group: &str) -> bool {
     requester.may_write && requester.rights.sees(right, ResourceKind::Group, group)
 }
 
 /// Returns whether `requester` is authorized for an operation on the cluster.
-pub(crate) fn may_with_cluster(requester: &Asker, right: Right) -> bool {
+pub(crate) fn may_with_cluster(requester: &Requester, right: Right) -> bool {
     requester.may_write && requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
 }

@@ -2,7 +2,7 @@
 
 use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 use chronik_http::axum::response::Response;
-use chronik_http::{ApiError, Asker, Routes};
+use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::bytes;
 use maud::{Markup, html};
@@ -125,7 +125,7 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
 }
 
 /// Sets a quota, or removes it if the form has no value.
-async fn set(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn set(requester: Requester, form: Form) -> Result<Response, PageError> {
     let name = form.needed("limit")?;
     let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
     client_of(&requester).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;

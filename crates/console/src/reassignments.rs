@@ -5,9 +5,9 @@ use chronik_base::NodeId;
 use chronik_client::Client;
 use chronik_http::axum::extract::RawQuery;
 use chronik_http::axum::response::Response;
-use chronik_http::{ApiError, Asker, Routes};
+use chronik_http::{ApiError, Requester, Routes};
 use chronik_placement::{
-    Cluster, Move, Ongoing, alter, elect_preferred, listed, ongoing, set_cordoned, summary,
+    ClusterLayout, Move, Ongoing, alter, elect_preferred, listed, ongoing, set_cordoned, summary,
 };
 use chronik_rest::client_of;
 use maud::{Markup, html};
@@ -104,7 +104,7 @@ impl ReassignmentForm {
             Self::Rebalance => (None, Vec::new()),
             Self::Topic { topic, onto, .. } => (Some(topic.as_str()), onto.clone()),
         };
-        let mut cluster = Cluster::read(client, topic).await?;
+        let mut cluster = ClusterLayout::read(client, topic).await?;
         if let Some(node) = nodes.iter().find(|node| !cluster.knows(**node)) {
             let all = listed(&cluster.ids());
             return Err(bad(format!("node {node} does not exist: the cluster has {all}")).into());
@@ -123,7 +123,7 @@ impl ReassignmentForm {
     }
 }
 
-async fn show(requester: Asker, RawQuery(query): RawQuery) -> Result<ConsolePage, PageError> {
+async fn show(requester: Requester, RawQuery(query): RawQuery) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let form = Form::of_query(&query.unwrap_or_default());
     let may_alter = may_with_cluster(&requester, Right::Alter);
@@ -204,7 +204,7 @@ fn first(rejections: Vec<chronik_client::ClientError>) -> Result<Response, PageE
     }
 }
 
-async fn execute(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn execute(requester: Requester, form: Form) -> Result<Response, PageError> {
     let client = client_of(&requester);
     let plan = ReassignmentForm::of(&form)?.ok_or_else(|| bad("plan is missing".to_owned()))?;
     let moves = plan.moves(&client).await?;
@@ -215,13 +215,13 @@ async fn execute(requester: Asker, form: Form) -> Result<Response, PageError> {
     first(alter(&client, targets).await?)
 }
 
-async fn stop(requester: Asker) -> Result<Response, PageError> {
+async fn stop(requester: Requester) -> Result<Response, PageError> {
     let client = client_of(&requester);
     let moving = ongoing(&client, None).await?;
     first(alter(&client, moving.keys().map(|(topic, partition)| (topic.as_str(), *partition, None))).await?)
 }
 
-async fn elect(requester: Asker) -> Result<Response, PageError> {
+async fn elect(requester: Requester) -> Result<Response, PageError> {
     match elect_preferred(&client_of(&requester)).await?.rejections.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(go_to("/console/nodes")),

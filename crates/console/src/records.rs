@@ -9,7 +9,7 @@ mod write;
 
 use chronik_access::Operation as Right;
 use chronik_http::axum::extract::State;
-use chronik_http::{Asker, Path, Query, Routes};
+use chronik_http::{Path, Query, Requester, Routes};
 use chronik_records::RecordPart;
 use chronik_rest::client_of;
 use chronik_schema_registry::SchemaScope;
@@ -33,22 +33,22 @@ const SHOWN_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page("/console/topics/{topic}/records", "console_records").for_the_served(), show)
+        .add(page("/console/topics/{topic}/records", "console_records").for_authenticated(), show)
         .add(
             page_form("/console/topics/{topic}/records", "console_write_record")
                 .body_limit(write::FORM_BYTES_MAX),
             write::write,
         )
         .add(
-            page("/console/topics/{topic}/records/file", "console_records_file").for_the_served(),
+            page("/console/topics/{topic}/records/file", "console_records_file").for_authenticated(),
             files::send,
         )
-        .add(page("/console/topics/{topic}/live", "console_live_records").for_the_served(), live::follow)
+        .add(page("/console/topics/{topic}/live", "console_live_records").for_authenticated(), live::follow)
 }
 
 async fn show(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     Query(query): Query<RecordQuery>,
 ) -> Result<ConsolePage, PageError> {
@@ -77,7 +77,7 @@ async fn show(
 /// Decodes keys and values by the schemas that the principal may read, each to at most `bytes_max` in total.
 async fn decode(
     console: &Console,
-    requester: &Asker,
+    requester: &Requester,
     topic: &str,
     records: &mut [PageRecord],
     bytes_max: usize,

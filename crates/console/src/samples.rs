@@ -14,7 +14,7 @@ const KEPT: Duration = Duration::from_secs(3600);
 
 /// One sample: the node's counters since startup, and its current gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Figures {
+pub struct MetricsSample {
     /// Records appended.
     pub records_in: u64,
     /// Bytes of record batches appended.
@@ -23,7 +23,7 @@ pub struct Figures {
     pub bytes_out: u64,
     /// Acknowledged produce requests with `acks=all`, and their total latency in microseconds.
     pub acknowledged: u64,
-    /// See [`Figures::acknowledged`].
+    /// See [`MetricsSample::acknowledged`].
     pub acknowledged_us: u64,
     /// The used and total bytes of the data directory's file system.
     pub disk: (u64, u64),
@@ -31,16 +31,16 @@ pub struct Figures {
 
 /// The samples of the last hour.
 #[derive(Debug, Default)]
-pub struct History {
-    samples: Mutex<VecDeque<(Instant, Figures)>>,
+pub struct MetricsHistory {
+    samples: Mutex<VecDeque<(Instant, MetricsSample)>>,
 }
 
 /// A chart series: its name, and a function of two samples and the seconds between them.
-type SeriesSpec = (&'static str, fn(&Figures, &Figures, f64) -> Option<f64>);
+type SeriesSpec = (&'static str, fn(&MetricsSample, &MetricsSample, f64) -> Option<f64>);
 
-impl History {
+impl MetricsHistory {
     /// Adds a new sample.
-    pub fn add(&self, figures: Figures) {
+    pub fn add(&self, figures: MetricsSample) {
         let now = Instant::now();
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         while samples.front().is_some_and(|(at, _)| now.duration_since(*at) > KEPT) {
@@ -65,7 +65,7 @@ impl History {
     }
 
     /// Returns the last two samples, and the seconds between them.
-    pub(crate) fn latest(&self) -> Option<(Figures, Figures, f64)> {
+    pub(crate) fn latest(&self) -> Option<(MetricsSample, MetricsSample, f64)> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = samples.iter().rev();
         let ((at, now), (before, then)) = (latest.next()?, latest.next()?);
@@ -79,7 +79,7 @@ pub(crate) fn rate(before: u64, now: u64, seconds: f64) -> f64 {
 }
 
 /// Returns the average acknowledgement latency in milliseconds, if anything was acknowledged.
-pub(crate) fn average_wait_ms(before: &Figures, now: &Figures) -> Option<f64> {
+pub(crate) fn average_wait_ms(before: &MetricsSample, now: &MetricsSample) -> Option<f64> {
     let count = now.acknowledged.saturating_sub(before.acknowledged);
     (count > 0)
         .then(|| now.acknowledged_us.saturating_sub(before.acknowledged_us) as f64 / 1e3 / count as f64)
@@ -91,13 +91,13 @@ mod tests {
 
     #[test]
     fn lines_show_what_changed() {
-        let history = History::default();
-        history.add(Figures { records_in: 100, ..Figures::default() });
+        let history = MetricsHistory::default();
+        history.add(MetricsSample { records_in: 100, ..MetricsSample::default() });
         std::thread::sleep(Duration::from_millis(20));
-        history.add(Figures { records_in: 300, ..Figures::default() });
+        history.add(MetricsSample { records_in: 300, ..MetricsSample::default() });
         let lines = history.lines(&[("records", |a, b, s| Some(rate(a.records_in, b.records_in, s) * s))]);
         assert_eq!(lines[0].points.len(), 1);
         assert!((lines[0].points[0].1 - 200.0).abs() < 1e-6);
-        assert_eq!(average_wait_ms(&Figures::default(), &Figures::default()), None);
+        assert_eq!(average_wait_ms(&MetricsSample::default(), &MetricsSample::default()), None);
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
-use chronik_http::{ApiError, Asker, Path, Routes};
+use chronik_http::{ApiError, Path, Requester, Routes};
 use chronik_schema_registry::{Reference, Subject, SubjectVersion};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
@@ -25,16 +25,16 @@ const VERSION_BYTES: usize = 512;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_schemas").for_the_served(), list)
-        .add(page("/console/schemas/{subject}", "console_schema").for_the_served(), show)
+        .add(page(PATH, "console_schemas").for_authenticated(), list)
+        .add(page("/console/schemas/{subject}", "console_schema").for_authenticated(), show)
 }
 
-pub(crate) fn sees(requester: &Asker, subject: &Subject) -> bool {
+pub(crate) fn sees(requester: &Requester, subject: &Subject) -> bool {
     requester.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic)
 }
 
 /// Returns whether `requester` may write to any topic, and so may register schemas for it.
-fn may_register(console: &Console, requester: &Asker) -> bool {
+fn may_register(console: &Console, requester: &Requester) -> bool {
     let may_write = |topic: &str| may_with_topic(requester, Right::Write, topic);
     may_write("*") || !console.node.topics(&may_write).is_empty()
 }
@@ -43,7 +43,7 @@ pub(crate) fn unavailable(problem: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", problem)
 }
 
-async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<ConsolePage, PageError> {
+async fn list(State(console): State<SharedConsole>, requester: Requester) -> Result<ConsolePage, PageError> {
     let subjects = console.registry.subjects().await.map_err(unavailable)?;
     let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&requester, subject)).collect();
     let body = html! {
@@ -81,7 +81,7 @@ async fn list(State(console): State<SharedConsole>, requester: Asker) -> Result<
 
 async fn show(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Path(name): Path<String>,
 ) -> Result<ConsolePage, PageError> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;

@@ -19,9 +19,9 @@ struct LoginQuery {
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page("/console/sign-in", "console_sign_in_page").for_everybody(), show)
-        .add(own_form("/console/sign-in", "console_sign_in").for_everybody(), sign_in)
-        .add(own_form("/console/sign-out", "console_sign_out").for_everybody(), sign_out)
+        .add(page("/console/sign-in", "console_sign_in_page").public(), show)
+        .add(own_form("/console/sign-in", "console_sign_in").public(), log_in)
+        .add(own_form("/console/sign-out", "console_sign_out").public(), log_out)
 }
 
 async fn show(Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
@@ -43,10 +43,10 @@ fn login_form(next: &str, refusal: Option<&ApiError>) -> Markup {
     }
 }
 
-async fn sign_in(sessions: SessionHandle, form: Form) -> Response {
+async fn log_in(sessions: SessionHandle, form: Form) -> Response {
     let next = form.text("next").unwrap_or_default().to_owned();
     let (user, password) = (form.text("user").unwrap_or_default(), form.raw("password").unwrap_or_default());
-    match sessions.sign_in(user, password).await {
+    match sessions.log_in(user, password).await {
         Ok(cookie) => with_cookie(go_to(own_path(&next)), cookie),
         Err(refusal) => {
             let mut response = whole("Sign in", &login_form(&next, Some(&refusal)));
@@ -56,9 +56,9 @@ async fn sign_in(sessions: SessionHandle, form: Form) -> Response {
     }
 }
 
-async fn sign_out(sessions: SessionHandle) -> Response {
+async fn log_out(sessions: SessionHandle) -> Response {
     let response = go_to("/console/sign-in");
-    match sessions.sign_out() {
+    match sessions.log_out() {
         Some(cookie) => with_cookie(response, cookie),
         None => response,
     }

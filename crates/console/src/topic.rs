@@ -7,7 +7,7 @@ use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourc
 use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
 use chronik_client::{Client, ClientError, EARLIEST, LATEST, TopicPartition};
 use chronik_http::axum::response::Response;
-use chronik_http::{ApiError, Asker, Path, Query, Routes};
+use chronik_http::{ApiError, Path, Query, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::bytes;
 use maud::{Markup, html};
@@ -21,7 +21,7 @@ use crate::values::signed;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page("/console/topics/{topic}", "console_topic").for_the_served(), show)
+        .add(page("/console/topics/{topic}", "console_topic").for_authenticated(), show)
         .add(page_form("/console/topics/{topic}/settings", "console_alter_topic"), alter)
         .add(page_form("/console/topics/{topic}/partitions", "console_add_partitions"), add_partitions)
         .add(page_form("/console/topics/{topic}/empty", "console_empty_topic"), empty)
@@ -42,7 +42,7 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
 }
 
 async fn show(
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     Query(part): Query<ListWindow>,
 ) -> Result<ConsolePage, PageError> {
@@ -126,7 +126,7 @@ fn source(config: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-fn settings(requester: &Asker, topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
+fn settings(requester: &Requester, topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
     let mut own: Vec<_> = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC).collect();
     let mut others: Vec<_> =
         configs.iter().filter(|config| config.config_source != SET_FOR_THE_TOPIC).collect();
@@ -188,7 +188,7 @@ fn is_deleted_from(configs: &[DescribeConfigsResourceResult]) -> bool {
     policy.and_then(|policy| policy.value.as_deref()).is_none_or(|policy| policy.contains("delete"))
 }
 
-fn changes(requester: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
+fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
     let base = format!("/console/topics/{topic}");
     html! {
         @if may_with_topic(requester, Right::Alter, topic) {
@@ -251,7 +251,7 @@ fn literal(name: &str) -> String {
     name.replace('.', "\\.")
 }
 
-async fn alter(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn alter(requester: Requester, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let client = client_of(&requester);
     match form.text("value") {
@@ -262,7 +262,7 @@ async fn alter(requester: Asker, Path(topic): Path<String>, form: Form) -> Resul
 }
 
 async fn add_partitions(
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     form: Form,
 ) -> Result<Response, PageError> {
@@ -279,7 +279,7 @@ fn check_name(form: &Form, topic: &str) -> Result<(), ApiError> {
     Err(bad(format!("the name entered does not match {topic:?}: nothing was deleted")))
 }
 
-async fn empty(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn empty(requester: Requester, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
     match client_of(&requester).empty_topic(&topic).await?.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
@@ -287,7 +287,7 @@ async fn empty(requester: Asker, Path(topic): Path<String>, form: Form) -> Resul
     }
 }
 
-async fn delete(requester: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
+async fn delete(requester: Requester, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
     check_name(&form, &topic)?;
     for (_, outcome) in client_of(&requester).delete_topics(&[topic]).await? {
         outcome?;

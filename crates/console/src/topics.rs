@@ -4,7 +4,7 @@ use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::NewTopic;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
-use chronik_http::{Asker, Query, Routes};
+use chronik_http::{Query, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::TopicSummary;
 use maud::{Markup, html};
@@ -20,7 +20,7 @@ const PATH: &str = "/console/topics";
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_topics").for_the_served(), list)
+        .add(page(PATH, "console_topics").for_authenticated(), list)
         .add(page_form(PATH, "console_create_topic"), create)
 }
 
@@ -36,7 +36,7 @@ struct TopicListQuery {
 
 async fn list(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Query(filter): Query<TopicListQuery>,
 ) -> ConsolePage {
     let find = filter.find.trim().to_lowercase();
@@ -115,7 +115,7 @@ fn new_topic() -> Markup {
     }
 }
 
-async fn create(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn create(requester: Requester, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let topic = NewTopic {
         name: name.clone(),

@@ -3,7 +3,7 @@
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::{TransactionDescription, TransactionSummary};
 use chronik_http::axum::response::Response;
-use chronik_http::{Asker, Routes};
+use chronik_http::{Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::duration;
 use maud::html;
@@ -19,11 +19,11 @@ const DESCRIBED_MAX: usize = 100;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_transactions").for_the_served(), list)
+        .add(page(PATH, "console_transactions").for_authenticated(), list)
         .add(page_form("/console/transactions/abort", "console_abort_transaction"), abort)
 }
 
-async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
+async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let found = client.transactions(false, None).await?;
     let is_open = |one: &&TransactionSummary| !one.state.starts_with("Complete") && one.state != "Empty";
@@ -95,7 +95,7 @@ async fn list(requester: Asker) -> Result<ConsolePage, PageError> {
     Ok(ConsolePage::new(&requester, MenuSection::Transactions, "Transactions", body))
 }
 
-async fn abort(requester: Asker, form: Form) -> Result<Response, PageError> {
+async fn abort(requester: Requester, form: Form) -> Result<Response, PageError> {
     client_of(&requester).abort_transaction(form.needed("id")?).await?;
     Ok(go_to(PATH))
 }

@@ -9,11 +9,11 @@ use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
-use crate::records::Record;
+use crate::records::GroupRecord;
 use crate::request::{DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};
 use crate::response::{
-    DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, ListGroupsResponse,
-    MemberDescription, Response,
+    DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, GroupResponse,
+    ListGroupsResponse, MemberDescription,
 };
 
 /// The first DescribeGroups version that returns an error for an unknown group (KIP-1043).
@@ -35,7 +35,7 @@ impl GroupCoordinator {
             }
         };
         let groups = request.groups.iter().map(describe).collect();
-        self.ctx.reply(id, Response::DescribeGroups(DescribeGroupsResponse { groups }));
+        self.ctx.reply(id, GroupResponse::DescribeGroups(DescribeGroupsResponse { groups }));
     }
 
     pub(crate) fn list_groups(&mut self, id: RequestId, request: &ListGroupsRequest) {
@@ -58,7 +58,7 @@ impl GroupCoordinator {
                 state: group.state,
             })
             .collect();
-        self.ctx.reply(id, Response::ListGroups(ListGroupsResponse { error: ErrorCode::None, groups }));
+        self.ctx.reply(id, GroupResponse::ListGroups(ListGroupsResponse { error: ErrorCode::None, groups }));
     }
 
     pub(crate) fn delete_groups(&mut self, id: RequestId, request: &DeleteGroupsRequest) {
@@ -81,7 +81,7 @@ impl GroupCoordinator {
             };
             results.push((group_id.clone(), error));
         }
-        let response = Response::DeleteGroups(DeleteGroupsResponse { groups: results });
+        let response = GroupResponse::DeleteGroups(DeleteGroupsResponse { groups: results });
         if records.is_empty() {
             ctx.reply(id, response);
         } else {
@@ -95,16 +95,16 @@ impl GroupCoordinator {
 
 /// Starts deleting a group without members. Returns the tombstones that remove it from the log, which the caller must
 /// write with the next token.
-pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<Record> {
+pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<GroupRecord> {
     group.state = GroupState::Dead;
     for (_, (timer, _)) in std::mem::take(&mut group.pending_joins) {
         ctx.timers.cancel(Some(timer));
     }
     group.offset_write = Some(ctx.next_token());
     let removed = group.offsets.entries().filter(|(_, entry)| entry.may_exist());
-    let mut records: Vec<Record> =
+    let mut records: Vec<GroupRecord> =
         removed.map(|(key, _)| OffsetKey::new(&group.id, key).record(None)).collect();
-    records.push(Record::GroupMetadata { group: group.id.clone(), value: None });
+    records.push(GroupRecord::GroupMetadata { group: group.id.clone(), value: None });
     records
 }
 

@@ -1,6 +1,6 @@
 //! Group coordinator settings, under Kafka's names.
 
-use crate::limits::Limits;
+use crate::limits::ResourceLimits;
 
 /// Settings of a [`GroupCoordinator`](crate::GroupCoordinator). `Default` gives this broker's defaults, which match
 /// Kafka's except for `group.initial.rebalance.delay.ms`, and sets no limits.
@@ -33,7 +33,7 @@ pub struct CoordinatorConfig {
     /// `offsets.retention.check.interval.ms`: the interval between scans for expired offsets. Kafka: 600,000.
     pub offsets_retention_check_interval_ms: u64,
     /// The limits that all coordinators of the node share.
-    pub limits: Limits,
+    pub limits: ResourceLimits,
 }
 
 /// The first rebalance of a group waits for at most this multiple of [`CoordinatorConfig::initial_rebalance_delay_ms`].
@@ -50,7 +50,7 @@ impl Default for CoordinatorConfig {
             offset_metadata_max: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
-            limits: Limits::default(),
+            limits: ResourceLimits::default(),
         }
     }
 }

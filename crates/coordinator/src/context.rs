@@ -10,11 +10,11 @@ use crate::config::CoordinatorConfig;
 use crate::event::{Action, Now, RequestId, WriteToken};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
-use crate::limits::{LimitExceeded, Resource};
+use crate::limits::{CoordinatorResource, LimitExceeded};
 use crate::member::Member;
-use crate::records::{GroupMetadataRecord, OffsetCommitRecord, Record};
-use crate::request::{InTransaction, OffsetFetchRequest};
-use crate::response::{HeartbeatResponse, JoinGroupResponse, Response, SyncGroupResponse};
+use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
+use crate::request::{OffsetFetchRequest, TransactionalWrite};
+use crate::response::{GroupResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use crate::timers::{Timer, TimerQueue};
 use crate::transactional_offsets::TransactionalOffsets;
 use crate::transactions::ProducerIdAndEpoch;
@@ -43,21 +43,24 @@ pub(crate) enum WriteCompletion {
         response: JoinGroupResponse,
     },
     /// Offsets were committed or deleted.
-    Offsets { offsets: Vec<(OffsetKey, Option<OffsetCommitRecord>)>, reply: Option<(RequestId, Response)> },
+    Offsets {
+        offsets: Vec<(OffsetKey, Option<OffsetCommitRecord>)>,
+        reply: Option<(RequestId, GroupResponse)>,
+    },
     /// Offsets that a transaction will commit.
     InTransaction {
         producer: ProducerIdAndEpoch,
         offsets: Vec<(OffsetKey, OffsetCommitRecord)>,
-        reply: Option<(RequestId, Response)>,
+        reply: Option<(RequestId, GroupResponse)>,
     },
     /// Groups were deleted.
-    DeleteGroups { groups: Vec<Arc<str>>, reply: Option<(RequestId, Response)> },
+    DeleteGroups { groups: Vec<Arc<str>>, reply: Option<(RequestId, GroupResponse)> },
 }
 
 impl WriteCompletion {
     /// Returns the response that is waiting for the write. A static member's JoinGroup response is sent through the
     /// member instead.
-    pub(crate) fn into_reply(self) -> Option<(RequestId, Response)> {
+    pub(crate) fn into_reply(self) -> Option<(RequestId, GroupResponse)> {
         match self {
             WriteCompletion::Offsets { reply, .. }
             | WriteCompletion::InTransaction { reply, .. }
@@ -122,7 +125,11 @@ impl GroupContext {
     }
 
     /// Checks that the state a request adds to a group fits the node's limits, and reports the violation if not.
-    pub(crate) fn admit(&mut self, group: &Arc<str>, growth: &[(Resource, usize)]) -> Result<(), ErrorCode> {
+    pub(crate) fn admit(
+        &mut self,
+        group: &Arc<str>,
+        growth: &[(CoordinatorResource, usize)],
+    ) -> Result<(), ErrorCode> {
         self.config.limits.check(group, growth).map_err(|exceeded| {
             // Report once per request, however many of its partitions are rejected.
             if !matches!(self.actions.last(), Some(Action::LimitExceeded(_))) {
@@ -134,12 +141,12 @@ impl GroupContext {
 
     // Responses.
 
-    pub(crate) fn reply(&mut self, request: RequestId, response: Response) {
+    pub(crate) fn reply(&mut self, request: RequestId, response: GroupResponse) {
         self.actions.push(Action::Reply { request, response });
     }
 
     pub(crate) fn reply_join(&mut self, request: RequestId, response: JoinGroupResponse) {
-        self.reply(request, Response::JoinGroup(response));
+        self.reply(request, GroupResponse::JoinGroup(response));
     }
 
     /// Rejects a JoinGroup request. `member_id` is the id that Kafka returns with this error.
@@ -148,7 +155,7 @@ impl GroupContext {
     }
 
     pub(crate) fn reply_sync(&mut self, request: RequestId, response: SyncGroupResponse) {
-        self.reply(request, Response::SyncGroup(response));
+        self.reply(request, GroupResponse::SyncGroup(response));
     }
 
     pub(crate) fn reject_sync(&mut self, request: RequestId, error: ErrorCode) {
@@ -156,7 +163,7 @@ impl GroupContext {
     }
 
     pub(crate) fn reply_heartbeat(&mut self, request: RequestId, error: ErrorCode) {
-        self.reply(request, Response::Heartbeat(HeartbeatResponse { error }));
+        self.reply(request, GroupResponse::Heartbeat(HeartbeatResponse { error }));
     }
 
     // Writes.
@@ -167,7 +174,7 @@ impl GroupContext {
     }
 
     /// Writes records. `write` describes what to do on completion.
-    pub(crate) fn persist(&mut self, records: Vec<Record>, write: WriteCompletion) -> WriteToken {
+    pub(crate) fn persist(&mut self, records: Vec<GroupRecord>, write: WriteCompletion) -> WriteToken {
         let token = self.begin_write(write);
         self.actions.push(Action::Persist { token, records });
         token
@@ -176,8 +183,8 @@ impl GroupContext {
     /// Writes records that belong to a transaction.
     pub(crate) fn persist_in(
         &mut self,
-        transaction: InTransaction,
-        records: Vec<Record>,
+        transaction: TransactionalWrite,
+        records: Vec<GroupRecord>,
         write: WriteCompletion,
     ) {
         let token = self.begin_write(write);
@@ -198,7 +205,7 @@ impl GroupContext {
         record: GroupMetadataRecord,
         write: WriteCompletion,
     ) -> WriteToken {
-        self.persist(vec![Record::GroupMetadata { group: group.clone(), value: Some(record) }], write)
+        self.persist(vec![GroupRecord::GroupMetadata { group: group.clone(), value: Some(record) }], write)
     }
 
     // Sessions.
@@ -268,8 +275,8 @@ impl OffsetKey {
     }
 
     /// Returns the record that sets or deletes the offset.
-    pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> Record {
-        Record::OffsetCommit {
+    pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> GroupRecord {
+        GroupRecord::OffsetCommit {
             group: self.group.clone(),
             topic: self.topic.clone(),
             partition: self.partition,

@@ -11,12 +11,12 @@ use crate::departure::DepartureReason;
 use crate::event::{Action, Event, Now, RequestId};
 use crate::group::{Group, GroupState};
 use crate::group_offsets::OffsetEntry;
-use crate::limits::Resource;
+use crate::limits::CoordinatorResource;
 use crate::member::Member;
 use crate::rebalance;
-use crate::records::{GroupMetadataRecord, OffsetCommitRecord, Record};
-use crate::request::Request;
-use crate::response::Response;
+use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
+use crate::request::GroupRequest;
+use crate::response::GroupResponse;
 use crate::timers::Timer;
 use crate::transactional_offsets::EndOfTransaction;
 
@@ -91,12 +91,12 @@ impl GroupCoordinator {
     }
 
     /// Applies a record from the log. Ignored after [`loaded`](Self::loaded).
-    pub fn load_record(&mut self, record: Record) {
+    pub fn load_record(&mut self, record: GroupRecord) {
         if !self.is_loading() {
             return;
         }
         match record {
-            Record::OffsetCommit { group, topic, partition, value } => {
+            GroupRecord::OffsetCommit { group, topic, partition, value } => {
                 let order = self.ctx.transactional.next_loaded();
                 let key = OffsetKey { group, topic, partition };
                 if value.is_none() {
@@ -104,7 +104,7 @@ impl GroupCoordinator {
                 }
                 self.load_offset(&key, value.is_some(), |entry| entry.apply(order, value));
             }
-            Record::GroupMetadata { group, value } => self.load_group(group, value),
+            GroupRecord::GroupMetadata { group, value } => self.load_group(group, value),
         }
     }
 
@@ -155,7 +155,7 @@ impl GroupCoordinator {
                 self.ctx.reply(id, response);
             }
             for (id, request) in pending.fetches {
-                self.ctx.reply(id, Response::refusal(error, &Request::OffsetFetch(request)));
+                self.ctx.reply(id, GroupResponse::refusal(error, &GroupRequest::OffsetFetch(request)));
             }
         }
         self.ctx.clear();
@@ -211,48 +211,49 @@ impl GroupCoordinator {
         self.ctx.groups_by_topic.keys()
     }
 
-    fn request(&mut self, id: RequestId, request: Request) {
+    fn request(&mut self, id: RequestId, request: GroupRequest) {
         match self.state {
             CoordinatorState::Serving => {}
             CoordinatorState::Loading => {
                 return match &request {
                     // Membership is not known yet, and an error would make the client abandon its session.
-                    Request::Heartbeat(request) if !request.group_id.is_empty() => {
+                    GroupRequest::Heartbeat(request) if !request.group_id.is_empty() => {
                         self.ctx.reply_heartbeat(id, ErrorCode::None);
                     }
                     request => {
-                        self.ctx.reply(id, Response::refusal(ErrorCode::CoordinatorLoadInProgress, request));
+                        self.ctx
+                            .reply(id, GroupResponse::refusal(ErrorCode::CoordinatorLoadInProgress, request));
                     }
                 };
             }
             CoordinatorState::Resigned => {
-                return self.ctx.reply(id, Response::refusal(ErrorCode::NotCoordinator, &request));
+                return self.ctx.reply(id, GroupResponse::refusal(ErrorCode::NotCoordinator, &request));
             }
         }
         match &request {
-            Request::JoinGroup(request) => {
+            GroupRequest::JoinGroup(request) => {
                 self.join_group(id, request);
                 self.forget_if_unused(&request.group_id);
             }
-            Request::SyncGroup(request) => self.sync_group(id, request),
-            Request::Heartbeat(request) => self.heartbeat(id, request),
-            Request::LeaveGroup(request) => {
+            GroupRequest::SyncGroup(request) => self.sync_group(id, request),
+            GroupRequest::Heartbeat(request) => self.heartbeat(id, request),
+            GroupRequest::LeaveGroup(request) => {
                 self.leave_group(id, request);
                 self.forget_if_unused(&request.group_id);
             }
-            Request::OffsetCommit(request) => {
+            GroupRequest::OffsetCommit(request) => {
                 self.commit_offsets(id, request);
                 self.forget_if_unused(&request.group_id);
             }
-            Request::TxnOffsetCommit(request) => {
+            GroupRequest::TxnOffsetCommit(request) => {
                 self.commit_in_transaction(id, request);
                 self.forget_if_unused(&request.commit.group_id);
             }
-            Request::OffsetFetch(request) => self.fetch_offsets(id, request),
-            Request::OffsetDelete(request) => self.delete_offsets(id, request),
-            Request::DescribeGroups(request) => self.describe_groups(id, request),
-            Request::ListGroups(request) => self.list_groups(id, request),
-            Request::DeleteGroups(request) => self.delete_groups(id, request),
+            GroupRequest::OffsetFetch(request) => self.fetch_offsets(id, request),
+            GroupRequest::OffsetDelete(request) => self.delete_offsets(id, request),
+            GroupRequest::DescribeGroups(request) => self.describe_groups(id, request),
+            GroupRequest::ListGroups(request) => self.list_groups(id, request),
+            GroupRequest::DeleteGroups(request) => self.delete_groups(id, request),
         }
     }
 
@@ -312,7 +313,10 @@ impl GroupCoordinator {
     /// Creates a group if it does not exist and the node's limits allow it.
     pub(crate) fn create_group(&mut self, id: &Arc<str>) -> Result<(), ErrorCode> {
         if !self.groups.contains_key(id) {
-            self.ctx.admit(id, &[(Resource::Groups, 1), (Resource::GroupBytes, id.len())])?;
+            self.ctx.admit(
+                id,
+                &[(CoordinatorResource::Groups, 1), (CoordinatorResource::GroupBytes, id.len())],
+            )?;
             let group = Group::new(id.clone(), Some(self.ctx.now.wall_ms), &self.ctx.config.limits);
             self.groups.insert(id.clone(), group);
         }

@@ -7,7 +7,7 @@ use crate::member::Member;
 
 /// A member that is no longer in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Departure {
+pub struct MemberDeparture {
     /// The group's id.
     pub group: Arc<str>,
     /// The member's id.
@@ -78,7 +78,7 @@ impl fmt::Display for DepartureReason {
     }
 }
 
-impl Departure {
+impl MemberDeparture {
     pub(crate) fn new(group: &Arc<str>, generation: i32, member: &Member, why: DepartureReason) -> Self {
         Self {
             group: group.clone(),

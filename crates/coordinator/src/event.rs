@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Timestamp, TopicId};
 
-use crate::departure::Departure;
+use crate::departure::MemberDeparture;
 use crate::limits::LimitExceeded;
-use crate::records::Record;
-use crate::request::{InTransaction, Request};
-use crate::response::Response;
+use crate::records::GroupRecord;
+use crate::request::{GroupRequest, TransactionalWrite};
+use crate::response::GroupResponse;
 
 /// The time of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -35,7 +35,7 @@ pub enum Event {
         /// Correlates the response with the request.
         id: RequestId,
         /// The request.
-        request: Request,
+        request: GroupRequest,
     },
     /// The write of an [`Action::Persist`] completed: its records are durable in the log, or never will be.
     Persisted {
@@ -78,7 +78,7 @@ pub enum Action {
         /// The id of the request.
         request: RequestId,
         /// The response.
-        response: Response,
+        response: GroupResponse,
     },
     /// Append records to the coordinator's partition, after those of all earlier tokens, and as one batch if they fit.
     /// Report [`Event::Persisted`] once they are durable to the level of `acks=all`.
@@ -86,19 +86,19 @@ pub enum Action {
         /// Identifies the write.
         token: WriteToken,
         /// The records, never empty.
-        records: Vec<Record>,
+        records: Vec<GroupRecord>,
     },
     /// Like `Persist`, for records that belong to a transaction. Append them as one transactional batch.
     PersistInTransaction {
         /// Identifies the write.
         token: WriteToken,
         /// The transaction.
-        transaction: InTransaction,
+        transaction: TransactionalWrite,
         /// The records, never empty.
-        records: Vec<Record>,
+        records: Vec<GroupRecord>,
     },
     /// Reports that a member left its group. Informational only.
-    MemberLeft(Departure),
+    MemberLeft(MemberDeparture),
     /// Reports that a request was rejected because it exceeded a limit. Informational only.
     LimitExceeded(LimitExceeded),
 }

@@ -9,7 +9,7 @@ use chronik_base::{ErrorCode, Timestamp};
 
 use crate::event::{RequestId, WriteToken};
 use crate::group_offsets::GroupOffsets;
-use crate::limits::{Charge, Limits, Resource};
+use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
 use crate::member::Member;
 use crate::records::GroupMetadataRecord;
 use crate::request::JoinGroupRequest;
@@ -115,9 +115,10 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &Limits) -> Box<Self> {
+    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &ResourceLimits) -> Box<Self> {
         Box::new(Self {
-            charge: limits.charge([Resource::Groups, Resource::GroupBytes], [1, id.len()]),
+            charge: limits
+                .charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [1, id.len()]),
             id,
             state: GroupState::Empty,
             state_since: now,
@@ -237,7 +238,10 @@ impl Group {
 
     /// Records a newly issued member id (KIP-394).
     pub(crate) fn add_pending_join(&mut self, id: Arc<str>, timer: TimerHandle) {
-        let charge = self.charge.limits().charge([Resource::Members, Resource::GroupBytes], [1, id.len()]);
+        let charge = self
+            .charge
+            .limits()
+            .charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, id.len()]);
         self.pending_joins.insert(id, (timer, charge));
     }
 
@@ -396,7 +400,8 @@ impl Group {
                     .values()
                     .all(|member| subscribed_topics(&member.metadata(protocol), &mut topics));
                 let growth = bytes_of(&topics).saturating_sub(self.subscribed.as_ref().map_or(0, bytes_of));
-                (readable && self.charge.limits().has_room(Resource::GroupBytes, growth)).then_some(topics)
+                (readable && self.charge.limits().has_room(CoordinatorResource::GroupBytes, growth))
+                    .then_some(topics)
             }
             _ => None,
         };

@@ -6,7 +6,7 @@ use chronik_base::{Timestamp, TopicId, TopicPartition};
 
 use crate::compact_map::CompactMap;
 use crate::event::WriteToken;
-use crate::limits::{Charge, Limits, Resource};
+use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
 use crate::records::OffsetCommitRecord;
 use crate::transactions::ProducerIdAndEpoch;
 
@@ -215,8 +215,8 @@ pub(crate) struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    pub(crate) fn new(limits: &Limits) -> Self {
-        let charge = limits.charge([Resource::Offsets, Resource::GroupBytes], [0, 0]);
+    pub(crate) fn new(limits: &ResourceLimits) -> Self {
+        let charge = limits.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]);
         Self { entries: CompactMap::default(), charge }
     }
 
@@ -250,10 +250,10 @@ impl GroupOffsets {
         key: &TopicPartition,
         producer: Option<ProducerIdAndEpoch>,
         value: &OffsetCommitRecord,
-    ) -> [(Resource, usize); 2] {
+    ) -> [(CoordinatorResource, usize); 2] {
         let bytes = value.metadata.len();
         let [count, bytes] = self.entries.get(key).map_or([1, bytes], |entry| entry.growth(producer, bytes));
-        [(Resource::Offsets, count), (Resource::GroupBytes, bytes)]
+        [(CoordinatorResource::Offsets, count), (CoordinatorResource::GroupBytes, bytes)]
     }
 
     /// Updates an entry, creating or removing it as needed. Returns whether it exists afterwards.
@@ -307,13 +307,13 @@ mod tests {
 
     #[test]
     fn a_failed_first_commit_leaves_nothing() {
-        let limits = Limits::default();
+        let limits = ResourceLimits::default();
         let (mut offsets, key) = (GroupOffsets::new(&limits), TopicPartition::new("t", 0));
         assert!(offsets.update(key.clone(), |entry| entry.begin_write(WriteToken(1), Some(&value(5)))));
-        assert_eq!(limits.used(Resource::Offsets), 1);
+        assert_eq!(limits.used(CoordinatorResource::Offsets), 1);
         assert!(!offsets.update(key, |entry| entry.end_write(WriteToken(1))));
         assert!(offsets.is_empty());
-        assert_eq!(limits.used(Resource::Offsets), 0);
+        assert_eq!(limits.used(CoordinatorResource::Offsets), 0);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
-use crate::limits::Resource;
+use crate::limits::CoordinatorResource;
 use crate::member::{Member, protocol_bytes};
 use crate::rebalance;
 use crate::request::JoinGroupRequest;
@@ -78,7 +78,7 @@ fn known_member<'a>(group: &'a Group, request: &JoinGroupRequest) -> Option<&'a 
 }
 
 /// Returns the usage that a JoinGroup request adds to the node.
-fn growth(group: &Group, request: &JoinGroupRequest) -> [(Resource, usize); 2] {
+fn growth(group: &Group, request: &JoinGroupRequest) -> [(CoordinatorResource, usize); 2] {
     let protocols = protocol_bytes(&request.protocols);
     let instance_id = request.group_instance_id.as_deref().map_or(0, str::len);
     let protocol_type = if group.size() == 0 { request.protocol_type.len() } else { 0 };
@@ -90,7 +90,7 @@ fn growth(group: &Group, request: &JoinGroupRequest) -> [(Resource, usize); 2] {
         // The request will be rejected because the member is unknown.
         None => (0, 0),
     };
-    [(Resource::Members, members), (Resource::GroupBytes, bytes)]
+    [(CoordinatorResource::Members, members), (CoordinatorResource::GroupBytes, bytes)]
 }
 
 fn id_prefix(request: &JoinGroupRequest) -> &str {

@@ -14,12 +14,12 @@ use crate::event::RequestId;
 use crate::group::{Group, GroupState};
 use crate::rebalance;
 use crate::request::{LeaveGroupRequest, MemberIdentity};
-use crate::response::{LeaveGroupMember, LeaveGroupResponse, Response};
+use crate::response::{GroupResponse, LeaveGroupMember, LeaveGroupResponse};
 
 impl GroupCoordinator {
     pub(crate) fn leave_group(&mut self, id: RequestId, request: &LeaveGroupRequest) {
         let response = self.leave(request);
-        self.ctx.reply(id, Response::LeaveGroup(response));
+        self.ctx.reply(id, GroupResponse::LeaveGroup(response));
     }
 
     fn leave(&mut self, request: &LeaveGroupRequest) -> LeaveGroupResponse {

@@ -21,7 +21,7 @@
 //! - OffsetFetch returns only offsets that are in the log, and all offsets written before it arrived: it waits for the
 //!   group's in-flight writes.
 //! - Only ListGroups and loading scan all groups. Every other event does work on its own group only.
-//! - A request that would add state beyond the node's [`Limits`] is rejected. Loading is exempt from the limits.
+//! - A request that would add state beyond the node's [`ResourceLimits`] is rejected. Loading is exempt from the limits.
 //!
 //! Differences from Apache Kafka:
 //! - `group.initial.rebalance.delay.ms` is 50 ms, and each joining member extends it
@@ -64,20 +64,20 @@ mod writes;
 
 pub use config::{CoordinatorConfig, MAX_INITIAL_DELAYS};
 pub use coordinator::GroupCoordinator;
-pub use departure::{Departure, DepartureReason};
+pub use departure::{DepartureReason, MemberDeparture};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group::GroupState;
-pub use limits::{LimitExceeded, Limits, Resource};
-pub use records::{GroupMetadataRecord, MemberRecord, OffsetCommitRecord, Record};
+pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
+pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{
-    DeleteGroupsRequest, DescribeGroupsRequest, HeartbeatRequest, InTransaction, JoinGroupRequest,
+    DeleteGroupsRequest, DescribeGroupsRequest, GroupRequest, HeartbeatRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitPartition, OffsetCommitRequest,
-    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, Request, SyncGroupRequest, TopicPartitions,
-    TxnOffsetCommitRequest,
+    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest, TopicPartitions,
+    TransactionalWrite, TxnOffsetCommitRequest,
 };
 pub use response::{
-    DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, HeartbeatResponse,
-    JoinGroupMember, JoinGroupResponse, LeaveGroupMember, LeaveGroupResponse, ListGroupsResponse,
-    MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetFetchTopic,
-    Response, SyncGroupResponse, TopicErrors,
+    DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, GroupResponse,
+    HeartbeatResponse, JoinGroupMember, JoinGroupResponse, LeaveGroupMember, LeaveGroupResponse,
+    ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
+    OffsetFetchTopic, SyncGroupResponse, TopicErrors,
 };

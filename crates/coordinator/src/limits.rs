@@ -12,7 +12,7 @@ use chronik_base::ErrorCode;
 
 /// A kind of coordinator state that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resource {
+pub enum CoordinatorResource {
     /// Groups, with or without members.
     Groups,
     /// Committed offsets, and those of open transactions.
@@ -27,15 +27,15 @@ pub enum Resource {
     TransactionPartitions,
 }
 
-impl Resource {
+impl CoordinatorResource {
     /// All resources.
-    pub const ALL: [Resource; 6] = [
-        Resource::Groups,
-        Resource::Offsets,
-        Resource::Members,
-        Resource::GroupBytes,
-        Resource::TransactionalIds,
-        Resource::TransactionPartitions,
+    pub const ALL: [CoordinatorResource; 6] = [
+        CoordinatorResource::Groups,
+        CoordinatorResource::Offsets,
+        CoordinatorResource::Members,
+        CoordinatorResource::GroupBytes,
+        CoordinatorResource::TransactionalIds,
+        CoordinatorResource::TransactionPartitions,
     ];
 }
 
@@ -45,7 +45,7 @@ pub struct LimitExceeded {
     /// The group or transactional id of the request.
     pub name: Arc<str>,
     /// The exhausted resource.
-    pub resource: Resource,
+    pub resource: CoordinatorResource,
     /// How much the request would have added.
     pub requested: usize,
 }
@@ -67,17 +67,17 @@ impl Default for ResourceAccount {
     }
 }
 
-/// The limit and the usage of each [`Resource`]. Clones share them. `Default` has no limits.
+/// The limit and the usage of each [`CoordinatorResource`]. Clones share them. `Default` has no limits.
 #[derive(Clone, Debug, Default)]
-pub struct Limits(Arc<[ResourceAccount; Resource::ALL.len()]>);
+pub struct ResourceLimits(Arc<[ResourceAccount; CoordinatorResource::ALL.len()]>);
 
-impl Limits {
-    fn account(&self, resource: Resource) -> &ResourceAccount {
+impl ResourceLimits {
+    fn account(&self, resource: CoordinatorResource) -> &ResourceAccount {
         &self.0[resource as usize]
     }
 
     /// Sets a limit. Existing state above it is kept.
-    pub fn set_max(&self, resource: Resource, max: usize) {
+    pub fn set_max(&self, resource: CoordinatorResource, max: usize) {
         // This runs for every request, on any core, so write only if the value changes.
         if self.max(resource) != max {
             self.account(resource).max.store(max, Ordering::Relaxed);
@@ -85,22 +85,26 @@ impl Limits {
     }
 
     /// Returns the limit.
-    pub fn max(&self, resource: Resource) -> usize {
+    pub fn max(&self, resource: CoordinatorResource) -> usize {
         self.account(resource).max.load(Ordering::Relaxed)
     }
 
     /// Returns the current usage.
-    pub fn used(&self, resource: Resource) -> usize {
+    pub fn used(&self, resource: CoordinatorResource) -> usize {
         self.account(resource).used.load(Ordering::Relaxed)
     }
 
     /// Returns true if adding `amount` stays within the limit. Adding zero always does.
-    pub(crate) fn has_room(&self, resource: Resource, amount: usize) -> bool {
+    pub(crate) fn has_room(&self, resource: CoordinatorResource, amount: usize) -> bool {
         amount == 0 || self.used(resource).saturating_add(amount) <= self.max(resource)
     }
 
     /// Checks that the state added by a request for `name` fits the limits.
-    pub(crate) fn check(&self, name: &Arc<str>, growth: &[(Resource, usize)]) -> Result<(), LimitExceeded> {
+    pub(crate) fn check(
+        &self,
+        name: &Arc<str>,
+        growth: &[(CoordinatorResource, usize)],
+    ) -> Result<(), LimitExceeded> {
         match growth.iter().find(|(resource, amount)| !self.has_room(*resource, *amount)) {
             Some(&(resource, requested)) => Err(LimitExceeded { name: name.clone(), resource, requested }),
             None => Ok(()),
@@ -108,7 +112,7 @@ impl Limits {
     }
 
     /// Charges two resources until the result is dropped, even if that exceeds their limits.
-    pub(crate) fn charge(&self, resources: [Resource; 2], amounts: [usize; 2]) -> Charge {
+    pub(crate) fn charge(&self, resources: [CoordinatorResource; 2], amounts: [usize; 2]) -> Charge {
         let mut charge = Charge { limits: self.clone(), resources, amounts: [0; 2] };
         charge.set(amounts);
         charge
@@ -118,13 +122,13 @@ impl Limits {
 /// The share of two resources that one piece of state holds.
 #[derive(Debug)]
 pub(crate) struct Charge {
-    limits: Limits,
-    resources: [Resource; 2],
+    limits: ResourceLimits,
+    resources: [CoordinatorResource; 2],
     amounts: [usize; 2],
 }
 
 impl Charge {
-    pub(crate) fn limits(&self) -> &Limits {
+    pub(crate) fn limits(&self) -> &ResourceLimits {
         &self.limits
     }
 

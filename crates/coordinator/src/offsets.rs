@@ -12,7 +12,8 @@ use crate::group_offsets::OffsetEntry;
 use crate::records::OffsetCommitRecord;
 use crate::request::{OffsetCommitPartition, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 use crate::response::{
-    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetFetchTopic, Response, TopicErrors,
+    GroupResponse, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetFetchTopic,
+    TopicErrors,
 };
 use crate::transactions::ProducerIdAndEpoch;
 
@@ -35,7 +36,7 @@ impl OffsetWrites {
     }
 
     /// Writes the records. If there are none, the response is sent immediately.
-    pub(crate) fn write(self, ctx: &mut GroupContext, reply: Option<(RequestId, Response)>) {
+    pub(crate) fn write(self, ctx: &mut GroupContext, reply: Option<(RequestId, GroupResponse)>) {
         if !self.0.is_empty() {
             let records = self.0.iter().map(|(key, value)| key.record(value.clone())).collect();
             ctx.persist(records, WriteCompletion::Offsets { offsets: self.0, reply });
@@ -65,7 +66,7 @@ pub(crate) fn begin_commit(
     request: &OffsetCommitRequest,
     producer: Option<ProducerIdAndEpoch>,
     expire_timestamp_ms: Option<Timestamp>,
-) -> (Vec<(OffsetKey, OffsetCommitRecord)>, Response) {
+) -> (Vec<(OffsetKey, OffsetCommitRecord)>, GroupResponse) {
     let mut offsets = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -94,7 +95,7 @@ pub(crate) fn begin_commit(
         }
         topics.push(TopicErrors { topic: topic.topic.clone(), partitions });
     }
-    (offsets, Response::OffsetCommit(OffsetCommitResponse { topics }))
+    (offsets, GroupResponse::OffsetCommit(OffsetCommitResponse { topics }))
 }
 
 impl GroupCoordinator {
@@ -108,7 +109,7 @@ impl GroupCoordinator {
             Ok(found) => found,
             Err(error) => {
                 let response = OffsetCommitResponse::refusal(error, request);
-                return self.ctx.reply(id, Response::OffsetCommit(response));
+                return self.ctx.reply(id, GroupResponse::OffsetCommit(response));
             }
         };
         let now = ctx.now;
@@ -198,7 +199,7 @@ impl GroupCoordinator {
             }
         }
         let response = OffsetFetchResponse { error: ErrorCode::None, topics };
-        self.ctx.reply(id, Response::OffsetFetch(response));
+        self.ctx.reply(id, GroupResponse::OffsetFetch(response));
     }
 
     pub(crate) fn delete_offsets(&mut self, id: RequestId, request: &OffsetDeleteRequest) {
@@ -218,7 +219,7 @@ impl GroupCoordinator {
         let group = match checked.and_then(|group| fits.map(|()| group)) {
             Ok(group) => group,
             Err(error) => {
-                return ctx.reply(id, Response::OffsetDelete(OffsetDeleteResponse::refusal(error)));
+                return ctx.reply(id, GroupResponse::OffsetDelete(OffsetDeleteResponse::refusal(error)));
             }
         };
         let mut writes = OffsetWrites::default();
@@ -239,7 +240,7 @@ impl GroupCoordinator {
             topics.push(TopicErrors { topic: topic.topic.clone(), partitions });
         }
         let response = OffsetDeleteResponse { error: ErrorCode::None, topics };
-        writes.write(ctx, Some((id, Response::OffsetDelete(response))));
+        writes.write(ctx, Some((id, GroupResponse::OffsetDelete(response))));
     }
 
     /// Deletes the selected offsets of a topic from all groups, including those that are being written or are part of

@@ -8,7 +8,7 @@ use chronik_base::ErrorCode;
 
 use crate::config::MAX_INITIAL_DELAYS;
 use crate::context::{GroupContext, WriteCompletion};
-use crate::departure::{Departure, DepartureReason};
+use crate::departure::{DepartureReason, MemberDeparture};
 use crate::event::Action;
 use crate::group::{Group, GroupState, InitialDelay};
 use crate::response::{JoinGroupMember, JoinGroupResponse};
@@ -110,7 +110,7 @@ pub(crate) fn remove_and_rebalance(
 /// Removes a member. Its pending requests are rejected, so that its client rejoins if it is alive.
 pub(crate) fn remove_member(group: &mut Group, ctx: &mut GroupContext, member: &str, why: DepartureReason) {
     let Some(mut member) = group.remove(member) else { return };
-    ctx.actions.push(Action::MemberLeft(Departure::new(&group.id, group.generation, &member, why)));
+    ctx.actions.push(Action::MemberLeft(MemberDeparture::new(&group.id, group.generation, &member, why)));
     ctx.end_session(&mut member);
     if let Some(join) = member.join.take() {
         ctx.reject_join(join, ErrorCode::UnknownMemberId, Arc::default());

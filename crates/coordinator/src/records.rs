@@ -7,7 +7,7 @@ use chronik_base::{Timestamp, TopicId};
 
 /// One record of `__consumer_offsets`: a key and, unless it is a tombstone, a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum GroupRecord {
     /// An offset committed by a group (key version 1 in Kafka's schema), or its deletion.
     OffsetCommit {
         /// The group's id.

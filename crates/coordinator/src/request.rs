@@ -8,7 +8,7 @@ use chronik_base::TopicId;
 /// A request to the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
-pub enum Request {
+pub enum GroupRequest {
     JoinGroup(JoinGroupRequest),
     SyncGroup(SyncGroupRequest),
     Heartbeat(HeartbeatRequest),
@@ -130,12 +130,12 @@ pub struct TxnOffsetCommitRequest {
     /// The offsets. The retention time and version are ignored.
     pub commit: OffsetCommitRequest,
     /// The transaction, to which the coordinator's partition has already been added.
-    pub transaction: InTransaction,
+    pub transaction: TransactionalWrite,
 }
 
 /// The transaction that a write belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct InTransaction {
+pub struct TransactionalWrite {
     /// The producer's id.
     pub producer_id: i64,
     /// The producer's epoch.

@@ -7,12 +7,12 @@ use chronik_base::ErrorCode;
 
 use crate::group::GroupState;
 use crate::records::OffsetCommitRecord;
-use crate::request::{OffsetCommitRequest, Request};
+use crate::request::{GroupRequest, OffsetCommitRequest};
 
 /// A response from the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
-pub enum Response {
+pub enum GroupResponse {
     JoinGroup(JoinGroupResponse),
     SyncGroup(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
@@ -274,33 +274,37 @@ impl GroupDescription {
     }
 }
 
-impl Response {
+impl GroupResponse {
     /// Builds the response to a request that fails as a whole.
-    pub fn refusal(error: ErrorCode, request: &Request) -> Self {
+    pub fn refusal(error: ErrorCode, request: &GroupRequest) -> Self {
         match request {
-            Request::JoinGroup(request) => {
-                Response::JoinGroup(JoinGroupResponse::refusal(error, request.member_id.clone()))
+            GroupRequest::JoinGroup(request) => {
+                GroupResponse::JoinGroup(JoinGroupResponse::refusal(error, request.member_id.clone()))
             }
-            Request::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::refusal(error)),
-            Request::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse { error }),
-            Request::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::refusal(error)),
-            Request::OffsetCommit(request) => {
-                Response::OffsetCommit(OffsetCommitResponse::refusal(error, request))
+            GroupRequest::SyncGroup(_) => GroupResponse::SyncGroup(SyncGroupResponse::refusal(error)),
+            GroupRequest::Heartbeat(_) => GroupResponse::Heartbeat(HeartbeatResponse { error }),
+            GroupRequest::LeaveGroup(_) => GroupResponse::LeaveGroup(LeaveGroupResponse::refusal(error)),
+            GroupRequest::OffsetCommit(request) => {
+                GroupResponse::OffsetCommit(OffsetCommitResponse::refusal(error, request))
             }
-            Request::TxnOffsetCommit(request) => {
-                Response::OffsetCommit(OffsetCommitResponse::refusal(error, &request.commit))
+            GroupRequest::TxnOffsetCommit(request) => {
+                GroupResponse::OffsetCommit(OffsetCommitResponse::refusal(error, &request.commit))
             }
-            Request::OffsetFetch(_) => {
-                Response::OffsetFetch(OffsetFetchResponse { error, topics: Vec::new() })
+            GroupRequest::OffsetFetch(_) => {
+                GroupResponse::OffsetFetch(OffsetFetchResponse { error, topics: Vec::new() })
             }
-            Request::OffsetDelete(_) => Response::OffsetDelete(OffsetDeleteResponse::refusal(error)),
-            Request::DescribeGroups(request) => {
+            GroupRequest::OffsetDelete(_) => {
+                GroupResponse::OffsetDelete(OffsetDeleteResponse::refusal(error))
+            }
+            GroupRequest::DescribeGroups(request) => {
                 let groups = request.groups.iter();
                 let groups = groups.map(|id| GroupDescription::without_members(error, id.clone(), None));
-                Response::DescribeGroups(DescribeGroupsResponse { groups: groups.collect() })
+                GroupResponse::DescribeGroups(DescribeGroupsResponse { groups: groups.collect() })
             }
-            Request::ListGroups(_) => Response::ListGroups(ListGroupsResponse { error, groups: Vec::new() }),
-            Request::DeleteGroups(request) => Response::DeleteGroups(DeleteGroupsResponse {
+            GroupRequest::ListGroups(_) => {
+                GroupResponse::ListGroups(ListGroupsResponse { error, groups: Vec::new() })
+            }
+            GroupRequest::DeleteGroups(request) => GroupResponse::DeleteGroups(DeleteGroupsResponse {
                 groups: request.groups.iter().map(|id| (id.clone(), error)).collect(),
             }),
         }
@@ -316,20 +320,20 @@ impl Response {
             }
         }
         match self {
-            Response::JoinGroup(response) => {
+            GroupResponse::JoinGroup(response) => {
                 *response = JoinGroupResponse::refusal(error, Arc::default());
             }
-            Response::SyncGroup(response) => *response = SyncGroupResponse::refusal(error),
-            Response::Heartbeat(response) => response.error = error,
-            Response::LeaveGroup(response) => *response = LeaveGroupResponse::refusal(error),
-            Response::OffsetCommit(response) => fail_topics(&mut response.topics, error),
-            Response::OffsetFetch(response) => response.error = error,
-            Response::OffsetDelete(response) => fail_topics(&mut response.topics, error),
-            Response::DescribeGroups(response) => {
+            GroupResponse::SyncGroup(response) => *response = SyncGroupResponse::refusal(error),
+            GroupResponse::Heartbeat(response) => response.error = error,
+            GroupResponse::LeaveGroup(response) => *response = LeaveGroupResponse::refusal(error),
+            GroupResponse::OffsetCommit(response) => fail_topics(&mut response.topics, error),
+            GroupResponse::OffsetFetch(response) => response.error = error,
+            GroupResponse::OffsetDelete(response) => fail_topics(&mut response.topics, error),
+            GroupResponse::DescribeGroups(response) => {
                 response.groups.iter_mut().for_each(|group| group.error = error);
             }
-            Response::ListGroups(response) => response.error = error,
-            Response::DeleteGroups(response) => {
+            GroupResponse::ListGroups(response) => response.error = error,
+            GroupResponse::DeleteGroups(response) => {
                 for (_, result) in &mut response.groups {
                     if result.is_ok() {
                         *result = error;

@@ -10,7 +10,7 @@ use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
-use crate::limits::Resource;
+use crate::limits::CoordinatorResource;
 use crate::member::owned;
 use crate::rebalance;
 use crate::request::SyncGroupRequest;
@@ -99,7 +99,7 @@ fn write_assignment(group: &mut Group, ctx: &mut GroupContext, request: &SyncGro
         .collect();
     let held: usize = group.members().map(|member| member.assignment.len()).sum();
     let growth = assignment.values().map(Bytes::len).sum::<usize>().saturating_sub(held);
-    if let Err(error) = ctx.admit(&group.id, &[(Resource::GroupBytes, growth)]) {
+    if let Err(error) = ctx.admit(&group.id, &[(CoordinatorResource::GroupBytes, growth)]) {
         rebalance::drop_assignments(group, ctx, error);
         return rebalance::begin(group, ctx);
     }

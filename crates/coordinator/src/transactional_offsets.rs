@@ -9,9 +9,9 @@ use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
 use crate::group_offsets::{LogOrder, OffsetEntry};
 use crate::offsets::begin_commit;
-use crate::records::Record;
-use crate::request::{InTransaction, TxnOffsetCommitRequest};
-use crate::response::{OffsetCommitResponse, Response};
+use crate::records::GroupRecord;
+use crate::request::{TransactionalWrite, TxnOffsetCommitRequest};
+use crate::response::{GroupResponse, OffsetCommitResponse};
 use crate::transactions::ProducerIdAndEpoch;
 
 /// The end of a producer's transaction, which covers everything that it wrote before `next_epoch`.
@@ -77,10 +77,10 @@ impl GroupCoordinator {
             Ok(found) => found,
             Err(error) => {
                 let response = OffsetCommitResponse::refusal(error, commit);
-                return self.ctx.reply(id, Response::OffsetCommit(response));
+                return self.ctx.reply(id, GroupResponse::OffsetCommit(response));
             }
         };
-        let InTransaction { producer_id, producer_epoch, .. } = request.transaction;
+        let TransactionalWrite { producer_id, producer_epoch, .. } = request.transaction;
         let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
         let (offsets, response) = begin_commit(ctx, group, commit, Some(producer), None);
         if offsets.is_empty() {
@@ -138,8 +138,10 @@ impl GroupCoordinator {
     }
 
     /// Applies a transactional record from the log during loading.
-    pub fn load_record_in_transaction(&mut self, producer: ProducerIdAndEpoch, record: Record) {
-        let Record::OffsetCommit { group, topic, partition, value: Some(value) } = record else { return };
+    pub fn load_record_in_transaction(&mut self, producer: ProducerIdAndEpoch, record: GroupRecord) {
+        let GroupRecord::OffsetCommit { group, topic, partition, value: Some(value) } = record else {
+            return;
+        };
         if !self.is_loading() {
             return;
         }

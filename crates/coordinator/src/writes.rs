@@ -10,7 +10,7 @@ use crate::event::{RequestId, WriteToken};
 use crate::group::GroupState;
 use crate::group_offsets::{LogOrder, OffsetEntry};
 use crate::rebalance;
-use crate::response::Response;
+use crate::response::GroupResponse;
 use crate::sync;
 
 impl GroupCoordinator {
@@ -136,7 +136,7 @@ impl GroupCoordinator {
         self.forget_if_unused(&key.group);
     }
 
-    fn respond(&mut self, reply: Option<(RequestId, Response)>, result: Result<(), ErrorCode>) {
+    fn respond(&mut self, reply: Option<(RequestId, GroupResponse)>, result: Result<(), ErrorCode>) {
         if let Some((id, mut response)) = reply {
             if let Err(error) = result {
                 response.fail(error);

@@ -13,14 +13,14 @@
 //! durable, and is corrupt.
 
 /// The magic bytes that start each frame of a log.
-pub type Marker = [u8; 4];
+pub type FrameMarker = [u8; 4];
 
 /// Size of the frame header.
 const HEAD_BYTES: usize = 12;
 
 /// The result of reading at a position of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found<'a> {
+pub enum FrameRead<'a> {
     /// A valid frame.
     Frame {
         /// The frame's payload.
@@ -31,11 +31,11 @@ pub enum Found<'a> {
     /// The end of the log.
     End,
     /// A torn write: no valid frame follows.
-    Torn(Broken),
+    Torn(FrameDefect),
     /// Corruption: a valid frame follows.
     Damaged {
         /// The defect at the position.
-        broken: Broken,
+        broken: FrameDefect,
         /// The position of the next valid frame.
         next: usize,
     },
@@ -43,7 +43,7 @@ pub enum Found<'a> {
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
+pub enum FrameDefect {
     /// The header is incomplete.
     Head,
     /// The marker is missing.
@@ -56,21 +56,21 @@ pub enum Broken {
     Crc,
 }
 
-impl Broken {
+impl FrameDefect {
     /// Returns a description for error messages.
     pub const fn reason(self) -> &'static str {
         match self {
-            Broken::Head => "incomplete frame header",
-            Broken::Marker => "missing frame marker",
-            Broken::Empty => "empty frame",
-            Broken::Payload => "incomplete frame payload",
-            Broken::Crc => "frame CRC mismatch",
+            FrameDefect::Head => "incomplete frame header",
+            FrameDefect::Marker => "missing frame marker",
+            FrameDefect::Empty => "empty frame",
+            FrameDefect::Payload => "incomplete frame payload",
+            FrameDefect::Crc => "frame CRC mismatch",
         }
     }
 }
 
 /// Encodes a frame. `fill` appends the payload, which must be smaller than 4 GiB, to the given buffer.
-pub fn encode(marker: Marker, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+pub fn encode(marker: FrameMarker, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = vec![0; HEAD_BYTES];
     fill(&mut bytes);
     if let Some((head, payload)) = bytes.split_first_chunk_mut::<HEAD_BYTES>() {
@@ -85,22 +85,22 @@ pub fn encode(marker: Marker, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 /// Reads the frame at `position` of a log's `bytes`.
-pub fn read(marker: Marker, bytes: &[u8], position: usize) -> Found<'_> {
+pub fn read(marker: FrameMarker, bytes: &[u8], position: usize) -> FrameRead<'_> {
     let rest = bytes.get(position..).unwrap_or(&[]);
     if rest.is_empty() {
-        return Found::End;
+        return FrameRead::End;
     }
     match whole(marker, rest) {
-        Ok(payload) => Found::Frame { payload, end: position + HEAD_BYTES + payload.len() },
+        Ok(payload) => FrameRead::Frame { payload, end: position + HEAD_BYTES + payload.len() },
         Err(broken) => match next_whole(marker, bytes, position) {
-            Some(next) => Found::Damaged { broken, next },
-            None => Found::Torn(broken),
+            Some(next) => FrameRead::Damaged { broken, next },
+            None => FrameRead::Torn(broken),
         },
     }
 }
 
 /// Returns the position of the first valid frame after `position`, if any.
-pub fn next_whole(marker: Marker, bytes: &[u8], position: usize) -> Option<usize> {
+pub fn next_whole(marker: FrameMarker, bytes: &[u8], position: usize) -> Option<usize> {
     let mut at = position + 1;
     loop {
         let rest = bytes.get(at..)?;
@@ -113,21 +113,21 @@ pub fn next_whole(marker: Marker, bytes: &[u8], position: usize) -> Option<usize
 }
 
 /// Returns the payload of the frame at the start of `bytes`.
-fn whole(marker: Marker, bytes: &[u8]) -> Result<&[u8], Broken> {
-    let (start, rest) = bytes.split_first_chunk().ok_or(Broken::Head)?;
+fn whole(marker: FrameMarker, bytes: &[u8]) -> Result<&[u8], FrameDefect> {
+    let (start, rest) = bytes.split_first_chunk().ok_or(FrameDefect::Head)?;
     if *start != marker {
-        return Err(Broken::Marker);
+        return Err(FrameDefect::Marker);
     }
-    let (length, rest) = rest.split_first_chunk().ok_or(Broken::Head)?;
-    let (crc, rest) = rest.split_first_chunk().ok_or(Broken::Head)?;
+    let (length, rest) = rest.split_first_chunk().ok_or(FrameDefect::Head)?;
+    let (crc, rest) = rest.split_first_chunk().ok_or(FrameDefect::Head)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
     // A marker followed by zeros would look valid, because the CRC of no bytes is 0.
     if length == 0 {
-        return Err(Broken::Empty);
+        return Err(FrameDefect::Empty);
     }
-    let payload = rest.get(..length).ok_or(Broken::Payload)?;
+    let payload = rest.get(..length).ok_or(FrameDefect::Payload)?;
     if crc32c::crc32c(payload) != u32::from_le_bytes(*crc) {
-        return Err(Broken::Crc);
+        return Err(FrameDefect::Crc);
     }
     Ok(payload)
 }
@@ -136,7 +136,7 @@ fn whole(marker: Marker, bytes: &[u8]) -> Result<&[u8], Broken> {
 mod tests {
     use super::*;
 
-    const MARKER: Marker = *b"tst\x01";
+    const MARKER: FrameMarker = *b"tst\x01";
 
     fn frame(payload: &[u8]) -> Vec<u8> {
         encode(MARKER, |bytes| bytes.extend_from_slice(payload))
@@ -152,10 +152,10 @@ mod tests {
     fn whole_frames_are_read_one_after_the_other() {
         let (one, two) = (frame(b"one"), frame(b"two"));
         let log = [&one[..], &two].concat();
-        assert_eq!(read(MARKER, &log, 0), Found::Frame { payload: b"one", end: one.len() });
-        assert_eq!(read(MARKER, &log, one.len()), Found::Frame { payload: b"two", end: log.len() });
-        assert_eq!(read(MARKER, &log, log.len()), Found::End);
-        assert_eq!(read(MARKER, &log, log.len() + 1), Found::End);
+        assert_eq!(read(MARKER, &log, 0), FrameRead::Frame { payload: b"one", end: one.len() });
+        assert_eq!(read(MARKER, &log, one.len()), FrameRead::Frame { payload: b"two", end: log.len() });
+        assert_eq!(read(MARKER, &log, log.len()), FrameRead::End);
+        assert_eq!(read(MARKER, &log, log.len() + 1), FrameRead::End);
     }
 
     #[test]
@@ -163,8 +163,8 @@ mod tests {
         let one = frame(b"one");
         let log = [&one[..], &frame(b"two")].concat();
         for end in one.len() + 1..log.len() {
-            let broken = if end < one.len() + HEAD_BYTES { Broken::Head } else { Broken::Payload };
-            assert_eq!(read(MARKER, &log[..end], one.len()), Found::Torn(broken), "truncated at {end}");
+            let broken = if end < one.len() + HEAD_BYTES { FrameDefect::Head } else { FrameDefect::Payload };
+            assert_eq!(read(MARKER, &log[..end], one.len()), FrameRead::Torn(broken), "truncated at {end}");
         }
     }
 
@@ -175,11 +175,11 @@ mod tests {
             let mut torn = whole[..written].to_vec();
             torn.resize(whole.len() + 20, 0);
             let broken = match written {
-                0..4 => Broken::Marker,
-                4 => Broken::Empty,
-                _ => Broken::Crc,
+                0..4 => FrameDefect::Marker,
+                4 => FrameDefect::Empty,
+                _ => FrameDefect::Crc,
             };
-            assert_eq!(read(MARKER, &torn, 0), Found::Torn(broken), "{written} bytes were written");
+            assert_eq!(read(MARKER, &torn, 0), FrameRead::Torn(broken), "{written} bytes were written");
         }
     }
 
@@ -192,23 +192,23 @@ mod tests {
             damaged[at] ^= 0x40;
             let found = read(MARKER, &damaged, 0);
             assert!(
-                matches!(found, Found::Damaged { next, .. } if next == one.len()),
+                matches!(found, FrameRead::Damaged { next, .. } if next == one.len()),
                 "byte {at}: {found:?}"
             );
         }
         // Also where bytes are missing, and where they are zeros.
         let found = read(MARKER, &log[1..], 0);
-        assert_eq!(found, Found::Damaged { broken: Broken::Marker, next: one.len() - 1 });
+        assert_eq!(found, FrameRead::Damaged { broken: FrameDefect::Marker, next: one.len() - 1 });
         let zeros = [&vec![0; one.len()][..], &frame(b"two")].concat();
         let found = read(MARKER, &zeros, 0);
-        assert_eq!(found, Found::Damaged { broken: Broken::Marker, next: one.len() });
+        assert_eq!(found, FrameRead::Damaged { broken: FrameDefect::Marker, next: one.len() });
     }
 
     #[test]
     fn markers_without_a_frame_are_passed_over() {
         let noise = [&[9][..], &MARKER, &MARKER, b"no frame", &MARKER].concat();
         assert_eq!(next_whole(MARKER, &noise, 0), None);
-        assert_eq!(read(MARKER, &noise, 0), Found::Torn(Broken::Marker));
+        assert_eq!(read(MARKER, &noise, 0), FrameRead::Torn(FrameDefect::Marker));
         let log = [&noise[..], &frame(b"found")].concat();
         assert_eq!(next_whole(MARKER, &log, 0), Some(noise.len()));
         // A frame of another log is ignored.

@@ -4,17 +4,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use chronik_access::{Principal, Wanted};
+use chronik_access::{Principal, RequiredPermission};
 use chronik_base::BoxFuture;
 
 use crate::error::ApiError;
 use crate::operation::Operation;
-use crate::requester::Asker;
+use crate::requester::Requester;
 use crate::session::Credentials;
 
 /// Information about the client's connection. The listener adds it to each request as an extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Caller {
+pub struct HttpPeer {
     /// The client's address.
     pub peer: SocketAddr,
     /// Whether the listener is reachable only from this machine.
@@ -55,16 +55,17 @@ pub trait Guard: Send + Sync + 'static {
     fn admit(
         &self,
         path: &'static str,
-        caller: Option<Caller>,
+        caller: Option<HttpPeer>,
         credentials: Credentials,
-        required: Wanted,
-    ) -> BoxFuture<Result<Asker, ApiError>>;
+        required: RequiredPermission,
+    ) -> BoxFuture<Result<Requester, ApiError>>;
 
     /// Starts a browser session, and returns its secret id.
-    fn sign_in(&self, caller: Caller, user: String, password: String) -> BoxFuture<Result<String, ApiError>>;
+    fn log_in(&self, caller: HttpPeer, user: String, password: String)
+    -> BoxFuture<Result<String, ApiError>>;
 
     /// Ends a session.
-    fn sign_out(&self, session: &str);
+    fn log_out(&self, session: &str);
 }
 
 /// Whether requests may change state (`http.writes`).
@@ -81,7 +82,7 @@ pub enum Writes {
 
 impl Writes {
     /// Returns whether `caller` may change state at all.
-    pub(crate) fn allows(self, caller: Option<&Caller>) -> bool {
+    pub(crate) fn allows(self, caller: Option<&HttpPeer>) -> bool {
         match self {
             Writes::Off => false,
             Writes::Local => caller.is_some_and(|caller| caller.is_local),
@@ -90,7 +91,7 @@ impl Writes {
     }
 
     /// Rejects `operation` if `caller` may not use it. An unknown caller counts as remote.
-    pub(crate) fn check(self, operation: &Operation, caller: Option<&Caller>) -> Result<(), ApiError> {
+    pub(crate) fn check(self, operation: &Operation, caller: Option<&HttpPeer>) -> Result<(), ApiError> {
         let is_local = caller.is_some_and(|caller| caller.is_local);
         let refused = |why: &str, hint: &str| {
             let message = format!("{} {} changes state, but {why}", operation.method, operation.path);
@@ -117,7 +118,7 @@ mod tests {
     #[test]
     fn state_is_changed_where_that_is_allowed() {
         let (reads, writes) = (Operation::post("/r", "r", "R"), Operation::post("/w", "w", "W").writes());
-        let caller = |is_local| Caller {
+        let caller = |is_local| HttpPeer {
             peer: SocketAddr::from(([10, 0, 0, 1], 1)),
             is_local,
             is_over_tls: false,

@@ -6,14 +6,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use chronik_access::Principal;
 
-use crate::access::Caller;
+use crate::access::HttpPeer;
 use crate::middleware::OperationPolicy;
 
 /// A state-changing request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changed {
+pub struct HttpAuditEvent {
     /// The client's connection.
-    pub caller: Option<Caller>,
+    pub caller: Option<HttpPeer>,
     /// The principal; `None` if the request failed to authenticate.
     pub principal: Option<Arc<Principal>>,
     /// The path of the operation.
@@ -27,13 +27,13 @@ pub struct Changed {
 /// Writes the audit log.
 pub trait Recorder: Send + Sync + 'static {
     /// Records one request. Must not block.
-    fn record(&self, changed: Changed);
+    fn record(&self, changed: HttpAuditEvent);
 }
 
 /// A response extension with which a handler describes its change for the audit log. Without it, only the path is
 /// recorded.
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum AuditDetail {
     /// The request was a dry run.
     Nothing,
     /// A short description, without secrets.
@@ -47,17 +47,17 @@ impl OperationPolicy {
     /// Records a request for this operation, if the operation changes state.
     pub(crate) fn record(
         &self,
-        caller: Option<Caller>,
+        caller: Option<HttpPeer>,
         principal: Option<Arc<Principal>>,
         response: &Response,
     ) {
         let Some(recorder) = self.options.recorder.as_ref().filter(|_| self.operation.writes) else { return };
         let (status, what) = match response.extensions().get() {
-            Some(What::Nothing) => return,
-            Some(What::This(what)) => (response.status(), what.clone()),
-            Some(What::SideEffect(what)) => (StatusCode::OK, what.clone()),
+            Some(AuditDetail::Nothing) => return,
+            Some(AuditDetail::This(what)) => (response.status(), what.clone()),
+            Some(AuditDetail::SideEffect(what)) => (StatusCode::OK, what.clone()),
             None => (response.status(), String::new()),
         };
-        recorder.record(Changed { caller, principal, path: self.operation.path, status, what });
+        recorder.record(HttpAuditEvent { caller, principal, path: self.operation.path, status, what });
     }
 }

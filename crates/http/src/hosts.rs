@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 
-use crate::access::Caller;
+use crate::access::HttpPeer;
 use crate::error::ApiError;
 
 /// The allowed host names, in addition to IP addresses and `localhost`.
@@ -38,7 +38,7 @@ impl Hosts {
         }
         let Some(host) = host_of(request.uri(), request.headers())? else { return Ok(()) };
         let name = without_port(host);
-        let caller = request.extensions().get::<Caller>();
+        let caller = request.extensions().get::<HttpPeer>();
         let is_on_a_network = caller.is_some_and(|caller| !caller.is_local);
         if self.knows(name) || is_on_a_network && is_private(name) {
             return Ok(());
@@ -125,7 +125,7 @@ mod tests {
         let call = |host: &str, is_local| {
             let mut request = Request::new(axum::body::Body::empty());
             request.headers_mut().insert(header::HOST, host.parse().unwrap());
-            request.extensions_mut().insert(Caller { peer, is_local, is_over_tls: false, certified: None });
+            request.extensions_mut().insert(HttpPeer { peer, is_local, is_over_tls: false, certified: None });
             Hosts::default().check(&request).is_ok()
         };
         for name in ["kafka:9092", "Chronik_1", "chronik.shop.svc:9092", "node-0.shop.svc.cluster.local."] {

@@ -54,8 +54,8 @@ pub use schemars;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use access::{Caller, Guard, OnAuthenticated, Writes};
-pub use audit::{Changed, Recorder, What};
+pub use access::{Guard, HttpPeer, OnAuthenticated, Writes};
+pub use audit::{AuditDetail, HttpAuditEvent, Recorder};
 pub use cors::Origins;
 use document::{Document, Tag};
 pub use error::{ApiError, ErrorBody, NumberedError};
@@ -65,10 +65,10 @@ pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
 pub use limiter::{InProgress, ReadQuota};
 use middleware::OperationPolicy;
-pub use middleware::{Options, URL_BYTES_MAX};
+pub use middleware::{HttpOptions, URL_BYTES_MAX};
 pub use node::NodeStatus;
 pub use operation::Operation;
-pub use requester::{Asker, Rights};
+pub use requester::{Requester, Rights};
 pub use routes::Routes;
 pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
@@ -94,7 +94,7 @@ struct Description {
 }
 
 /// Builds the router from the node's own routes and `others`.
-pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) -> Router {
+pub fn router(node: Arc<dyn NodeStatus>, options: HttpOptions, others: Vec<Routes>) -> Router {
     let options = Arc::new(options);
     let mut parts = vec![node::observability(node.clone()), node::cluster(node)];
     parts.extend(others);
@@ -142,15 +142,13 @@ impl Description {
 fn description_routes() -> Routes<Arc<Description>> {
     Routes::new("description", "API description")
         .add(
-            Operation::get("/", "index", "Lists the routes")
-                .for_everybody()
-                .answers::<RouteIndex>("All routes"),
+            Operation::get("/", "index", "Lists the routes").public().responds::<RouteIndex>("All routes"),
             index,
         )
         .add(
             Operation::get("/v1/openapi.json", "openapi", "Returns the OpenAPI document")
-                .for_everybody()
-                .answers::<Document>("This document"),
+                .public()
+                .responds::<Document>("This document"),
             openapi,
         )
 }

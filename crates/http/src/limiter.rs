@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::access::AccessRequirement;
 use crate::error::ApiError;
-use crate::requester::Asker;
+use crate::requester::Requester;
 use crate::slots::{NoSlot, Slot};
 
 /// A principal's quota `consumer_byte_rate`, for reads without a Fetch request.
@@ -56,7 +56,7 @@ pub(crate) async fn serve(
         need,
         AccessRequirement::Entry | AccessRequirement::ReadNamed(_) | AccessRequirement::ReadAll
     );
-    let requester = request.extensions().get::<Asker>().filter(|_| is_limited).cloned();
+    let requester = request.extensions().get::<Requester>().filter(|_| is_limited).cloned();
     let Some(requester) = requester else { return next.run(request).await };
     let slot = match requester.rights.request_slot() {
         Ok(slot) => Arc::new(slot),
@@ -99,7 +99,7 @@ async fn throttle(time: Duration) {
     }
 }
 
-fn quota_exceeded(requester: &Asker, owed: Duration) -> Response {
+fn quota_exceeded(requester: &Requester, owed: Duration) -> Response {
     let seconds = owed.as_secs().saturating_add(1);
     let message = format!("{} has exceeded its consumer_byte_rate quota", requester.principal);
     let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "quota_exceeded", message)

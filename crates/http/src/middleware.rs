@@ -11,10 +11,10 @@ use axum::extract::{RawPathParams, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chronik_access::Wanted;
+use chronik_access::RequiredPermission;
 
-use crate::access::{AccessRequirement, Caller, Guard, OnAuthenticated, Writes};
-use crate::audit::{Recorder, What};
+use crate::access::{AccessRequirement, Guard, HttpPeer, OnAuthenticated, Writes};
+use crate::audit::{AuditDetail, Recorder};
 use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;
@@ -26,7 +26,7 @@ pub const URL_BYTES_MAX: usize = 16 << 10;
 
 /// Options for all routes of a node.
 #[derive(Clone)]
-pub struct Options {
+pub struct HttpOptions {
     /// Authenticates and authorizes requests. Without it, only the other options restrict access.
     pub guard: Option<Arc<dyn Guard>>,
     /// Writes the audit log.
@@ -43,7 +43,7 @@ pub struct Options {
     pub body_bytes_max: usize,
 }
 
-impl Default for Options {
+impl Default for HttpOptions {
     /// Matches the defaults of the settings.
     fn default() -> Self {
         Self {
@@ -59,7 +59,7 @@ impl Default for Options {
 }
 
 /// Applies the checks that are common to all operations.
-pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request, next: Next) -> Response {
+pub(crate) async fn enter(State(options): State<Arc<HttpOptions>>, request: Request, next: Next) -> Response {
     let (mut response, origin) = match admit(&options, &request) {
         Err(refusal) => (refusal.into_response(), None),
         Ok(CorsDecision::Respond(response)) => (response, None),
@@ -74,7 +74,7 @@ pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request,
     response
 }
 
-fn admit(options: &Options, request: &Request) -> Result<CorsDecision, ApiError> {
+fn admit(options: &HttpOptions, request: &Request) -> Result<CorsDecision, ApiError> {
     let length = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
     if length > URL_BYTES_MAX {
         let message =
@@ -106,7 +106,7 @@ pub(crate) fn failed() -> ApiError {
 /// The policy of one operation.
 pub(crate) struct OperationPolicy {
     pub(crate) operation: Operation,
-    pub(crate) options: Arc<Options>,
+    pub(crate) options: Arc<HttpOptions>,
 }
 
 impl OperationPolicy {
@@ -133,7 +133,7 @@ pub(crate) async fn serve(
 
 async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next) -> Response {
     let operation = &rule.operation;
-    let caller = request.extensions().get::<Caller>().cloned();
+    let caller = request.extensions().get::<HttpPeer>().cloned();
     if let Some(guard) = &rule.options.guard {
         request.extensions_mut().insert(guard.clone());
     }
@@ -176,7 +176,7 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
     // Run in a separate task, so that the change completes and is audited even if the client disconnects.
     let work = tokio::spawn(async move {
         let response = run_handler(&rule, request, next).await;
-        let has_more = matches!(response.extensions().get(), Some(What::SideEffect(_)));
+        let has_more = matches!(response.extensions().get(), Some(AuditDetail::SideEffect(_)));
         if has_more || !rule.operation.is_recorded_elsewhere {
             rule.record(caller, principal, &response);
         }
@@ -217,13 +217,13 @@ async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Re
 }
 
 /// Returns the permission that a request requires, or `None` if it is public.
-async fn required(need: AccessRequirement, request: &mut Request) -> Option<Wanted> {
+async fn required(need: AccessRequirement, request: &mut Request) -> Option<RequiredPermission> {
     let parameter = match need {
         AccessRequirement::Nothing => return None,
-        AccessRequirement::Entry => return Some(Wanted::Entry),
-        AccessRequirement::SeeCluster => return Some(Wanted::SeeCluster),
-        AccessRequirement::ChangeCluster => return Some(Wanted::ChangeCluster),
-        AccessRequirement::ReadAll => return Some(Wanted::ReadAllTopics),
+        AccessRequirement::Entry => return Some(RequiredPermission::Entry),
+        AccessRequirement::SeeCluster => return Some(RequiredPermission::SeeCluster),
+        AccessRequirement::ChangeCluster => return Some(RequiredPermission::ChangeCluster),
+        AccessRequirement::ReadAll => return Some(RequiredPermission::ReadAllTopics),
         AccessRequirement::ReadNamed(parameter) => parameter,
     };
     let parameters = request.extract_parts::<RawPathParams>().await.ok();
@@ -236,5 +236,9 @@ async fn required(need: AccessRequirement, request: &mut Request) -> Option<Want
     // A parameter that is not a plain list of names requires access to all topics.
     let is_plain =
         |name: &String| !name.is_empty() && !name.contains('*') && !name.starts_with(['-', '_', '<']);
-    Some(if names.iter().all(is_plain) { Wanted::ReadTopics(names) } else { Wanted::ReadAllTopics })
+    Some(if names.iter().all(is_plain) {
+        RequiredPermission::ReadTopics(names)
+    } else {
+        RequiredPermission::ReadAllTopics
+    })
 }

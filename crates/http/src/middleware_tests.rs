@@ -39,7 +39,7 @@ fn routes() -> Routes {
             async |Path(made): Path<u8>| {
                 let mut response = StatusCode::NOT_FOUND.into_response();
                 if made > 0 {
-                    response.extensions_mut().insert(What::SideEffect(made.to_string()));
+                    response.extensions_mut().insert(AuditDetail::SideEffect(made.to_string()));
                 }
                 response
             },
@@ -58,7 +58,7 @@ fn routes() -> Routes {
         )
 }
 
-fn router_of(options: Options) -> Router {
+fn router_of(options: HttpOptions) -> Router {
     let options = Arc::new(options);
     let mut router = Router::new();
     for route in routes().routes {
@@ -71,7 +71,7 @@ fn router_of(options: Options) -> Router {
     router.fallback(not_found).layer(from_fn_with_state(options, middleware::enter))
 }
 
-async fn send(options: Options, request: Request) -> (u16, String, axum::http::HeaderMap) {
+async fn send(options: HttpOptions, request: Request) -> (u16, String, axum::http::HeaderMap) {
     let response = router_of(options).call(request).await.unwrap();
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, 1 << 20).await.unwrap();
@@ -83,7 +83,7 @@ async fn send(options: Options, request: Request) -> (u16, String, axum::http::H
 struct Memory(Mutex<Vec<(&'static str, u16)>>);
 
 impl Recorder for Memory {
-    fn record(&self, changed: Changed) {
+    fn record(&self, changed: HttpAuditEvent) {
         self.0.lock().unwrap().push((changed.path, changed.status.as_u16()));
     }
 }
@@ -92,7 +92,7 @@ impl Recorder for Memory {
 async fn state_changes_are_audited_whether_served_or_rejected() {
     let memory = Arc::new(Memory::default());
     for writes in [Writes::On, Writes::Off] {
-        let options = Options { recorder: Some(memory.clone()), writes, ..Options::default() };
+        let options = HttpOptions { recorder: Some(memory.clone()), writes, ..HttpOptions::default() };
         for (method, path) in [("POST", "/writes"), ("GET", "/at/1")] {
             send(options.clone(), request(method, path, &[], "")).await;
         }
@@ -103,7 +103,8 @@ async fn state_changes_are_audited_whether_served_or_rejected() {
 #[tokio::test]
 async fn side_effects_are_audited_even_if_the_request_fails() {
     let memory = Arc::new(Memory::default());
-    let options = Options { recorder: Some(memory.clone()), writes: Writes::On, ..Options::default() };
+    let options =
+        HttpOptions { recorder: Some(memory.clone()), writes: Writes::On, ..HttpOptions::default() };
     for path in ["/data/0", "/data/1"] {
         assert_eq!(send(options.clone(), request("POST", path, &[], "")).await.0, 404);
     }
@@ -114,7 +115,8 @@ async fn side_effects_are_audited_even_if_the_request_fails() {
 async fn errors_may_have_numbers() {
     let json: &[(&str, &str)] = &[("content-type", "application/json")];
     for (headers, body, code) in [(json, r#"{"number":40401}"#, 40_401), (json, "{", 400), (&[], "", 415)] {
-        let (status, body, _) = send(Options::default(), request("POST", "/numbers", headers, body)).await;
+        let (status, body, _) =
+            send(HttpOptions::default(), request("POST", "/numbers", headers, body)).await;
         let error: NumberedError = serde_json::from_str(&body).unwrap();
         assert_eq!(
             (error.error_code, status),
@@ -132,7 +134,7 @@ fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Re
     request.body(Body::from(body.to_owned())).unwrap()
 }
 
-async fn code(options: Options, request: Request) -> (u16, String) {
+async fn code(options: HttpOptions, request: Request) -> (u16, String) {
     let (status, body, _) = send(options, request).await;
     let error: Option<ErrorBody> = serde_json::from_str(&body).ok();
     (status, error.map_or(body, |error| error.code))
@@ -142,7 +144,7 @@ async fn code(options: Options, request: Request) -> (u16, String) {
 async fn failures_have_one_shape() {
     let (spaces, long) = (" ".repeat(33), format!("/at/7?{}", "x".repeat(URL_BYTES_MAX)));
     let call = async |method, path, headers, body| {
-        let (status, code) = code(Options::default(), request(method, path, headers, body)).await;
+        let (status, code) = code(HttpOptions::default(), request(method, path, headers, body)).await;
         (status, code)
     };
     let json: &[(&str, &str)] = &[("content-type", "application/json")];
@@ -162,11 +164,11 @@ async fn failures_have_one_shape() {
 
 #[tokio::test]
 async fn unknown_hosts_and_origins_are_rejected() {
-    let options = || Options {
+    let options = || HttpOptions {
         hosts: Hosts::new(["node".to_owned()]),
         origins: Origins::new(["https://friend.example".to_owned()]),
         writes: Writes::On,
-        ..Options::default()
+        ..HttpOptions::default()
     };
     let call = async |method, headers: &[(&str, &str)]| {
         code(options(), request(method, if method == "GET" { "/at/7" } else { "/writes" }, headers, "")).await
@@ -198,9 +200,9 @@ async fn http_writes_is_enforced_centrally() {
         let mut request = request("POST", "/writes", &[], "");
         if let Some(is_local) = is_local {
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-            request.extensions_mut().insert(Caller { peer, is_local, is_over_tls: false, certified: None });
+            request.extensions_mut().insert(HttpPeer { peer, is_local, is_over_tls: false, certified: None });
         }
-        code(Options { writes, ..Options::default() }, request).await.0
+        code(HttpOptions { writes, ..HttpOptions::default() }, request).await.0
     };
     assert_eq!(call(Writes::Local, Some(true)).await, 200);
     assert_eq!(call(Writes::Local, Some(false)).await, 403);

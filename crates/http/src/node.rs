@@ -8,13 +8,13 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chronik_base::{BoxFuture, NodeId};
 use chronik_status::{
-    BalanceReport, ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteAnswer, PromoteRequest, Refusal,
+    BalanceReport, ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteRequest, PromoteResponse, Refusal,
     StopCheck,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::audit::What;
+use crate::audit::AuditDetail;
 use crate::error::ApiError;
 use crate::extract::{Json, Query};
 use crate::metrics;
@@ -50,7 +50,7 @@ pub trait NodeStatus: Send + Sync + 'static {
     fn balance(&self) -> BalanceReport;
 
     /// Makes the node the only voter, or previews the effect.
-    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>>;
+    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteResponse, Refusal>>;
 }
 
 /// The handlers' reference to the node.
@@ -86,14 +86,14 @@ pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
     Routes::new("observability", "Health and metrics")
         .add(
             Operation::get("/health/live", "health_live", "Liveness check")
-                .for_everybody()
-                .answers::<Health>("The process is running"),
+                .public()
+                .responds::<Health>("The process is running"),
             live,
         )
         .add(
             Operation::get("/health/ready", "health_ready", "Readiness check")
-                .for_everybody()
-                .answers::<Health>("The node can serve all requests")
+                .public()
+                .responds::<Health>("The node can serve all requests")
                 .responds_with::<Health>(503, JSON, "The node is not ready; the body has the reason"),
             ready,
         )
@@ -103,8 +103,8 @@ pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
                 "health_in_sync",
                 "Checks whether the node's replicas and metadata are in sync",
             )
-            .for_everybody()
-            .answers::<Health>("The node is ready and in sync")
+            .public()
+            .responds::<Health>("The node is ready and in sync")
             .responds_with::<Health>(
                 503,
                 JSON,
@@ -114,8 +114,8 @@ pub(crate) fn observability(node: SharedNodeStatus) -> Routes {
         )
         .add(
             Operation::get("/metrics", "metrics", "Returns all metrics")
-                .answers_as::<String>("text/plain", "The metrics")
-                .answers_as::<String>("application/openmetrics-text", "The metrics"),
+                .responds_as::<String>("text/plain", "The metrics")
+                .responds_as::<String>("application/openmetrics-text", "The metrics"),
             metrics::metrics,
         )
         .with_state(node)
@@ -126,7 +126,7 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
     Routes::new("cluster", "Cluster status and administration")
         .add(
             Operation::get("/v1/cluster/status", "cluster_status", "Returns the node's view of the cluster")
-                .answers::<ClusterStatus>("Nodes, unhealthy partitions, and problems"),
+                .responds::<ClusterStatus>("Nodes, unhealthy partitions, and problems"),
             status,
         )
         .add(
@@ -138,7 +138,7 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
             .query::<String>("topic", "Only this topic")
             .query::<bool>("all", "Include partitions without lag")
             .query::<u64>("limit", "The maximum number of partitions: 1,000 by default, capped at 100,000")
-            .answers::<LagReport>("The lag of each follower, and of each partition"),
+            .responds::<LagReport>("The lag of each follower, and of each partition"),
             lag,
         )
         .add(
@@ -148,7 +148,7 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
                 "Checks whether a node is safe to stop",
             )
             .query::<NodeId>("node", "The node's id; by default the node that responds")
-            .answers::<StopCheck>("Every partition and the metadata quorum stay available without it")
+            .responds::<StopCheck>("Every partition and the metadata quorum stay available without it")
             .refuses(409, "The node is not safe to stop, or safety cannot be determined"),
             safe_to_stop,
         )
@@ -158,7 +158,7 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
                 "cluster_balance",
                 "Returns the state and the plan of the background balancer",
             )
-            .answers::<BalanceReport>("The plan with its reasons, if this node is the metadata leader"),
+            .responds::<BalanceReport>("The plan with its reasons, if this node is the metadata leader"),
             balance,
         )
         .add(
@@ -168,7 +168,7 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
                 "Promotes the node to the only voter of the metadata quorum, or previews the effect",
             )
             .body::<PromoteRequest>("Without `voters_are_gone`, this is a dry run")
-            .answers::<PromoteAnswer>("The result, or the preview")
+            .responds::<PromoteResponse>("The result, or the preview")
             .refuses(409, "The node cannot be promoted")
             .writes(),
             promote,
@@ -237,18 +237,18 @@ async fn balance(State(node): State<SharedNodeStatus>) -> Result<Json<BalanceRep
 async fn promote(
     State(node): State<SharedNodeStatus>,
     Json(request): Json<PromoteRequest>,
-) -> Result<(Extension<What>, Json<PromoteAnswer>), ApiError> {
+) -> Result<(Extension<AuditDetail>, Json<PromoteResponse>), ApiError> {
     let response = node.promote(request).await.map_err(|refusal| {
         ApiError::new(StatusCode::CONFLICT, "not_promoted", refusal.error)
             .hint(format!("see {}", refusal.see))
     })?;
     let what = if response.done {
-        What::This(format!(
+        AuditDetail::This(format!(
             "promoted node {} to the only voter, removing {:?}",
             response.node_id, response.former_voters
         ))
     } else {
-        What::Nothing
+        AuditDetail::Nothing
     };
     Ok((Extension(what), Json(response)))
 }

@@ -167,13 +167,13 @@ impl Operation {
 
     /// Declares a 200 response with JSON of this type.
     #[must_use]
-    pub fn answers<T: JsonSchema>(self, about: &'static str) -> Self {
+    pub fn responds<T: JsonSchema>(self, about: &'static str) -> Self {
         self.responds_with::<T>(200, JSON, about)
     }
 
     /// Declares a 200 response of this media type.
     #[must_use]
-    pub fn answers_as<T: JsonSchema>(self, media_type: &'static str, about: &'static str) -> Self {
+    pub fn responds_as<T: JsonSchema>(self, media_type: &'static str, about: &'static str) -> Self {
         self.responds_with::<T>(200, media_type, about)
     }
 
@@ -191,7 +191,7 @@ impl Operation {
 
     /// Declares a response with this status and no body.
     #[must_use]
-    pub fn answers_nothing(mut self, status: u16, about: &'static str) -> Self {
+    pub fn responds_empty(mut self, status: u16, about: &'static str) -> Self {
         self.empty_responses.push((status, about));
         self
     }
@@ -223,7 +223,7 @@ impl Operation {
     /// Opens the operation to all authenticated callers. Its handler authorizes with the [`Asker`](crate::Asker), or
     /// calls the cluster on the principal's behalf.
     #[must_use]
-    pub fn for_the_served(self) -> Self {
+    pub fn for_authenticated(self) -> Self {
         Self { need: AccessRequirement::Entry, ..self }
     }
 
@@ -261,7 +261,7 @@ impl Operation {
 
     /// Makes the operation public: no authentication is required.
     #[must_use]
-    pub fn for_everybody(self) -> Self {
+    pub fn public(self) -> Self {
         Self { need: AccessRequirement::Nothing, ..self }
     }
 

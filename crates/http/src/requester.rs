@@ -28,7 +28,7 @@ pub trait Rights: KafkaApi + ReadQuota {
 
     /// Returns whether the authentication is no longer valid: the token or session has expired, or the user was deleted
     /// or changed password. Streaming responses then end.
-    fn have_ended(&self) -> bool;
+    fn has_expired(&self) -> bool;
 
     /// Takes a slot for a request in progress (`http.max.requests.per.principal`).
     ///
@@ -45,7 +45,7 @@ pub trait Rights: KafkaApi + ReadQuota {
 
 /// The authenticated context of a request. It is not available to handlers of public operations.
 #[derive(Clone)]
-pub struct Asker {
+pub struct Requester {
     /// The authenticated principal.
     pub principal: Arc<Principal>,
     /// The principal's permissions.
@@ -53,17 +53,17 @@ pub struct Asker {
     /// Whether the connection is encrypted.
     pub is_over_tls: bool,
     /// Whether authentication is enabled, so that an anonymous user can log in.
-    pub may_sign_in: bool,
+    pub is_authentication_enabled: bool,
     /// Whether this caller may change state (`http.writes`).
     pub may_write: bool,
     /// The `Authentication-Info` header of the response: with SCRAM, the server's signature (RFC 7804).
     pub authentication_info: Option<HeaderValue>,
 }
 
-/// Middleware that adds [`Asker::authentication_info`] to the handler's response.
+/// Middleware that adds [`Requester::authentication_info`] to the handler's response.
 pub(crate) async fn add_authentication_info(request: Request, next: Next) -> Response {
     let info =
-        request.extensions().get::<Asker>().and_then(|requester| requester.authentication_info.clone());
+        request.extensions().get::<Requester>().and_then(|requester| requester.authentication_info.clone());
     let mut response = next.run(request).await;
     if let Some(info) = info {
         response.headers_mut().insert("authentication-info", info);
@@ -71,22 +71,27 @@ pub(crate) async fn add_authentication_info(request: Request, next: Next) -> Res
     response
 }
 
-impl fmt::Debug for Asker {
+impl fmt::Debug for Requester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Asker({})", self.principal)
     }
 }
 
-impl KafkaApi for Asker {
-    fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
-        self.rights.ask(node, request, limit)
+impl KafkaApi for Requester {
+    fn send_request(
+        &self,
+        node: Option<NodeId>,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, String>> {
+        self.rights.send_request(node, request, limit)
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Asker {
+impl<S: Send + Sync> FromRequestParts<S> for Requester {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        parts.extensions.get::<Asker>().cloned().ok_or_else(failed)
+        parts.extensions.get::<Requester>().cloned().ok_or_else(failed)
     }
 }

@@ -7,7 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 
-use crate::access::{Caller, Guard};
+use crate::access::{Guard, HttpPeer};
 use crate::error::ApiError;
 use crate::hosts::host_of;
 use crate::middleware::failed;
@@ -48,7 +48,7 @@ fn cookie_name(uri: &Uri, headers: &HeaderMap) -> String {
 /// Lets a handler start and end sessions.
 pub struct SessionHandle {
     guard: Arc<dyn Guard>,
-    caller: Option<Caller>,
+    caller: Option<HttpPeer>,
     cookie: String,
     session: Option<String>,
 }
@@ -58,16 +58,16 @@ impl SessionHandle {
     ///
     /// # Errors
     /// Fails if the password is wrong, or after too many failed attempts.
-    pub async fn sign_in(&self, user: &str, password: &str) -> Result<HeaderValue, ApiError> {
+    pub async fn log_in(&self, user: &str, password: &str) -> Result<HeaderValue, ApiError> {
         let caller = self.caller.clone().ok_or_else(failed)?;
-        let session = self.guard.sign_in(caller, user.to_owned(), password.to_owned()).await?;
+        let session = self.guard.log_in(caller, user.to_owned(), password.to_owned()).await?;
         self.header(&session, "").ok_or_else(failed)
     }
 
     /// Ends the session, and returns the header that clears the cookie.
-    pub fn sign_out(&self) -> Option<HeaderValue> {
+    pub fn log_out(&self) -> Option<HeaderValue> {
         if let Some(session) = &self.session {
-            self.guard.sign_out(session);
+            self.guard.log_out(session);
         }
         self.header("", "; Max-Age=0")
     }
@@ -87,7 +87,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionHandle {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         Ok(Self {
             guard: parts.extensions.get::<Arc<dyn Guard>>().cloned().ok_or_else(failed)?,
-            caller: parts.extensions.get::<Caller>().cloned(),
+            caller: parts.extensions.get::<HttpPeer>().cloned(),
             cookie: cookie_name(&parts.uri, &parts.headers),
             session: Credentials::of(&parts.uri, &parts.headers).session,
         })

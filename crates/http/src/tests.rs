@@ -3,7 +3,7 @@
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use chronik_base::BoxFuture;
-use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck};
+use chronik_status::{ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck};
 use tower_service::Service;
 
 use super::*;
@@ -54,18 +54,18 @@ impl NodeStatus for Fake {
         chronik_status::BalanceReport::default()
     }
 
-    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>> {
+    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteResponse, Refusal>> {
         Box::pin(std::future::ready(if request.unclean {
             Err(Refusal { error: "not this one".to_owned(), see: "elsewhere".to_owned() })
         } else {
-            Ok(PromoteAnswer { node_id: 7, done: request.voters_are_gone, ..PromoteAnswer::default() })
+            Ok(PromoteResponse { node_id: 7, done: request.voters_are_gone, ..PromoteResponse::default() })
         }))
     }
 }
 
 /// Writes are allowed for every caller.
-fn local() -> Options {
-    Options { writes: Writes::On, ..Options::default() }
+fn local() -> HttpOptions {
+    HttpOptions { writes: Writes::On, ..HttpOptions::default() }
 }
 
 async fn send(node: Fake, request: Request<Body>) -> (u16, String) {
@@ -135,7 +135,7 @@ async fn lag_takes_its_parameters_and_no_others() {
 async fn promotion_requires_a_json_body() {
     let path = "/v1/cluster/promote";
     let (status, body) = post_json(path, "{}").await;
-    let response: PromoteAnswer = serde_json::from_str(&body).unwrap();
+    let response: PromoteResponse = serde_json::from_str(&body).unwrap();
     assert_eq!((status, response.node_id, response.done), (200, 7, false));
     assert!(post_json(path, r#"{"voters_are_gone":true}"#).await.1.contains(r#""done":true"#));
     let (status, body) = post_json(path, r#"{"unclean":true}"#).await;

@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 
 use chronik_base::{NodeId, Uuid};
 
-use crate::Registration;
+use crate::NodeRegistration;
 use crate::address_record::{AddressRecord, Relocation};
 
 /// The configured addresses. Addresses are `HOST:PORT`, and are compared as text.
 #[derive(Clone, Debug, Default)]
-pub struct Configured {
+pub struct AddressConfig {
     /// This node.
     pub node_id: NodeId,
     /// This process.
@@ -39,7 +39,7 @@ pub struct Configured {
 /// Decides which addresses belong to this cluster. The default book treats no address as former.
 #[derive(Debug, Default)]
 pub struct AddressBook {
-    configured: Configured,
+    configured: AddressConfig,
     record: AddressRecord,
     /// The addresses and epochs in the last image.
     registered: BTreeMap<NodeId, (String, i64)>,
@@ -47,20 +47,24 @@ pub struct AddressBook {
 
 impl AddressBook {
     /// Creates the book from the node's settings and its persisted record.
-    pub fn new(configured: Configured, record: AddressRecord) -> Self {
+    pub fn new(configured: AddressConfig, record: AddressRecord) -> Self {
         Self { configured, record, registered: BTreeMap::new() }
     }
 
     /// Updates the book with all registrations of the current image and the nodes whose registered process is connected
     /// ([`AdmissionControl::connected_as_registered`](crate::AdmissionControl::connected_as_registered)). Call it when
     /// either changes. Returns the record if it has changed: persist it before dialling.
-    pub fn update(&mut self, registrations: &[Registration], connected: &[NodeId]) -> Option<&AddressRecord> {
+    pub fn update(
+        &mut self,
+        registrations: &[NodeRegistration],
+        connected: &[NodeId],
+    ) -> Option<&AddressRecord> {
         let before = self.record.clone();
         let me = self.configured.node_id;
-        let with_address = |one: &Registration| Some((one.node_id, (one.address.clone()?, one.epoch)));
+        let with_address = |one: &NodeRegistration| Some((one.node_id, (one.address.clone()?, one.epoch)));
         self.registered = registrations.iter().filter_map(with_address).collect();
         let is_own =
-            |one: &&Registration| one.node_id == me && one.incarnation == self.configured.incarnation;
+            |one: &&NodeRegistration| one.node_id == me && one.incarnation == self.configured.incarnation;
         let own_epoch = registrations.iter().find(is_own).map(|own| own.epoch);
         let has_others = self.registered.keys().any(|node| *node != me);
         let is_detected = has_others && self.detects_relocation(own_epoch.is_some());
@@ -77,7 +81,7 @@ impl AddressBook {
 
     /// Whether the settings have changed since the previous start, and share no address with the image.
     fn detects_relocation(&self, is_registered: bool) -> bool {
-        let Configured { node_id: me, address, peers, seeds, is_standalone, .. } = &self.configured;
+        let AddressConfig { node_id: me, address, peers, seeds, is_standalone, .. } = &self.configured;
         let previous = &self.record.configured;
         let stored = |node: &NodeId| self.registered.get(node).map(|(address, _)| address);
         if peers.is_empty() {
@@ -134,7 +138,7 @@ impl AddressBook {
         let Some(Relocation { epoch: since, former, confirmed }) = &self.record.relocation else {
             return false;
         };
-        let Configured { node_id: me, address: own, peers, seeds, .. } = &self.configured;
+        let AddressConfig { node_id: me, address: own, peers, seeds, .. } = &self.configured;
         let has =
             |addresses: &BTreeMap<NodeId, String>| addresses.get(&node).is_some_and(|one| one == address);
         if node == *me {
@@ -187,10 +191,10 @@ mod tests {
     }
 
     /// `"1@a#5 2@b#6!"` as registrations with their epochs. `!` marks this process.
-    fn image(text: &str) -> Vec<Registration> {
+    fn image(text: &str) -> Vec<NodeRegistration> {
         let one = |(node_id, rest): (NodeId, String)| {
             let (address, epoch) = rest.split_once('#').unwrap();
-            Registration {
+            NodeRegistration {
                 node_id,
                 incarnation: if epoch.ends_with('!') { THIS_RUN } else { Uuid([1; 16]) },
                 directory: Uuid::ZERO,
@@ -205,13 +209,13 @@ mod tests {
         let peers = addresses(peers);
         let address = peers[&1].clone();
         AddressBook::new(
-            Configured { node_id: 1, incarnation: THIS_RUN, address, peers, ..Configured::default() },
+            AddressConfig { node_id: 1, incarnation: THIS_RUN, address, peers, ..AddressConfig::default() },
             record,
         )
     }
 
     fn without_peers(address: &str, seeds: &[&str], is_standalone: bool, previous: &str) -> AddressBook {
-        let configured = Configured {
+        let configured = AddressConfig {
             node_id: 1,
             incarnation: THIS_RUN,
             address: address.to_owned(),

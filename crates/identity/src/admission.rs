@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use chronik_base::{NodeId, Uuid};
 
-use crate::{Process, Registration};
+use crate::{NodeRegistration, Process};
 
 /// The number of replaced incarnations that are remembered for each registered node.
 const STALE_MAX: usize = 16;
 
 /// Identifies a connection. The caller chooses it.
-pub type ConnectionId = u64;
+pub type PeerConnectionId = u64;
 
 /// Why two processes must not be connected, whatever other connections exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,11 +30,11 @@ pub enum Mismatch {
 
 /// The admission decision for a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
-    /// The connection is admitted. Report its end with [`Gate::on_closed`].
+pub enum AdmissionDecision {
+    /// The connection is admitted. Report its end with [`AdmissionControl::on_closed`].
     Admit {
         /// Connections of another process of the node. The caller must close them; they are no longer tracked.
-        evict: Vec<ConnectionId>,
+        evict: Vec<PeerConnectionId>,
     },
     /// Another process of the node is connected, and may be dead. Accept no frame, and retry after the next
     /// event.
@@ -44,7 +44,7 @@ pub enum Decision {
         /// The conflict to report to the rejected process.
         conflict: Conflict,
         /// A connection of the live process that has the node id; `None` for a stale incarnation.
-        incumbent: Option<ConnectionId>,
+        incumbent: Option<PeerConnectionId>,
     },
 }
 
@@ -83,10 +83,10 @@ impl Conflict {
 
 /// Decides which process of each node may be connected, in either direction.
 ///
-/// Connections that are dialled by address only (join and invite) bypass [`Gate::admit`], because their node
+/// Connections that are dialled by address only (join and invite) bypass [`AdmissionControl::admit`], because their node
 /// ids are provisional.
 #[derive(Debug)]
-pub struct Gate {
+pub struct AdmissionControl {
     confirm_ms: u64,
     connected: BTreeMap<NodeId, Incumbent>,
     registered: BTreeMap<NodeId, RegisteredNode>,
@@ -97,18 +97,18 @@ pub struct Gate {
 struct Incumbent {
     incarnation: Uuid,
     /// Never empty.
-    connections: Vec<ConnectionId>,
+    connections: Vec<PeerConnectionId>,
     last_seen_ms: Option<u64>,
 }
 
 #[derive(Debug)]
 struct RegisteredNode {
-    current: Registration,
+    current: NodeRegistration,
     /// Replaced incarnations, the oldest first.
     stale: VecDeque<Uuid>,
 }
 
-impl Gate {
+impl AdmissionControl {
     /// Creates an instance without connections. An incumbent counts as alive if data arrives from it `confirm_ms` or
     /// more after a newcomer arrived. Earlier data may have been left in the network or in a buffer by a dead process.
     pub fn new(confirm_ms: u64) -> Self {
@@ -137,15 +137,20 @@ impl Gate {
         Ok(())
     }
 
-    /// Decides on a connection with `peer` that has passed [`Gate::check`]. `arrived_ms` is the time of its
-    /// hello, and stays the same when the call is repeated after [`Decision::Wait`].
-    pub fn admit(&mut self, connection: ConnectionId, peer: &Process, arrived_ms: u64) -> Decision {
+    /// Decides on a connection with `peer` that has passed [`AdmissionControl::check`]. `arrived_ms` is the time of its
+    /// hello, and stays the same when the call is repeated after [`AdmissionDecision::Wait`].
+    pub fn admit(
+        &mut self,
+        connection: PeerConnectionId,
+        peer: &Process,
+        arrived_ms: u64,
+    ) -> AdmissionDecision {
         let registered = self.registered.get(&peer.node_id);
         let epoch = registered.map(|registered| registered.current.epoch);
         let is_registered =
             |incarnation| registered.is_some_and(|registered| registered.current.incarnation == incarnation);
         if registered.is_some_and(|registered| registered.stale.contains(&peer.incarnation)) {
-            return Decision::Reject {
+            return AdmissionDecision::Reject {
                 conflict: Conflict { kind: ConflictKind::Stale, epoch },
                 incumbent: None,
             };
@@ -153,11 +158,11 @@ impl Gate {
         match self.connected.get_mut(&peer.node_id) {
             Some(incumbent) if incumbent.incarnation == peer.incarnation => {
                 incumbent.connections.push(connection);
-                Decision::Admit { evict: Vec::new() }
+                AdmissionDecision::Admit { evict: Vec::new() }
             }
             Some(incumbent) if !is_registered(peer.incarnation) => {
                 if incumbent.last_seen_ms < Some(arrived_ms.saturating_add(self.confirm_ms)) {
-                    return Decision::Wait;
+                    return AdmissionDecision::Wait;
                 }
                 let kind = if is_registered(incumbent.incarnation) {
                     ConflictKind::DuplicateOfRegistered
@@ -165,7 +170,7 @@ impl Gate {
                     ConflictKind::DuplicateOfUnregistered
                 };
                 let incumbent = incumbent.connections.first().copied();
-                Decision::Reject { conflict: Conflict { kind, epoch }, incumbent }
+                AdmissionDecision::Reject { conflict: Conflict { kind, epoch }, incumbent }
             }
             _ => {
                 let new = Incumbent {
@@ -174,13 +179,13 @@ impl Gate {
                     last_seen_ms: None,
                 };
                 let replaced = self.connected.insert(peer.node_id, new);
-                Decision::Admit { evict: replaced.map(|old| old.connections).unwrap_or_default() }
+                AdmissionDecision::Admit { evict: replaced.map(|old| old.connections).unwrap_or_default() }
             }
         }
     }
 
     /// Records that bytes arrived on a connection of `node`, at `at_ms` or later.
-    pub fn on_heard(&mut self, node: NodeId, connection: ConnectionId, at_ms: u64) {
+    pub fn on_data_received(&mut self, node: NodeId, connection: PeerConnectionId, at_ms: u64) {
         if let Some(incumbent) = self.connected.get_mut(&node)
             && incumbent.connections.contains(&connection)
         {
@@ -189,7 +194,7 @@ impl Gate {
     }
 
     /// Records that a connection of `node` has closed. Unknown and evicted connections are ignored.
-    pub fn on_closed(&mut self, node: NodeId, connection: ConnectionId) {
+    pub fn on_closed(&mut self, node: NodeId, connection: PeerConnectionId) {
         let Some(incumbent) = self.connected.get_mut(&node) else { return };
         incumbent.connections.retain(|other| *other != connection);
         if incumbent.connections.is_empty() {
@@ -199,7 +204,7 @@ impl Gate {
 
     /// Updates the registrations from a new image. Returns the connections of incarnations that became stale. The
     /// caller must close them; they are no longer tracked.
-    pub fn on_image(&mut self, registrations: &[Registration]) -> Vec<ConnectionId> {
+    pub fn on_image(&mut self, registrations: &[NodeRegistration]) -> Vec<PeerConnectionId> {
         let mut before = std::mem::take(&mut self.registered);
         let mut evict = Vec::new();
         for current in registrations {
@@ -225,7 +230,7 @@ impl Gate {
     }
 
     /// The registration of `node` in the last image.
-    pub fn registration(&self, node: NodeId) -> Option<&Registration> {
+    pub fn registration(&self, node: NodeId) -> Option<&NodeRegistration> {
         self.registered.get(&node).map(|registered| &registered.current)
     }
 
@@ -242,45 +247,60 @@ impl Gate {
 mod tests {
     use super::*;
 
-    const ADMIT: Decision = Decision::Admit { evict: Vec::new() };
+    const ADMIT: AdmissionDecision = AdmissionDecision::Admit { evict: Vec::new() };
 
     fn process(node_id: NodeId, run: u8) -> Process {
         Process { cluster_id: Uuid([9; 16]), node_id, directory: Uuid([8; 16]), incarnation: Uuid([run; 16]) }
     }
 
-    fn image(run: u8, epoch: i64) -> [Registration; 1] {
+    fn image(run: u8, epoch: i64) -> [NodeRegistration; 1] {
         let Process { node_id, directory, incarnation, .. } = process(2, run);
-        [Registration { node_id, incarnation, directory, epoch, address: None }]
+        [NodeRegistration { node_id, incarnation, directory, epoch, address: None }]
     }
 
-    fn reject(kind: ConflictKind, epoch: Option<i64>, incumbent: Option<ConnectionId>) -> Decision {
-        Decision::Reject { conflict: Conflict { kind, epoch }, incumbent }
+    fn reject(
+        kind: ConflictKind,
+        epoch: Option<i64>,
+        incumbent: Option<PeerConnectionId>,
+    ) -> AdmissionDecision {
+        AdmissionDecision::Reject { conflict: Conflict { kind, epoch }, incumbent }
     }
 
     #[test]
     fn greetings_must_match() {
         let (one, two) = (process(1, 1), process(2, 2));
-        assert_eq!(Gate::check(&one, &two, Some(2)), Ok(()));
-        assert_eq!(Gate::check(&one, &one, None), Err(Mismatch::Myself));
-        assert_eq!(Gate::check(&one, &two, Some(3)), Err(Mismatch::WrongNode { expected: 3 }));
+        assert_eq!(AdmissionControl::check(&one, &two, Some(2)), Ok(()));
+        assert_eq!(AdmissionControl::check(&one, &one, None), Err(Mismatch::Myself));
+        assert_eq!(AdmissionControl::check(&one, &two, Some(3)), Err(Mismatch::WrongNode { expected: 3 }));
         let in_cluster = |cluster_id| Process { cluster_id, ..two };
-        assert_eq!(Gate::check(&one, &in_cluster(Uuid([7; 16])), None), Err(Mismatch::OtherCluster));
-        assert_eq!(Gate::check(&one, &in_cluster(Uuid::ZERO), Some(2)), Ok(()));
-        assert_eq!(Gate::check(&one, &process(1, 2), Some(1)), Err(Mismatch::SameNodeId));
-        assert_eq!(Gate::check(&one, &process(1, 2), None), Ok(()), "a joining node may get another id");
+        assert_eq!(
+            AdmissionControl::check(&one, &in_cluster(Uuid([7; 16])), None),
+            Err(Mismatch::OtherCluster)
+        );
+        assert_eq!(AdmissionControl::check(&one, &in_cluster(Uuid::ZERO), Some(2)), Ok(()));
+        assert_eq!(AdmissionControl::check(&one, &process(1, 2), Some(1)), Err(Mismatch::SameNodeId));
+        assert_eq!(
+            AdmissionControl::check(&one, &process(1, 2), None),
+            Ok(()),
+            "a joining node may get another id"
+        );
     }
 
     #[test]
     fn a_restart_is_admitted_when_the_last_old_connection_ends() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         control.on_image(&image(1, 5));
         assert_eq!(control.admit(10, &process(2, 1), 0), ADMIT);
         assert_eq!(control.admit(11, &process(2, 1), 0), ADMIT);
         assert_eq!(control.admit(12, &process(3, 3), 0), ADMIT);
-        control.on_heard(2, 10, 1_099);
-        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait, "those bytes were buffered");
+        control.on_data_received(2, 10, 1_099);
+        assert_eq!(
+            control.admit(20, &process(2, 2), 1_000),
+            AdmissionDecision::Wait,
+            "those bytes were buffered"
+        );
         control.on_closed(2, 10);
-        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), AdmissionDecision::Wait);
         control.on_closed(2, 11);
         assert_eq!(control.admit(20, &process(2, 2), 1_000), ADMIT);
         assert_eq!(control.connected_as_registered(), [0; 0]);
@@ -290,11 +310,15 @@ mod tests {
 
     #[test]
     fn a_second_live_process_is_rejected() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         control.admit(10, &process(2, 1), 0);
-        control.on_heard(2, 20, 1_100);
-        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait, "only the incumbent counts");
-        control.on_heard(2, 10, 1_100);
+        control.on_data_received(2, 20, 1_100);
+        assert_eq!(
+            control.admit(20, &process(2, 2), 1_000),
+            AdmissionDecision::Wait,
+            "only the incumbent counts"
+        );
+        control.on_data_received(2, 10, 1_100);
         let unregistered = reject(ConflictKind::DuplicateOfUnregistered, None, Some(10));
         assert_eq!(control.admit(20, &process(2, 2), 1_000), unregistered);
         control.on_image(&image(1, 5));
@@ -304,17 +328,17 @@ mod tests {
 
     #[test]
     fn the_registered_process_evicts_an_unregistered_one() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         control.on_image(&image(1, 5));
         assert_eq!(control.admit(20, &process(2, 2), 0), ADMIT);
-        assert_eq!(control.admit(10, &process(2, 1), 0), Decision::Admit { evict: vec![20] });
+        assert_eq!(control.admit(10, &process(2, 1), 0), AdmissionDecision::Admit { evict: vec![20] });
         control.on_closed(2, 20);
-        assert_eq!(control.admit(21, &process(2, 2), 0), Decision::Wait);
+        assert_eq!(control.admit(21, &process(2, 2), 0), AdmissionDecision::Wait);
     }
 
     #[test]
     fn a_replaced_incarnation_is_evicted_and_stays_out() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         control.on_image(&image(1, 5));
         control.admit(10, &process(2, 1), 0);
         assert_eq!(control.on_image(&image(2, 8)), [10]);
@@ -326,7 +350,7 @@ mod tests {
 
     #[test]
     fn an_image_of_another_history_makes_nothing_stale() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         control.on_image(&image(2, 8));
         control.admit(10, &process(2, 2), 0);
         assert_eq!(control.on_image(&image(1, 5)), [0; 0]);
@@ -335,7 +359,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let mut control = Gate::new(100);
+        let mut control = AdmissionControl::new(100);
         for run in 1..200 {
             control.on_image(&image(run, i64::from(run)));
         }

@@ -10,9 +10,11 @@ mod admission;
 
 use chronik_base::{NodeId, Uuid};
 
-pub use address_book::{AddressBook, Configured};
+pub use address_book::{AddressBook, AddressConfig};
 pub use address_record::AddressRecord;
-pub use admission::{Conflict, ConflictKind, ConnectionId, Decision, Gate, Mismatch};
+pub use admission::{
+    AdmissionControl, AdmissionDecision, Conflict, ConflictKind, Mismatch, PeerConnectionId,
+};
 
 /// A running process of a node, as identified by its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +31,7 @@ pub struct Process {
 
 /// A broker's registration in the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Registration {
+pub struct NodeRegistration {
     /// The broker's node id.
     pub node_id: NodeId,
     /// The process that registered.

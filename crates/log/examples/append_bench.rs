@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::{Clock, Uuid};
 use chronik_log::disk::OsDisk;
-use chronik_log::{DataDir, LogListener, LogManager, LogOptions, PartitionKey, Progress};
+use chronik_log::{DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey};
 use chronik_records::{BatchBuilder, BatchOptions};
 
 struct RealClock(Instant);
@@ -38,19 +38,19 @@ impl Listener {
 }
 
 impl LogListener for Listener {
-    fn on_written(&self, _: &[Progress]) {
+    fn on_written(&self, _: &[LogProgress]) {
         if !self.flush {
             self.notify();
         }
     }
 
-    fn on_flushed(&self, _: &[Progress]) {
+    fn on_flushed(&self, _: &[LogProgress]) {
         if self.flush {
             self.notify();
         }
     }
 
-    fn on_failed(&self, _: &[Progress], error: &str) {
+    fn on_failed(&self, _: &[LogProgress], error: &str) {
         eprintln!("failed: {error}");
         std::process::exit(1);
     }

@@ -50,14 +50,14 @@ pub use error::{AppendError, LogError, OffsetOutOfRange, ReadError};
 pub use housekeeping::{CleanerOptions, ScrubberOptions};
 pub use ids::PartitionKey;
 pub use layout::{DataDir, LayoutError};
-pub use listener::{LogListener, Progress};
+pub use listener::{LogListener, LogProgress};
 pub use manager::LogManager;
 pub use options::{CleanupPolicy, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
-    AbortedTransaction, Appended, DamagedRange, PartitionLog, Patch, ReadPlan, TimestampAndOffset,
+    AbortedTransaction, DamagedRange, LogAppendInfo, PartitionLog, Patch, ReadPlan, TimestampAndOffset,
 };
 pub use producers::guards::VerificationGuard;
-pub use producers::state::{Noted, ProducerState};
+pub use producers::state::{LoggedBatch, ProducerState};
 pub use producers::transactions::TransactionError;
 pub use producers::{ProducerInfo, SequenceError};
 pub use storage::{Shortage, StorageState};

@@ -7,23 +7,23 @@ use crate::partition::PartitionLog;
 use crate::storage::StorageState;
 
 /// A partition, and the offset after the last record that a notification covers.
-pub type Progress = (Arc<PartitionLog>, i64);
+pub type LogProgress = (Arc<PartitionLog>, i64);
 
 /// Receives the outcome of appends. Called from the log's threads, so implementations must be fast and never block.
 ///
 /// Each call lists a partition at most once. [`PartitionLog::owner`] returns the listener's own state for a partition.
 pub trait LogListener: Send + Sync + 'static {
     /// Reports that everything below these offsets is written, and survives a process crash.
-    fn on_written(&self, progress: &[Progress]);
+    fn on_written(&self, progress: &[LogProgress]);
 
     /// Reports that everything below these offsets is fsynced, and survives a power loss. With `flush=os` this
     /// immediately follows [`LogListener::on_written`].
-    fn on_flushed(&self, progress: &[Progress]);
+    fn on_flushed(&self, progress: &[LogProgress]);
 
     /// Reports that appends at and above these offsets will never be acknowledged. If the disk was full, the log end
     /// was rolled back to the given offset. After a failed write or fsync, the records may or may not survive a
     /// restart.
-    fn on_failed(&self, from: &[Progress], error: &str);
+    fn on_failed(&self, from: &[LogProgress], error: &str);
 
     /// Reports that [`LogManager::pressure`](crate::LogManager::pressure) or
     /// [`LogManager::copy_pressure`](crate::LogManager::copy_pressure) is false again, or that part of [the

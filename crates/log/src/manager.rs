@@ -302,14 +302,14 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::disk::OsDisk;
-    use crate::listener::Progress;
+    use crate::listener::LogProgress;
 
     struct Deaf;
 
     impl LogListener for Deaf {
-        fn on_written(&self, _: &[Progress]) {}
-        fn on_flushed(&self, _: &[Progress]) {}
-        fn on_failed(&self, _: &[Progress], _: &str) {}
+        fn on_written(&self, _: &[LogProgress]) {}
+        fn on_flushed(&self, _: &[LogProgress]) {}
+        fn on_failed(&self, _: &[LogProgress], _: &str) {}
         fn on_state(&self, _: &StorageState) {}
     }
 

@@ -12,7 +12,7 @@ use crate::error::{LogError, ReadError};
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
 use crate::layout::{DataDir, LayoutError};
-use crate::listener::{LogListener, Progress};
+use crate::listener::{LogListener, LogProgress};
 use crate::options::LogOptions;
 use crate::overlay::OverlayDisk;
 use crate::partition::PartitionLog;
@@ -86,9 +86,9 @@ pub struct Digest {
 struct NoopListener;
 
 impl LogListener for NoopListener {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
-    fn on_failed(&self, _: &[Progress], _: &str) {}
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
+    fn on_failed(&self, _: &[LogProgress], _: &str) {}
     fn on_state(&self, _: &StorageState) {}
 }
 

@@ -5,7 +5,7 @@ use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey, ScramCredential, ScramMe
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::image::{Configs, Endpoint};
-use crate::level::Level;
+use crate::level::FeatureLevel;
 use crate::tokens::DelegationToken;
 
 /// A change of settings: `Some` sets a value, `None` removes it.
@@ -187,7 +187,7 @@ pub enum Command {
     /// Sets feature levels atomically. The sender has validated their dependencies.
     UpdateFeatures {
         /// The features by name, each with its level.
-        levels: Vec<(String, Level)>,
+        levels: Vec<(String, FeatureLevel)>,
     },
     /// Creates a delegation token.
     PutToken {

@@ -6,7 +6,7 @@ use chronik_base::Uuid;
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange};
 use crate::image::{Configs, Endpoint};
-use crate::level::Level;
+use crate::level::FeatureLevel;
 use crate::security_codec::{
     get_acls, get_credential, get_credential_key, get_entity, get_limit, put_acls, put_credential,
     put_credential_key, put_entity, put_limit,
@@ -344,7 +344,7 @@ pub(crate) fn get_endpoints(input: &mut MetaDecoder<'_>) -> Result<Vec<Endpoint>
 
 pub(crate) fn put_levels<'a>(
     out: &mut MetaEncoder,
-    levels: impl ExactSizeIterator<Item = (&'a String, &'a Level)>,
+    levels: impl ExactSizeIterator<Item = (&'a String, &'a FeatureLevel)>,
 ) {
     out.list(levels, |out, (feature, level)| {
         out.text(feature);
@@ -352,12 +352,12 @@ pub(crate) fn put_levels<'a>(
     });
 }
 
-pub(crate) fn get_levels(input: &mut MetaDecoder<'_>) -> Result<Vec<(String, Level)>, CodecError> {
+pub(crate) fn get_levels(input: &mut MetaDecoder<'_>) -> Result<Vec<(String, FeatureLevel)>, CodecError> {
     input.list("features", |input| Ok((input.text("a feature")?.to_owned(), get_level(input)?)))
 }
 
-pub(crate) fn get_level(input: &mut MetaDecoder<'_>) -> Result<Level, CodecError> {
-    Level::try_from(input.unsigned("a level")?).map_err(|_| CodecError::Malformed("a level"))
+pub(crate) fn get_level(input: &mut MetaDecoder<'_>) -> Result<FeatureLevel, CodecError> {
+    FeatureLevel::try_from(input.unsigned("a level")?).map_err(|_| CodecError::Malformed("a level"))
 }
 
 fn put_assignments(out: &mut MetaEncoder, assignments: &Assignments) {

@@ -11,7 +11,7 @@ use chronik_base::NodeId;
 use crate::command::Command;
 use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image};
-use crate::level::{LEVEL, Level};
+use crate::level::{FeatureLevel, LEVEL};
 
 /// The feature that represents the metadata level: see `level.rs`.
 pub const METADATA_LEVEL: &str = "chronik.metadata.level";
@@ -22,12 +22,12 @@ pub struct Feature {
     /// Its name, as clients and tools know it.
     pub name: &'static str,
     /// The levels that this build supports. A cluster starts at the lowest.
-    pub levels: RangeInclusive<Level>,
+    pub levels: RangeInclusive<FeatureLevel>,
     /// The default level, enabled automatically once all nodes support it: immediately in a new cluster, and after the
     /// last node in a rolling upgrade.
-    pub usual: Level,
+    pub usual: FeatureLevel,
     /// Dependencies: from a given level of this feature on, another feature must have at least a given level.
-    pub needs: &'static [(Level, &'static str, Level)],
+    pub needs: &'static [(FeatureLevel, &'static str, FeatureLevel)],
 }
 
 /// All features, ordered by name. To add a cluster-wide capability, add a row or raise the highest level of an existing
@@ -60,9 +60,14 @@ impl Feature {
 
     /// Returns an unmet dependency of this feature at `level`, as a feature name and its required level. `level_of`
     /// returns the levels of the other features.
-    pub fn lacks(&self, level: Level, level_of: impl Fn(&str) -> Level) -> Option<(&'static str, Level)> {
-        let lacks =
-            |(from, other, needed): &&(Level, &str, Level)| level >= *from && level_of(other) < *needed;
+    pub fn lacks(
+        &self,
+        level: FeatureLevel,
+        level_of: impl Fn(&str) -> FeatureLevel,
+    ) -> Option<(&'static str, FeatureLevel)> {
+        let lacks = |(from, other, needed): &&(FeatureLevel, &str, FeatureLevel)| {
+            level >= *from && level_of(other) < *needed
+        };
         self.needs.iter().find(lacks).map(|(_, other, needed)| (*other, *needed))
     }
 }
@@ -87,21 +92,21 @@ fn listener_of(feature: &str) -> &str {
 /// Returns the highest level of a feature that a node with these endpoints supports. A node without the endpoint does
 /// not support the feature; the first release advertises none. This must not depend on [`FEATURES`], because different
 /// versions must reach the same result.
-pub(crate) fn supported(endpoints: &[Endpoint], feature: &str) -> Level {
+pub(crate) fn supported(endpoints: &[Endpoint], feature: &str) -> FeatureLevel {
     let reported = endpoints.iter().find(|endpoint| endpoint.listener == listener_of(feature));
     reported.map_or(u16::from(feature == METADATA_LEVEL), |endpoint| endpoint.port)
 }
 
 impl Broker {
     /// The highest level of a feature that the broker supports.
-    pub fn supports(&self, feature: &str) -> Level {
+    pub fn supports(&self, feature: &str) -> FeatureLevel {
         supported(&self.endpoints, feature)
     }
 }
 
 impl Image {
     /// Returns the finalized level of a feature.
-    pub fn feature(&self, name: &str) -> Level {
+    pub fn feature(&self, name: &str) -> FeatureLevel {
         if name == METADATA_LEVEL {
             return self.level();
         }
@@ -110,7 +115,7 @@ impl Image {
     }
 
     /// Checks that every registered broker supports these levels.
-    pub(crate) fn check_features(&self, levels: &[(String, Level)]) -> Result<(), MetaError> {
+    pub(crate) fn check_features(&self, levels: &[(String, FeatureLevel)]) -> Result<(), MetaError> {
         for (feature, level) in levels {
             let brokers = self.brokers_below(feature, *level);
             if !brokers.is_empty() {
@@ -124,7 +129,7 @@ impl Image {
         Ok(())
     }
 
-    pub(crate) fn brokers_below(&self, feature: &str, level: Level) -> Vec<NodeId> {
+    pub(crate) fn brokers_below(&self, feature: &str, level: FeatureLevel) -> Vec<NodeId> {
         self.brokers().filter(|broker| broker.supports(feature) < level).map(|broker| broker.id).collect()
     }
 
@@ -157,7 +162,7 @@ mod tests {
         Command::RegisterBroker { id, rack: None, endpoints, incarnation: own, directory: own }
     }
 
-    fn update(levels: &[(&str, Level)]) -> Command {
+    fn update(levels: &[(&str, FeatureLevel)]) -> Command {
         let levels = levels.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
         Command::UpdateFeatures { levels }
     }

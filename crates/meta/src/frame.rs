@@ -3,7 +3,7 @@
 //!
 //! A payload is the offset of the first command, a count, and the encoded commands.
 
-use chronik_files::frame::{self, Found, Marker};
+use chronik_files::frame::{self, FrameMarker, FrameRead};
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::Command;
@@ -11,7 +11,7 @@ use crate::command_codec::{get_commands, put_commands};
 use crate::image::MetaOffset;
 
 /// The marker at the start of each frame.
-const MARKER: Marker = *b"cmf\x01";
+const MARKER: FrameMarker = *b"cmf\x01";
 
 /// The commands of one frame, and the offset of the first.
 #[derive(Debug, PartialEq)]
@@ -34,7 +34,7 @@ pub(crate) fn encode(first: MetaOffset, commands: &[Vec<u8>]) -> Vec<u8> {
 pub(crate) const MAX_PAYLOAD: usize = 1 << 30;
 
 /// Reads the frame at `position` of the log's `bytes`; [`decode`] decodes the payload.
-pub(crate) fn read(bytes: &[u8], position: usize) -> Found<'_> {
+pub(crate) fn read(bytes: &[u8], position: usize) -> FrameRead<'_> {
     frame::read(MARKER, bytes, position)
 }
 
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     fn read_one(log: &[u8]) -> Result<CommandFrame, CodecError> {
-        let Found::Frame { payload, .. } = read(log, 0) else { panic!("no frame") };
+        let FrameRead::Frame { payload, .. } = read(log, 0) else { panic!("no frame") };
         decode(payload)
     }
 

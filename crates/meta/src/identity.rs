@@ -15,7 +15,7 @@ pub const FORMAT: u32 = 1;
 
 /// The persistent identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// The node id.
     pub node_id: NodeId,
     /// The cluster id; `None` until the node has learned it.
@@ -96,7 +96,7 @@ pub enum IdentityError {
     Io(#[from] StoreError),
 }
 
-impl Identity {
+impl NodeIdentity {
     /// Reads the identity of `data_directory`; `None` if it has none yet. It must belong to `node_id`.
     pub fn read(data_directory: &Path, node_id: NodeId) -> Result<Option<Self>, IdentityError> {
         let identity = Self::find(data_directory)?;
@@ -147,7 +147,7 @@ type ParseProblem = (usize, String);
 
 /// Parses the format version and, as far as this version can, the identity. Unknown keys are ignored, because a newer
 /// format may add some.
-fn parse(text: &str) -> Result<(u32, Result<Identity, ParseProblem>), ParseProblem> {
+fn parse(text: &str) -> Result<(u32, Result<NodeIdentity, ParseProblem>), ParseProblem> {
     let mut keys = BTreeMap::new();
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();
@@ -176,12 +176,12 @@ fn value<T>(
     read(text).map(Some).ok_or_else(|| (*line, format!("invalid value {text:?} for {key}")))
 }
 
-fn identity(keys: &IdentityFields<'_>) -> Result<Identity, ParseProblem> {
+fn identity(keys: &IdentityFields<'_>) -> Result<NodeIdentity, ParseProblem> {
     let id = |text: &str| text.parse::<Uuid>().ok();
     let node_id = value(keys, "node_id", |text| text.parse().ok())?.ok_or_else(|| missing("node_id"))?;
     let created =
         value(keys, "created_ms", |text| text.parse().ok())?.ok_or_else(|| missing("created_ms"))?;
-    Ok(Identity {
+    Ok(NodeIdentity {
         node_id,
         cluster_id: value(keys, "cluster_id", id)?,
         created,
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn another_node_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(Identity::read(directory.path(), 1).unwrap(), None);
-        let mut identity = Identity {
+        assert_eq!(NodeIdentity::read(directory.path(), 1).unwrap(), None);
+        let mut identity = NodeIdentity {
             node_id: 1,
             cluster_id: None,
             created: 12,
@@ -208,11 +208,11 @@ mod tests {
             role: IdentityRole::Observer,
         };
         identity.write(directory.path(), true).unwrap();
-        assert_eq!(Identity::read(directory.path(), 1).unwrap().as_ref(), Some(&identity));
+        assert_eq!(NodeIdentity::read(directory.path(), 1).unwrap().as_ref(), Some(&identity));
         identity.cluster_id = Some(Uuid::from_random([7; 16]));
         identity.write(directory.path(), true).unwrap();
-        assert_eq!(Identity::find(directory.path()).unwrap(), Some(identity));
-        let error = Identity::read(directory.path(), 2).unwrap_err().to_string();
+        assert_eq!(NodeIdentity::find(directory.path()).unwrap(), Some(identity));
+        let error = NodeIdentity::read(directory.path(), 2).unwrap_err().to_string();
         assert!(error.contains("belongs to node 1, but this node has node.id = 2"), "{error}");
     }
 
@@ -221,9 +221,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let text = "format = 1\nnode_id = 3\ncluster_id = \"AAAAAAAAAAAAAAAAAAAAAQ\"\ncreated_ms = 5\n";
         fs::write(directory.path().join(FILE), text).unwrap();
-        let identity = Identity::read(directory.path(), 3).unwrap().unwrap();
+        let identity = NodeIdentity::read(directory.path(), 3).unwrap().unwrap();
         let cluster_id = Some(Uuid::METADATA_TOPIC);
-        let expected = Identity {
+        let expected = NodeIdentity {
             node_id: 3,
             cluster_id,
             created: 5,
@@ -238,7 +238,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let read = |text: &str| {
             fs::write(directory.path().join(FILE), text).unwrap();
-            Identity::read(directory.path(), 1).unwrap_err().to_string()
+            NodeIdentity::read(directory.path(), 1).unwrap_err().to_string()
         };
         assert!(read("format = 2\nshape = \"round\"\n").contains("data format 2"));
         assert!(read("format = 1\n").contains("the key node_id is missing"));
@@ -250,7 +250,7 @@ mod tests {
         assert!(read("# nothing\n").contains("the key format is missing"));
         for blank in ["", "\0\0\0\0"] {
             fs::write(directory.path().join(FILE), blank).unwrap();
-            assert_eq!(Identity::read(directory.path(), 1).unwrap(), None);
+            assert_eq!(NodeIdentity::read(directory.path(), 1).unwrap(), None);
         }
     }
 }

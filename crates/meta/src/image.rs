@@ -8,11 +8,11 @@ use std::sync::Arc;
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::elections::min_in_sync;
-use crate::level::Level;
+use crate::level::FeatureLevel;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;
-use crate::security::Security;
+use crate::security::SecurityMetadata;
 use crate::tokens::DelegationToken;
 
 /// Settings by name, as text in Kafka's form.
@@ -37,13 +37,13 @@ pub struct Image {
     pub(crate) next_producer_id: i64,
     pub(crate) partition_count: usize,
     pub(crate) tally: ElectionCounts,
-    pub(crate) security: Arc<Security>,
+    pub(crate) security: Arc<SecurityMetadata>,
     /// The levels of features that were set. See [`Image::feature`].
-    pub(crate) features: Arc<BTreeMap<String, Level>>,
+    pub(crate) features: Arc<BTreeMap<String, FeatureLevel>>,
     pub(crate) tokens: OrderedMap<Uuid, Arc<DelegationToken>>,
     /// The highest level of the commands that were applied, or that an operator has set; 0 for none. See
     /// [`Image::level`].
-    pub(crate) level: Level,
+    pub(crate) level: FeatureLevel,
     /// The last epochs of the metadata history, oldest first.
     pub(crate) epochs: Arc<Vec<crate::lineage::Epoch>>,
 }
@@ -264,7 +264,7 @@ impl Image {
     }
 
     /// Returns the ACLs, credentials and quotas.
-    pub fn security(&self) -> &Arc<Security> {
+    pub fn security(&self) -> &Arc<SecurityMetadata> {
         &self.security
     }
 

@@ -10,7 +10,7 @@ use crate::command_codec::{
     get_configs, get_endpoints, get_level, get_levels, put_configs, put_endpoints, put_levels,
 };
 use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
-use crate::level::Level;
+use crate::level::FeatureLevel;
 use crate::lineage::{get_epoch, put_epoch};
 use crate::partitions::Partitions;
 use crate::security_codec::{get_security, put_security};
@@ -22,7 +22,7 @@ const VERSION: u8 = 4;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
-fn version_for(level: Level) -> u8 {
+fn version_for(level: FeatureLevel) -> u8 {
     match level {
         0 | 1 => 1,
         2 => 2,

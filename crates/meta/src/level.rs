@@ -13,14 +13,14 @@ use crate::image::{Endpoint, Image};
 
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs.
-pub type Level = u16;
+pub type FeatureLevel = u16;
 
 /// The level of this build.
-pub const LEVEL: Level = 4;
+pub const LEVEL: FeatureLevel = 4;
 
 impl Command {
     /// Returns the lowest metadata level that supports the command.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         match self {
             Command::CreateAcls { .. }
             | Command::DeleteAcls { .. }
@@ -40,7 +40,7 @@ impl Command {
 
 impl Image {
     /// Returns the level that a node must support to read this image.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         self.level.max(1)
     }
 

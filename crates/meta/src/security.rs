@@ -9,13 +9,13 @@ pub type CredentialKey = (String, ScramMechanism);
 
 /// The replicated ACLs, credentials and quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Security {
+pub struct SecurityMetadata {
     pub(crate) acls: Acls,
     pub(crate) credentials: BTreeMap<CredentialKey, ScramCredential>,
     pub(crate) quotas: BTreeMap<QuotaEntity, Quotas>,
 }
 
-impl Security {
+impl SecurityMetadata {
     /// Returns the ACLs.
     pub fn acls(&self) -> &Acls {
         &self.acls

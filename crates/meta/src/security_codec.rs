@@ -6,7 +6,7 @@ use chronik_access::{
 };
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::security::Security;
+use crate::security::SecurityMetadata;
 
 pub(crate) fn put_acls<'a>(out: &mut MetaEncoder, acls: impl ExactSizeIterator<Item = &'a Acl>) {
     out.list(acls, |out, acl| {
@@ -126,7 +126,7 @@ pub(crate) fn get_limit(input: &mut MetaDecoder<'_>) -> Result<(QuotaKey, Option
 }
 
 /// Encodes the security section of an image.
-pub(crate) fn put_security(out: &mut MetaEncoder, security: &Security) {
+pub(crate) fn put_security(out: &mut MetaEncoder, security: &SecurityMetadata) {
     let acls: Vec<&Acl> = security.acls.iter().collect();
     put_acls(out, acls.into_iter());
     out.list(security.credentials.iter(), |out, ((user, mechanism), credential)| {
@@ -139,8 +139,8 @@ pub(crate) fn put_security(out: &mut MetaEncoder, security: &Security) {
     });
 }
 
-pub(crate) fn get_security(input: &mut MetaDecoder<'_>) -> Result<Security, CodecError> {
-    let mut security = Security::default();
+pub(crate) fn get_security(input: &mut MetaDecoder<'_>) -> Result<SecurityMetadata, CodecError> {
+    let mut security = SecurityMetadata::default();
     security.create_acls(&get_acls(input)?);
     let credentials =
         input.list("passwords", |input| Ok((get_credential_key(input)?, get_credential(input)?)))?;

@@ -11,7 +11,7 @@ use crate::image::{Broker, Image, MetaOffset};
 
 /// A broker heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heartbeat {
+pub struct BrokerHeartbeat {
     /// The broker.
     pub node: NodeId,
     /// The broker epoch.
@@ -30,7 +30,7 @@ pub struct SessionStatus {
     /// The broker epoch.
     pub epoch: i64,
     /// Milliseconds since its last heartbeat; `None` if there was none since this node became leader.
-    pub heard_ms_ago: Option<u64>,
+    pub last_heartbeat_ms_ago: Option<u64>,
     /// Milliseconds until the session expires; 0 if it has.
     pub left_ms: u64,
     /// False while the connection to it is broken.
@@ -40,7 +40,7 @@ pub struct SessionStatus {
 /// The sessions of all brokers. Created when a node becomes the metadata leader: every broker then starts with a full
 /// session.
 #[derive(Clone, Debug)]
-pub struct Sessions {
+pub struct BrokerSessions {
     timeout_ms: u64,
     sessions: BTreeMap<NodeId, BrokerSession>,
     ticked_ms: u64,
@@ -86,7 +86,7 @@ impl BrokerSession {
     }
 }
 
-impl Sessions {
+impl BrokerSessions {
     /// Creates sessions that expire `timeout_ms` after the last heartbeat. `now_ms` is monotonic time, here and below.
     pub fn new(timeout_ms: u64, now_ms: u64) -> Self {
         Self { timeout_ms, sessions: BTreeMap::new(), ticked_ms: now_ms }
@@ -99,7 +99,7 @@ impl Sessions {
     pub fn on_heartbeat(
         &mut self,
         image: &Image,
-        beat: &Heartbeat,
+        beat: &BrokerHeartbeat,
         now_ms: u64,
     ) -> Result<Option<Command>, MetaError> {
         image.check_broker_epoch(beat.node, beat.epoch)?;
@@ -171,7 +171,7 @@ impl Sessions {
         let status = |(node, session): (&NodeId, &BrokerSession)| SessionStatus {
             node: *node,
             epoch: session.epoch,
-            heard_ms_ago: session.last_seen_ms.map(|seen| now_ms.saturating_sub(seen)),
+            last_heartbeat_ms_ago: session.last_seen_ms.map(|seen| now_ms.saturating_sub(seen)),
             left_ms: if session.refused { 0 } else { session.deadline_ms.saturating_sub(now_ms) },
             connected: session.connected,
         };

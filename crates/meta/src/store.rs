@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_files::disk::{DiskFile, OpenMode};
-use chronik_files::frame::Found;
+use chronik_files::frame::FrameRead;
 use chronik_files::{FileError, Host};
 
 use crate::codec::CodecError;
@@ -502,8 +502,8 @@ fn replay(
     };
     loop {
         match frame::read(bytes, position) {
-            Found::End => return Ok(position as u64),
-            Found::Frame { payload, end } => {
+            FrameRead::End => return Ok(position as u64),
+            FrameRead::Frame { payload, end } => {
                 let CommandFrame { first, commands } = frame::decode(payload).map_err(|source| {
                     StoreError::Unreadable { path: path.to_owned(), position: position as u64, source }
                 })?;
@@ -523,12 +523,12 @@ fn replay(
                 }
                 position = end;
             }
-            Found::Damaged { broken, next } => {
+            FrameRead::Damaged { broken, next } => {
                 let reason = broken.reason();
                 let problem = format!("{reason}, and a complete frame follows at byte {next}");
                 return Err(damaged(position, problem));
             }
-            Found::Torn(broken) => {
+            FrameRead::Torn(broken) => {
                 recovery.truncation = Some(MetaLogTruncation {
                     path: path.to_owned(),
                     position: position as u64,

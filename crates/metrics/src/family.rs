@@ -2,7 +2,7 @@
 
 /// The metric type of a family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricType {
     /// Increases monotonically while the process runs.
     Counter,
     /// A current value.
@@ -11,13 +11,13 @@ pub enum Kind {
     Histogram,
 }
 
-impl Kind {
+impl MetricType {
     /// Returns the type name, which both text formats share.
     pub fn word(self) -> &'static str {
         match self {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
+            MetricType::Counter => "counter",
+            MetricType::Gauge => "gauge",
+            MetricType::Histogram => "histogram",
         }
     }
 }
@@ -29,7 +29,7 @@ pub struct Family {
     /// omits the `_total` suffix of its samples.
     pub name: &'static str,
     /// The metric type.
-    pub kind: Kind,
+    pub kind: MetricType,
     /// The help text: one sentence without a full stop.
     pub help: &'static str,
     /// The label names.
@@ -39,17 +39,17 @@ pub struct Family {
 impl Family {
     /// Declares a counter family.
     pub const fn counter(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: Kind::Counter, help, labels }
+        Self { name, kind: MetricType::Counter, help, labels }
     }
 
     /// Declares a gauge family.
     pub const fn gauge(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: Kind::Gauge, help, labels }
+        Self { name, kind: MetricType::Gauge, help, labels }
     }
 
     /// Declares a histogram family.
     pub const fn histogram(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: Kind::Histogram, help, labels }
+        Self { name, kind: MetricType::Histogram, help, labels }
     }
 
     /// Returns the unit, if the name ends with one.
@@ -61,8 +61,8 @@ impl Family {
     /// Returns the sample name, as used in queries.
     pub fn line_name(&self) -> String {
         match self.kind {
-            Kind::Counter => format!("{}_total", self.name),
-            Kind::Gauge | Kind::Histogram => self.name.to_owned(),
+            MetricType::Counter => format!("{}_total", self.name),
+            MetricType::Gauge | MetricType::Histogram => self.name.to_owned(),
         }
     }
 }

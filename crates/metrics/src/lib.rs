@@ -1,4 +1,4 @@
-//! Metrics. Each [`Family`] is declared once, with its name, type, labels and help. Both the exposition ([`Page`]) and
+//! Metrics. Each [`Family`] is declared once, with its name, type, labels and help. Both the exposition ([`MetricsPage`]) and
 //! `docs/reference/metrics.md` are generated from these declarations, so they always match.
 //!
 //! The exposition is OpenMetrics text. [`to_prometheus`] converts it to Prometheus' older text format.
@@ -12,7 +12,7 @@ mod striped;
 
 pub use classic::to_prometheus;
 pub use document::{Section, render_markdown};
-pub use family::{Family, Kind};
+pub use family::{Family, MetricType};
 pub use histogram::Histogram;
-pub use page::Page;
+pub use page::MetricsPage;
 pub use striped::BusyCounter;

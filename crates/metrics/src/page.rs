@@ -5,15 +5,15 @@ use std::fmt::{Display, Write};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
-use crate::{Family, Histogram, Kind};
+use crate::{Family, Histogram, MetricType};
 
 /// An OpenMetrics exposition under construction. Each family may be written once.
 #[derive(Debug, Default)]
-pub struct Page {
+pub struct MetricsPage {
     text: String,
 }
 
-impl Page {
+impl MetricsPage {
     /// Creates an empty exposition.
     pub fn new() -> Self {
         Self::default()
@@ -47,7 +47,7 @@ impl Page {
         }
     }
 
-    /// Writes a family of histograms, as [`Page::lines`] does.
+    /// Writes a family of histograms, as [`MetricsPage::lines`] does.
     pub fn histograms<'a, const N: usize, S: AsRef<str>>(
         &mut self,
         family: &Family,
@@ -105,7 +105,7 @@ impl Page {
         if let Some(unit) = family.unit() {
             let _ = writeln!(self.text, "# UNIT {name} {unit}");
         }
-        debug_assert!(*kind != Kind::Counter || !name.ends_with("_total"), "{name}");
+        debug_assert!(*kind != MetricType::Counter || !name.ends_with("_total"), "{name}");
     }
 
     fn labels<S: AsRef<str>>(&mut self, family: &Family, values: &[S]) {
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn families_are_written_whole() {
-        let mut page = Page::new();
+        let mut page = MetricsPage::new();
         page.value(&Family::gauge("a", "A", &[]), 3);
         page.lines(&Family::counter("b_bytes", "B", &["who", "what"]), [(["x\"\\\n", "y"], 1.5)]);
         page.lines(&Family::gauge("c", "C", &["who"]), std::iter::empty::<([&str; 1], f64)>());
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn handles_of_the_library_look_the_same() {
         let family = Family::counter("d_bytes", "D", &[]);
-        let (mut ours, mut theirs) = (Page::new(), Page::new());
+        let (mut ours, mut theirs) = (MetricsPage::new(), MetricsPage::new());
         let counter: Counter = Counter::default();
         counter.inc_by(7);
         ours.value(&family, 7);
@@ -172,7 +172,7 @@ mod tests {
         let histogram = Histogram::default();
         histogram.observe_us(200);
         histogram.observe_us(60_000_000);
-        let mut page = Page::new();
+        let mut page = MetricsPage::new();
         page.histograms(&Family::histogram("e_seconds", "E", &["api"]), [(["Fetch"], &histogram)]);
         let text = page.finish();
         for line in [

@@ -5,10 +5,10 @@ use std::path::Path;
 use chronik_base::NodeId;
 use chronik_broker::INTERNAL_LISTENER;
 use chronik_config::NodeConfig;
-use chronik_identity::{AddressBook, AddressRecord, Configured};
+use chronik_identity::{AddressBook, AddressConfig, AddressRecord};
 use chronik_meta::{Endpoint, MetaStore, StoreOptions};
 use chronik_peer::Peers;
-use chronik_quorum::Mode;
+use chronik_quorum::QuorumMode;
 
 use crate::join::bracketed;
 use crate::membership::{NodeMembership, read_peers};
@@ -56,7 +56,7 @@ pub(crate) fn load(data_dir: &Path, node_membership: &NodeMembership) -> Result<
         return Ok(record);
     }
     Ok(match node_membership.mode {
-        Mode::Single if node_membership.identity.cluster_id.is_some() => {
+        QuorumMode::Single if node_membership.identity.cluster_id.is_some() => {
             let mut known = read_peers(data_dir)?;
             known.extend(registered_address(data_dir, node_membership.identity.node_id));
             AddressRecord::initial(known)
@@ -88,13 +88,13 @@ pub(crate) fn install(
     endpoints: &[Endpoint],
     data_dir: &Path,
 ) {
-    let configured = Configured {
+    let configured = AddressConfig {
         node_id: node_membership.identity.node_id,
         incarnation: peers.hello().incarnation,
         address: internal_address(endpoints).unwrap_or_default(),
         peers: config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect(),
         seeds: config.join.iter().chain(&config.replication_followers).map(ToString::to_string).collect(),
-        is_standalone: node_membership.mode == Mode::Single,
+        is_standalone: node_membership.mode == QuorumMode::Single,
     };
     let (path, durable) = (data_dir.join(FILE), !config.ephemeral);
     let persist = move |record: &AddressRecord| {
@@ -116,7 +116,7 @@ mod tests {
         mark_addresses_former(dir.path()).unwrap();
         let record = read(dir.path()).unwrap().unwrap();
         assert_eq!(record.to_string(), "configured 2@a:1\nrelocated pending\n");
-        assert!(AddressBook::new(Configured::default(), record).is_former(2, "a:1"));
+        assert!(AddressBook::new(AddressConfig::default(), record).is_former(2, "a:1"));
     }
 
     #[test]

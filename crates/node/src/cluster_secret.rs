@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::Principal;
-use chronik_auth::{LinkSettings, LinkTls, Live, Secret};
+use chronik_auth::{LinkTls, LinkTlsSettings, ReloadableTls, Secret};
 use chronik_base::Clock;
-use chronik_config::{ClusterEncryption, Listener, NodeConfig, Protocol, Security, SettingSource, Settings};
+use chronik_config::{
+    ClusterEncryption, ListenerConfig, NodeConfig, Protocol, SecurityMode, SettingSource, Settings,
+};
 use chronik_peer::{ClusterSecret, Peers};
 
 use crate::clock::SystemClock;
@@ -24,7 +26,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) fn of(
     settings: &Settings,
     config: &NodeConfig,
-    certificates: Option<&Live<LinkSettings>>,
+    certificates: Option<&ReloadableTls<LinkTlsSettings>>,
 ) -> Result<ClusterSecret, StartError> {
     let setting = match (&config.cluster_secret_file, certificates) {
         (Some(_), _) => SETTING,
@@ -77,11 +79,11 @@ fn without(settings: &Settings, config: &NodeConfig) -> Result<ClusterSecret, St
 ///
 /// A node is allowed every operation, and starts its connections in plaintext. So whenever the inter-broker listener
 /// has such a restriction, nodes must authenticate, or the peer protocol would bypass it.
-fn client_restriction(settings: &Settings, listener: &Listener) -> Option<String> {
+fn client_restriction(settings: &Settings, listener: &ListenerConfig) -> Option<String> {
     let config = settings.config_of(listener);
     let protocol = listener.protocol.filter(|protocol| *protocol != Protocol::Plaintext);
     let is_anonymous_super_user = config.super_users.0.contains(&Principal::anonymous());
-    if config.security == Security::Required {
+    if config.security == SecurityMode::Required {
         Some("security = required".to_owned())
     } else if let Some(protocol) = protocol {
         Some(format!("the protocol of {} is {}", listener.title(), protocol.name()))
@@ -140,7 +142,7 @@ fn read(config: &NodeConfig) -> Result<Vec<Secret>, StartError> {
 fn made_of(
     config: &NodeConfig,
     secrets: &[Secret],
-    certificates: Option<&Live<LinkSettings>>,
+    certificates: Option<&ReloadableTls<LinkTlsSettings>>,
 ) -> Result<ClusterSecret, StartError> {
     let is_required = config.cluster_secret_required;
     let secret = match &config.cluster_secret_file {
@@ -162,7 +164,7 @@ fn made_of(
 /// Reloads the files periodically, and applies any content that differs from `taken`.
 pub(crate) async fn keep_current(
     config: NodeConfig,
-    certificates: Option<Live<LinkSettings>>,
+    certificates: Option<ReloadableTls<LinkTlsSettings>>,
     mut taken: ClusterSecret,
     peers: Peers,
 ) -> Infallible {
@@ -241,8 +243,8 @@ mod tests {
     #[test]
     fn a_node_that_requires_authentication_without_credentials_stays_alone() {
         let needed = ("security", "required");
-        assert!(!secret(&[]).unwrap().is_nobody());
-        assert!(secret(&[needed]).unwrap().is_nobody());
+        assert!(!secret(&[]).unwrap().rejects_all_peers());
+        assert!(secret(&[needed]).unwrap().rejects_all_peers());
         for several in [
             ("peers", "1@127.0.0.1:9092,2@127.0.0.1:9093"),
             ("join", "127.0.0.1:9093"),
@@ -275,7 +277,7 @@ mod tests {
             // The rolling restart setting does not allow running without a secret.
             assert!(secret(&[values, &[peers, ("cluster.secret.required", "false")]].concat()).is_err());
         }
-        assert!(!secret(&[both, peers]).unwrap().is_nobody());
+        assert!(!secret(&[both, peers]).unwrap().rejects_all_peers());
     }
 
     #[test]

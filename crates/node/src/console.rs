@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_base::{BoxFuture, NodeId};
 use chronik_broker::{Broker, Traffic};
-use chronik_console::{Figures, History, LAG_INTERVAL, Node, SAMPLE_INTERVAL};
+use chronik_console::{ConsoleBackend, LAG_INTERVAL, MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
 use chronik_http::Routes;
 use chronik_schema_registry::Registry;
 use chronik_status::{ClusterStatus, TopicSummary};
@@ -13,7 +13,7 @@ use tokio::time::MissedTickBehavior;
 
 struct ConsoleNode(Arc<Broker>);
 
-impl Node for ConsoleNode {
+impl ConsoleBackend for ConsoleNode {
     fn status(&self) -> ClusterStatus {
         self.0.cluster_status()
     }
@@ -29,12 +29,16 @@ impl Node for ConsoleNode {
 }
 
 /// Returns the console's routes.
-pub(crate) fn routes(broker: &Arc<Broker>, history: &Arc<History>, registry: &Arc<Registry>) -> Routes {
+pub(crate) fn routes(
+    broker: &Arc<Broker>,
+    history: &Arc<MetricsHistory>,
+    registry: &Arc<Registry>,
+) -> Routes {
     chronik_console::routes(Arc::new(ConsoleNode(broker.clone())), history.clone(), registry.clone())
 }
 
 /// Samples statistics until the task is aborted.
-pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<History>) -> JoinHandle<()> {
+pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         loop {
@@ -58,11 +62,11 @@ pub(crate) fn spawn_lags(broker: Arc<Broker>) -> JoinHandle<()> {
     })
 }
 
-fn figures(broker: &Broker) -> Figures {
+fn figures(broker: &Broker) -> MetricsSample {
     let Traffic { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us } = broker.traffic();
     let disk = rustix::fs::statvfs(broker.data_path()).map_or((0, 0), |disk| {
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         (bytes(disk.f_blocks.saturating_sub(disk.f_bavail)), bytes(disk.f_blocks))
     });
-    Figures { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us, disk }
+    MetricsSample { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us, disk }
 }

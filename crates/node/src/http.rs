@@ -10,11 +10,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_broker::{Broker, CloseReason, Listener};
+use chronik_broker::{Broker, ClientListener, CloseReason};
 use chronik_config::{
-    HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security, SettingSource, Settings,
+    HttpWrites, ListenerConfig as ListenerSettings, NodeConfig, Protocol, SecurityMode, SettingSource,
+    Settings,
 };
-use chronik_http::{ApiError, Caller, Hosts, OnAuthenticated, Options, Origins, Router, Writes};
+use chronik_http::{ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, Writes};
 use chronik_peer::ReadAhead;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -53,9 +54,9 @@ pub(crate) fn options(
     settings: &Settings,
     own: &ListenerSettings,
     broker: Arc<Broker>,
-    listener: Option<Arc<Listener>>,
+    listener: Option<Arc<ClientListener>>,
     sessions: Arc<HttpSessions>,
-) -> Options {
+) -> HttpOptions {
     let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let machine = std::fs::read_to_string(HOST_NAME_FILE).ok().map(|name| name.trim().to_owned());
@@ -64,17 +65,18 @@ pub(crate) fn options(
     let listens = listeners.iter().map(|listener| &listener.listen).chain(advertised);
     let listens = listens.filter_map(|address| host_of(address));
     let peers = config.peers.iter().map(|peer| peer.address.host.clone());
-    let signs_in = own.protocol.is_some_and(Protocol::signs_in);
-    let is_open = config.security == Security::Open && config.authorizer_class_name.is_none() && !signs_in;
+    let uses_sasl = own.protocol.is_some_and(Protocol::uses_sasl);
+    let is_open =
+        config.security == SecurityMode::Open && config.authorizer_class_name.is_none() && !uses_sasl;
     let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == SettingSource::Default
         && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
     let guard = Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions });
-    Options {
+    HttpOptions {
         guard: Some(guard.clone()),
         recorder: Some(guard),
         writes: match config.http_writes {
             // ACLs authorize writes.
-            HttpWrites::Local if config.security == Security::Required || signs_in => Writes::On,
+            HttpWrites::Local if config.security == SecurityMode::Required || uses_sasl => Writes::On,
             HttpWrites::Local => Writes::Local,
             HttpWrites::On => Writes::On,
             HttpWrites::Off => Writes::Off,
@@ -91,7 +93,7 @@ pub(crate) struct HttpConnection {
     pub(crate) control: Arc<Control>,
     pub(crate) registered: Arc<RegisteredConnection>,
     pub(crate) memory: Arc<HttpMemory>,
-    pub(crate) caller: Caller,
+    pub(crate) caller: HttpPeer,
     /// Whether it may carry more than one request.
     pub(crate) keep_alive: bool,
 }
@@ -294,7 +296,7 @@ mod tests {
         };
         let routes = Router::new().route("/", get(slow));
         let (mut client, server) = tokio::io::duplex(4096);
-        let caller = Caller { peer, is_local: true, is_over_tls: false, certified: None };
+        let caller = HttpPeer { peer, is_local: true, is_over_tls: false, certified: None };
         let memory = HttpMemory::new(crate::RequestMemory::new(1 << 20, 1 << 20, 1 << 20, 0).http, peer.ip());
         let connection = HttpConnection { control, registered, memory, caller, keep_alive: true };
         tokio::spawn(serve(server, Bytes::new(), routes, connection));

@@ -9,14 +9,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{Operation, Principal, ResourceKind, Wanted};
+use chronik_access::{Operation, Principal, RequiredPermission, ResourceKind};
 use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
-use chronik_broker::{Broker, HttpAsker, HttpChange, HttpProof, Listener, OnBehalf, Passwords, Unwelcome};
+use chronik_broker::{
+    Broker, ClientListener, HttpChange, HttpCredentials, HttpRejection, HttpRequester, OnBehalf, Passwords,
+};
 use chronik_client::ScramParameters;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
 use chronik_http::{
-    ApiError, Asker, Caller, Changed, Credentials, Guard, NoSlot, ReadQuota, Recorder, Rights, Slot,
+    ApiError, Credentials, Guard, HttpAuditEvent, HttpPeer, NoSlot, ReadQuota, Recorder, Requester, Rights,
+    Slot,
 };
 
 use crate::sessions::HttpSessions;
@@ -29,7 +32,7 @@ const LOGIN_PATH: &str = "/console/sign-in";
 pub(crate) struct HttpGuard {
     pub(crate) broker: Arc<Broker>,
     /// The listener that receives the requests, if it is named.
-    pub(crate) listener: Option<Arc<Listener>>,
+    pub(crate) listener: Option<Arc<ClientListener>>,
     /// Authentication is disabled, so credentials are ignored.
     pub(crate) is_open: bool,
     /// Whether the operator has left `sasl.enabled.mechanisms` at its default.
@@ -42,17 +45,17 @@ impl Guard for HttpGuard {
     fn admit(
         &self,
         path: &'static str,
-        caller: Option<Caller>,
+        caller: Option<HttpPeer>,
         credentials: Credentials,
-        wanted: Wanted,
-    ) -> BoxFuture<Result<Asker, ApiError>> {
+        wanted: RequiredPermission,
+    ) -> BoxFuture<Result<Requester, ApiError>> {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
             let enabled =
                 EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
-            let Caller { peer, certified, .. } = caller;
+            let HttpPeer { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
             // A session stands in for a password, and may have been created on another listener.
             let session = session.filter(|_| enabled.takes_passwords());
@@ -71,12 +74,12 @@ impl Guard for HttpGuard {
                 }
             }
             let credential = match &proof {
-                Some(HttpProof::Password(user, _)) => {
+                Some(HttpCredentials::Password(user, _)) => {
                     enabled.check_password()?;
                     broker.wait_for_user(user).await;
                     VerifiedCredential::Password(user.clone(), broker.passwords_of(user))
                 }
-                Some(HttpProof::Token(token)) => {
+                Some(HttpCredentials::Token(token)) => {
                     enabled.check(Mechanism::OauthBearer)?;
                     VerifiedCredential::Token(token.clone())
                 }
@@ -90,29 +93,37 @@ impl Guard for HttpGuard {
                 }
                 None => (session_principal.or(certified), credential, None),
             };
-            let identity = HttpAsker { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
+            let identity =
+                HttpRequester { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
             let admitted =
                 broker.admit_http(identity, wanted).await.map_err(|rejection| match rejection {
-                    Unwelcome::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
-                    Unwelcome::Forbidden(reason) => ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
-                        .hint("an administrator can grant the permission with `chronik acl allow`"),
+                    HttpRejection::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
+                    HttpRejection::Forbidden(reason) => {
+                        ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
+                            .hint("an administrator can grant the permission with `chronik acl allow`")
+                    }
                 })?;
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
             let limited = (!is_open).then(|| principal.clone());
             let rights = Arc::new(GrantedRights { on_behalf, credential, limited, broker, sessions });
-            Ok(Asker {
+            Ok(Requester {
                 principal,
                 rights,
                 is_over_tls: false,
-                may_sign_in: !is_open,
+                is_authentication_enabled: !is_open,
                 may_write: false,
                 authentication_info,
             })
         })
     }
 
-    fn sign_in(&self, caller: Caller, user: String, password: String) -> BoxFuture<Result<String, ApiError>> {
+    fn log_in(
+        &self,
+        caller: HttpPeer,
+        user: String,
+        password: String,
+    ) -> BoxFuture<Result<String, ApiError>> {
         let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
         let (listener, is_default) = (self.listener.clone(), self.has_default_mechanisms);
         Box::pin(async move {
@@ -122,21 +133,23 @@ impl Guard for HttpGuard {
             // Read this before verifying the password: if the password changes meanwhile, the session must not stay
             // valid.
             let passwords = broker.passwords_of(&user);
-            let identity = HttpAsker {
+            let identity = HttpRequester {
                 path: LOGIN_PATH,
                 peer: caller.peer.ip(),
                 listener,
                 certified: None,
-                proof: Some(HttpProof::Password(user, Secret::from(password.as_str()))),
+                proof: Some(HttpCredentials::Password(user, Secret::from(password.as_str()))),
             };
-            match broker.admit_http(identity, Wanted::Entry).await {
+            match broker.admit_http(identity, RequiredPermission::Entry).await {
                 Ok(admitted) => Ok(sessions.begin(admitted.principal, passwords)),
-                Err(Unwelcome::Unknown(reason) | Unwelcome::Forbidden(reason)) => Err(unknown(&reason)),
+                Err(HttpRejection::Unknown(reason) | HttpRejection::Forbidden(reason)) => {
+                    Err(unknown(&reason))
+                }
             }
         })
     }
 
-    fn sign_out(&self, session: &str) {
+    fn log_out(&self, session: &str) {
         self.sessions.end(session);
     }
 }
@@ -152,7 +165,7 @@ impl<'a> EnabledMechanisms<'a> {
     /// Browsers and most HTTP clients do not support SCRAM, so they may send the password if it cannot be read on the
     /// network. They also may if the mechanisms are the default, which does not express the operator's intent: TLS may
     /// terminate at a proxy.
-    fn new(mechanisms: &'a [Mechanism], is_default: bool, caller: &Caller) -> Self {
+    fn new(mechanisms: &'a [Mechanism], is_default: bool, caller: &HttpPeer) -> Self {
         let is_confidential = caller.is_over_tls || caller.peer.ip().to_canonical().is_loopback();
         Self { mechanisms, scram_allows_passwords: is_confidential || is_default }
     }
@@ -237,8 +250,13 @@ enum VerifiedCredential {
 }
 
 impl KafkaApi for GrantedRights {
-    fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>> {
-        self.on_behalf.ask(node, request, limit)
+    fn send_request(
+        &self,
+        node: Option<NodeId>,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, String>> {
+        self.on_behalf.send_request(node, request, limit)
     }
 }
 
@@ -277,7 +295,7 @@ impl Rights for GrantedRights {
         self.sessions.consumers.acquire(self.limited.clone(), max, max_per_principal)
     }
 
-    fn have_ended(&self) -> bool {
+    fn has_expired(&self) -> bool {
         let passwords_of = |user: &str| self.broker.passwords_of(user);
         match &self.credential {
             VerifiedCredential::Password(user, passwords) => passwords_of(user) != *passwords,
@@ -293,9 +311,9 @@ impl Rights for GrantedRights {
 }
 
 impl Recorder for HttpGuard {
-    fn record(&self, changed: Changed) {
-        let Changed { caller, principal, path, status, what } = changed;
-        let Some(Caller { peer, .. }) = caller else { return };
+    fn record(&self, changed: HttpAuditEvent) {
+        let HttpAuditEvent { caller, principal, path, status, what } = changed;
+        let Some(HttpPeer { peer, .. }) = caller else { return };
         let error = match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ErrorCode::ClusterAuthorizationFailed,
             // The change may still be applied.
@@ -323,16 +341,16 @@ fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramParameters)> {
 }
 
 /// Parses a client's credentials: a user and password (RFC 7617), or a token (RFC 6750).
-fn proof(header: &HeaderValue) -> Option<HttpProof> {
+fn proof(header: &HeaderValue) -> Option<HttpCredentials> {
     let (scheme, value) = header.to_str().ok()?.split_once(' ')?;
     let value = value.trim();
     if scheme.eq_ignore_ascii_case("bearer") && !value.is_empty() {
-        return Some(HttpProof::Token(Secret::from(value)));
+        return Some(HttpCredentials::Token(Secret::from(value)));
     }
     let pair = String::from_utf8(BASE64_STANDARD.decode(value).ok()?).ok()?;
     let (user, password) = pair.split_once(':')?;
     let password = Secret::from(password);
-    scheme.eq_ignore_ascii_case("basic").then(|| HttpProof::Password(user.to_owned(), password))
+    scheme.eq_ignore_ascii_case("basic").then(|| HttpCredentials::Password(user.to_owned(), password))
 }
 
 #[cfg(test)]
@@ -344,7 +362,7 @@ mod tests {
         let challenge = |names: &[&str], peer: &str, is_over_tls| {
             let mechanisms: Vec<Mechanism> = names.iter().map(|name| name.parse().unwrap()).collect();
             let caller =
-                Caller { peer: peer.parse().unwrap(), is_local: false, is_over_tls, certified: None };
+                HttpPeer { peer: peer.parse().unwrap(), is_local: false, is_over_tls, certified: None };
             let is_default = names.len() == 2;
             let error = EnabledMechanisms::new(&mechanisms, is_default, &caller).check_password().err()?;
             let response = chronik_http::axum::response::IntoResponse::into_response(error);
@@ -362,8 +380,8 @@ mod tests {
     #[test]
     fn passwords_and_tokens_are_read() {
         let read = |text: &str| match proof(&HeaderValue::from_str(text).unwrap()) {
-            Some(HttpProof::Password(user, password)) => format!("{user} {}", password.expose()),
-            Some(HttpProof::Token(token)) => token.expose().to_owned(),
+            Some(HttpCredentials::Password(user, password)) => format!("{user} {}", password.expose()),
+            Some(HttpCredentials::Token(token)) => token.expose().to_owned(),
             None => "none".to_owned(),
         };
         assert_eq!(read("basic YWxpY2U6YTpi"), "alice a:b");

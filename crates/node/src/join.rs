@@ -9,7 +9,7 @@ use chronik_base::{CallError, Uuid};
 use chronik_broker::Broker;
 use chronik_meta::{Endpoint, feature_endpoints};
 use chronik_peer::{AddressCallError, DialError, Peers};
-use chronik_quorum::{Invitation, InviteAnswer, JoinRequest, Joined, kind};
+use chronik_quorum::{Invitation, InviteResponse, JoinRequest, Joined, kind};
 
 use crate::membership::{DEFAULT_NODE_ID, NodeMembership, reachable};
 use crate::start_error::StartError;
@@ -32,7 +32,7 @@ pub(crate) async fn join(
     peers: &Peers,
     addresses: &[String],
     node_membership: &NodeMembership,
-    wanted: Option<i32>,
+    requested_id: Option<i32>,
     rack: Option<String>,
     endpoints: Vec<Endpoint>,
     incarnation: Uuid,
@@ -41,7 +41,7 @@ pub(crate) async fn join(
         cluster_id: node_membership.identity.cluster_id.unwrap_or(Uuid::ZERO),
         directory: node_membership.identity.directory,
         incarnation,
-        wanted,
+        requested_id,
         rack,
         endpoints,
     };
@@ -61,7 +61,7 @@ pub(crate) async fn join(
                     }
                     Err(error) => error.to_string(),
                 },
-                Err(error @ AddressCallError::Call(CallError::Refused { .. })) if wanted.is_some() => {
+                Err(error @ AddressCallError::Call(CallError::Refused { .. })) if requested_id.is_some() => {
                     // A node whose disk was replaced is also rejected, until its predecessor is fenced.
                     if let Err(error @ (DialError::Rejected(_) | DialError::SameNodeId { .. })) =
                         peers.check_node_id(address).await
@@ -94,10 +94,10 @@ pub(crate) async fn keep_follower(
     let mut last_logged = None;
     loop {
         let now = match invite(&broker, &peers, &address, own).await {
-            Ok(InviteAnswer::Joining) => Ok("joining"),
-            Ok(InviteAnswer::Member) if broker.quorum().is_leader() => Ok("following"),
-            Ok(InviteAnswer::Member) => Ok("member"),
-            Ok(InviteAnswer::Refused(why)) | Err(why) => Err(why),
+            Ok(InviteResponse::Joining) => Ok("joining"),
+            Ok(InviteResponse::Member) if broker.quorum().is_leader() => Ok("following"),
+            Ok(InviteResponse::Member) => Ok("member"),
+            Ok(InviteResponse::Refused(why)) | Err(why) => Err(why),
         };
         broker.set_follower_problem(&address, now.as_ref().err().cloned());
         if last_logged.as_ref() != Some(&now) {
@@ -123,7 +123,7 @@ async fn invite(
     peers: &Peers,
     address: &str,
     own: std::net::SocketAddr,
-) -> Result<InviteAnswer, String> {
+) -> Result<InviteResponse, String> {
     let hello = peers.hello_at(address, RESPONSE_TIMEOUT).await.map_err(|error| error.to_string())?;
     let (host, port) = address.rsplit_once(':').ok_or("its address is not HOST:PORT")?;
     let port = port.parse().map_err(|_| "its address is not HOST:PORT")?;
@@ -136,7 +136,7 @@ async fn invite(
     let cluster_id = quorum.image().cluster_id();
     if quorum.leader() == Some(hello.node_id) && hello.cluster_id == cluster_id {
         // That node was promoted while this node was down, and this node follows it.
-        return Ok(InviteAnswer::Member);
+        return Ok(InviteResponse::Member);
     }
     // A node of an earlier version does not report whether the operator chose its id.
     let keeps_id = hello.keeps_id.unwrap_or(hello.node_id != DEFAULT_NODE_ID);
@@ -145,7 +145,7 @@ async fn invite(
             cluster_id: hello.cluster_id,
             directory: hello.directory,
             incarnation: hello.incarnation,
-            wanted: keeps_id.then_some(hello.node_id),
+            requested_id: keeps_id.then_some(hello.node_id),
             rack: None,
             endpoints,
         })
@@ -161,7 +161,7 @@ async fn invite(
         .call_address(address, kind::INVITE, payload, RESPONSE_TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
-    InviteAnswer::decode(response).map_err(|error| error.to_string())
+    InviteResponse::decode(response).map_err(|error| error.to_string())
 }
 
 /// Formats a host for use before a port, with brackets for IPv6.

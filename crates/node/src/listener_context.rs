@@ -4,9 +4,9 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use chronik_broker::Listener;
+use chronik_broker::ClientListener;
 use chronik_config::{IpRange, NodeConfig, Protocol, Settings};
-use chronik_console::History;
+use chronik_console::MetricsHistory;
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
 
@@ -25,7 +25,7 @@ pub(crate) struct ListenerContext {
     /// needs them.
     pub(crate) routes: LazyLock<chronik_http::Router, MakeRoutes>,
     /// The advertised address and authentication settings of a named listener.
-    pub(crate) listener: Option<Arc<Listener>>,
+    pub(crate) listener: Option<Arc<ClientListener>>,
     /// The TLS configuration, if the listener accepts TLS.
     pub(crate) tls: Option<Arc<Tls>>,
     /// Whether clients must use TLS.
@@ -91,17 +91,18 @@ pub(crate) fn listener_contexts(
     shared: &Arc<SharedListenerState>,
     search: &Arc<Search>,
     registry: &Arc<Registry>,
-    history: &Arc<History>,
+    history: &Arc<MetricsHistory>,
 ) -> Vec<Arc<ListenerContext>> {
     let session_timeout = Duration::from_millis(NodeConfig::from_settings(settings).http_session_timeout_ms);
     let sessions = Arc::new(HttpSessions::new(session_timeout));
-    let of_nodes = settings.listener_of_nodes().map(chronik_config::Listener::title).unwrap_or_default();
+    let of_nodes =
+        settings.listener_of_nodes().map(chronik_config::ListenerConfig::title).unwrap_or_default();
     let listener_context = |(at, open): (usize, &OpenListener)| {
         let (own, config) = (&open.settings, settings.config_of(&open.settings));
         let listener = own
             .name
             .is_some()
-            .then(|| Arc::new(Listener::new(own, &config, open.advertised.clone(), at == 0)));
+            .then(|| Arc::new(ClientListener::new(own, &config, open.advertised.clone(), at == 0)));
         let options =
             http::options(&config, settings, own, shared.broker.clone(), listener.clone(), sessions.clone());
         let refused = || {

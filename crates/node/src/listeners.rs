@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 
-use chronik_config::{Listener, Settings};
+use chronik_config::{ListenerConfig, Settings};
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -17,7 +17,7 @@ const BACKLOG: u32 = 4_096;
 /// An open listener.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenListener {
-    pub(crate) settings: Listener,
+    pub(crate) settings: ListenerConfig,
     /// One socket for each address that the host name resolves to.
     pub(crate) sockets: Vec<Arc<TcpListener>>,
     /// The address to display: IPv4 if available, because every client can use it.
@@ -45,7 +45,7 @@ pub(crate) fn of_nodes(open: &[OpenListener]) -> Option<&OpenListener> {
 }
 
 /// Explains why a listener cannot be opened, given those that are already open.
-fn why_not(listener: &Listener, error: io::Error, open: &[OpenListener]) -> StartError {
+fn why_not(listener: &ListenerConfig, error: io::Error, open: &[OpenListener]) -> StartError {
     let address = listener.listen.clone();
     let setting = match &listener.name {
         Some(name) => format!("{name}:// in listeners"),

@@ -8,9 +8,9 @@ use chronik_base::{Clock, NodeId, Uuid};
 use chronik_broker::{INTERNAL_LISTENER, KAFKA_LISTENER, endpoint_name};
 use chronik_config::{Mode as StartMode, NodeConfig, SettingSource, Settings};
 use chronik_meta::{
-    Endpoint, Identity, IdentityError, IdentityRole, MetaStore, StoreOptions, feature_endpoints,
+    Endpoint, IdentityError, IdentityRole, MetaStore, NodeIdentity, StoreOptions, feature_endpoints,
 };
-use chronik_quorum::{Joined, Mode, QuorumError, Restart, Started, has_voted, lost_identity};
+use chronik_quorum::{Joined, QuorumError, QuorumMode, Restart, StartupHints, has_voted, lost_identity};
 
 use crate::listeners::{self, OpenListener};
 use crate::start_error::StartError;
@@ -24,10 +24,10 @@ pub(crate) const DEFAULT_NODE_ID: NodeId = 1;
 /// The node's identity, and the nodes that it knows at startup.
 #[derive(Debug)]
 pub(crate) struct NodeMembership {
-    pub(crate) identity: Identity,
+    pub(crate) identity: NodeIdentity,
     /// The operator chose the node's id, so it accepts no other.
     pub(crate) keeps_id: bool,
-    pub(crate) mode: Mode,
+    pub(crate) mode: QuorumMode,
     /// Addresses of other nodes, for the time before the node has the metadata.
     pub(crate) peers: Vec<(NodeId, String)>,
     /// The address to which the node must first send a join request.
@@ -47,15 +47,15 @@ impl NodeMembership {
     ) -> Result<Self, StartError> {
         let node_id = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
         let mut found = match node_id {
-            Some(id) => Identity::read(data_dir, id)?,
-            None => Identity::find(data_dir)?,
+            Some(id) => NodeIdentity::read(data_dir, id)?,
+            None => NodeIdentity::find(data_dir)?,
         };
         let mut is_new = found.is_none();
         if is_new {
-            let started = Started { node_id, port, now_ms: clock.wall_ms() };
+            let started = StartupHints { node_id, port, now_ms: clock.wall_ms() };
             found = lost_identity(data_dir, started)?;
         }
-        let mut identity = found.unwrap_or_else(|| Identity {
+        let mut identity = found.unwrap_or_else(|| NodeIdentity {
             node_id: config.node_id,
             cluster_id: None,
             created: clock.wall_ms(),
@@ -86,24 +86,24 @@ impl NodeMembership {
         let is_dismissed = belongs
             && identity.role == IdentityRole::Observer
             && has_voted(data_dir).map_err(QuorumError::from)?;
-        let observer = |saved: &[(NodeId, String)]| Mode::Observer {
+        let observer = |saved: &[(NodeId, String)]| QuorumMode::Observer {
             sources: saved.iter().map(|(id, _)| *id).filter(|id| *id != identity.node_id).collect(),
         };
         let (mode, role, join, peers) = match (settings.mode(), identity.role) {
             (StartMode::RaftCluster, IdentityRole::Voter) if listed.is_empty() => {
-                (Mode::Raft { voters: saved.clone() }, IdentityRole::Voter, None, saved)
+                (QuorumMode::Raft { voters: saved.clone() }, IdentityRole::Voter, None, saved)
             }
             (StartMode::RaftCluster, _) if !listed.is_empty() && !is_dismissed => {
-                (Mode::Raft { voters: listed.clone() }, IdentityRole::Voter, None, listed)
+                (QuorumMode::Raft { voters: listed.clone() }, IdentityRole::Voter, None, listed)
             }
             (_, IdentityRole::Observer) if belongs => (observer(&saved), IdentityRole::Observer, None, saved),
             (StartMode::RaftCluster, _) => (observer(&saved), IdentityRole::Observer, join, saved),
             (StartMode::Standalone, _) if join.is_some() => {
                 (observer(&saved), IdentityRole::Observer, join, saved)
             }
-            (StartMode::Standalone, _) => (Mode::Single, IdentityRole::Standalone, None, Vec::new()),
+            (StartMode::Standalone, _) => (QuorumMode::Single, IdentityRole::Standalone, None, Vec::new()),
         };
-        if mode == Mode::Single
+        if mode == QuorumMode::Single
             && has_logs
             && identity.cluster_id.is_none()
             && !data_dir.join("meta").exists()
@@ -131,7 +131,7 @@ impl NodeMembership {
         self.identity.cluster_id = Some(joined.cluster_id);
         self.identity.role = IdentityRole::Observer;
         let sources = joined.voters.iter().map(|(id, _)| *id).collect();
-        self.mode = Mode::Observer { sources };
+        self.mode = QuorumMode::Observer { sources };
         self.peers = joined.voters;
         self.join = None;
         self.is_new = true;
@@ -150,13 +150,13 @@ impl NodeMembership {
 /// membership is pending.
 pub(crate) struct IdentityFile {
     /// `None` once a restart with a different identity is pending.
-    identity: Mutex<Option<Identity>>,
+    identity: Mutex<Option<NodeIdentity>>,
     data_dir: PathBuf,
     durable: bool,
 }
 
 impl IdentityFile {
-    pub(crate) fn new(identity: Identity, data_dir: PathBuf, durable: bool) -> Self {
+    pub(crate) fn new(identity: NodeIdentity, data_dir: PathBuf, durable: bool) -> Self {
         Self { identity: Mutex::new(Some(identity)), data_dir, durable }
     }
 
@@ -203,7 +203,7 @@ impl IdentityFile {
 /// Persists a node's identity. The cluster's addresses are written first, because a member must be able to find its
 /// cluster.
 fn write(
-    identity: &Identity,
+    identity: &NodeIdentity,
     peers: &[(NodeId, String)],
     data_dir: &Path,
     durable: bool,
@@ -241,7 +241,7 @@ fn has_logs(data_dir: &Path) -> bool {
 }
 
 /// Returns whether the data directory has the cluster's metadata, which includes the other nodes' addresses.
-fn knows_cluster(data_dir: &Path, identity: &Identity) -> Result<bool, StartError> {
+fn knows_cluster(data_dir: &Path, identity: &NodeIdentity) -> Result<bool, StartError> {
     let directory = data_dir.join("meta");
     if !directory.exists() {
         return Ok(false);
@@ -313,8 +313,8 @@ mod tests {
 
     use super::*;
 
-    fn identity(role: IdentityRole, cluster_id: Option<Uuid>) -> Identity {
-        Identity { node_id: 3, cluster_id, created: 5, directory: random_uuid(), role }
+    fn identity(role: IdentityRole, cluster_id: Option<Uuid>) -> NodeIdentity {
+        NodeIdentity { node_id: 3, cluster_id, created: 5, directory: random_uuid(), role }
     }
 
     #[test]
@@ -345,10 +345,10 @@ mod tests {
         let follower = identity(IdentityRole::Observer, Some(random_uuid()));
         write(&follower, &[(1, "127.0.0.1:9093".to_owned())], dir.path(), true).unwrap();
         let found = node_membership(dir.path(), &[]).unwrap();
-        assert_eq!(found.mode, Mode::Observer { sources: vec![1] });
+        assert_eq!(found.mode, QuorumMode::Observer { sources: vec![1] });
         fs::write(dir.path().join(PEERS_FILE), "").unwrap();
         let found = node_membership(dir.path(), &[]).unwrap();
-        assert_eq!((found.mode, found.identity.cluster_id, found.is_new), (Mode::Single, None, true));
+        assert_eq!((found.mode, found.identity.cluster_id, found.is_new), (QuorumMode::Single, None, true));
         // The node is recognised by its directory id, and keeps its node id.
         assert_eq!(
             (found.identity.directory, found.identity.node_id, found.keeps_id),
@@ -370,10 +370,10 @@ mod tests {
         let follower = identity(IdentityRole::Observer, Some(random_uuid()));
         write(&follower, &[(1, "127.0.0.1:9093".to_owned())], dir.path(), true).unwrap();
         // A follower of a standalone node becomes a voter by being listed.
-        assert!(matches!(find().mode, Mode::Raft { .. }));
+        assert!(matches!(find().mode, QuorumMode::Raft { .. }));
         fs::write(dir.path().join("quorum.toml"), "format = 1\nquorum = formed\n").unwrap();
         let found = find();
-        assert_eq!(found.mode, Mode::Observer { sources: vec![1] });
+        assert_eq!(found.mode, QuorumMode::Observer { sources: vec![1] });
         assert_eq!(found.identity.role, IdentityRole::Observer);
     }
 

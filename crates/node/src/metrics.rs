@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_auth::CertificateDates;
-use chronik_metrics::{Family, Page, Section, render_markdown};
+use chronik_metrics::{Family, MetricsPage, Section, render_markdown};
 
 /// Linux reports CPU time in this many ticks per second, on every architecture.
 const TICKS_A_SECOND: f64 = 100.0;
@@ -119,7 +119,7 @@ pub(crate) struct NodeMetrics<'a> {
 impl NodeMetrics<'_> {
     /// Appends these and the process metrics to the page. Values that the operating system does not provide are
     /// omitted.
-    pub(crate) fn write(&self, page: &mut Page) {
+    pub(crate) fn write(&self, page: &mut MetricsPage) {
         page.lines(&BUILD, [([env!("CARGO_PKG_VERSION")], 1.0)]);
         page.value(&READY, u8::from(self.is_ready));
         page.value(&CONNECTIONS, self.connections);
@@ -136,7 +136,7 @@ impl NodeMetrics<'_> {
     }
 }
 
-fn write_process(page: &mut Page) {
+fn write_process(page: &mut MetricsPage) {
     if let Some(seconds) = fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)) {
         page.value(&CPU, seconds);
     }

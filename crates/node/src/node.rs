@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::Uuid;
-use chronik_broker::{Broker, BrokerOptions, Membership, PeerEar};
-use chronik_config::{Flush, NodeConfig, Protocol, Security, SettingSource, Settings};
+use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership};
+use chronik_config::{Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings};
 use chronik_log::{DataDir, RecoverySummary};
-use chronik_meta::Identity;
+use chronik_meta::NodeIdentity;
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
-use chronik_quorum::{Mode, Registration, Restart};
+use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
 use chronik_search::Search;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -127,11 +127,11 @@ impl Node {
         }
         let mut node_membership =
             NodeMembership::find(&settings, &config, &path, address_of_nodes.port(), &*clock)?;
-        if node_membership.is_bound() && secret.is_nobody() {
+        if node_membership.is_bound() && secret.rejects_all_peers() {
             return Err(cluster_secret::missing());
         }
         let address_record = addresses::load(&path, &node_membership)?;
-        let ear = Arc::new(PeerEar::default());
+        let peer_handler = Arc::new(BrokerPeerHandler::default());
         let incarnation = random_uuid();
         let peers = Peers::start(PeersOptions {
             me: Hello {
@@ -147,7 +147,7 @@ impl Node {
                 has_metadata: node_membership.identity.cluster_id.is_some(),
                 keeps_id: Some(node_membership.keeps_id),
             },
-            handler: ear.clone(),
+            handler: peer_handler.clone(),
             runtime: tokio::runtime::Handle::current(),
             settings: PeerSettings::default(),
             secret: secret.clone(),
@@ -194,10 +194,10 @@ impl Node {
             address,
             advertised,
             clock,
-            membership: Membership {
+            membership: QuorumMembership {
                 mode: node_membership.mode.clone(),
                 cluster_id: node_membership.identity.cluster_id,
-                registration: Registration {
+                registration: RegistrationOptions {
                     node_id: node_membership.identity.node_id,
                     keeps_id: node_membership.keeps_id,
                     rack: config.broker_rack.clone(),
@@ -205,15 +205,15 @@ impl Node {
                     incarnation,
                     directory: node_membership.identity.directory,
                 },
-                replicate_everything: node_membership.mode == Mode::Single,
-                is_bound: node_membership.mode != Mode::Single || !followers.is_empty(),
+                replicate_everything: node_membership.mode == QuorumMode::Single,
+                is_bound: node_membership.mode != QuorumMode::Single || !followers.is_empty(),
                 on_restart: Box::new(move |how| {
                     // Without a receiver, the node is already shutting down.
                     let _ = restarts.send(how);
                 }),
             },
             peers: peers.clone(),
-            ear: ear.clone(),
+            peer_handler: peer_handler.clone(),
             administrator,
             bearers: bearer_keys.as_ref().map(|keys| keys.bearers.clone()),
             first_peers: node_membership.peers.clone(),
@@ -234,7 +234,7 @@ impl Node {
         }
 
         let schemas = schema_registry::registry(&broker);
-        let search = search::start(&broker, &schemas, &config, &path, &ear)
+        let search = search::start(&broker, &schemas, &config, &path, &peer_handler)
             .map_err(|error| StartError::System(format!("failed to start search: {error}")))?;
         let shared = Arc::new(SharedListenerState::new(
             broker.clone(),
@@ -243,7 +243,7 @@ impl Node {
             shown.all.clone(),
             &config,
         ));
-        let history = Arc::new(chronik_console::History::default());
+        let history = Arc::new(chronik_console::MetricsHistory::default());
         let listener_contexts =
             listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
         let export = Export::start(&config, &broker, &shared.status)?;
@@ -460,7 +460,7 @@ fn new_temp_dir() -> Result<TempDir, StartError> {
 
 fn log_start(
     config: &NodeConfig,
-    identity: &Identity,
+    identity: &NodeIdentity,
     listeners: &[OpenListener],
     path: &Path,
     recovery: &RecoverySummary,
@@ -491,9 +491,13 @@ fn log_start(
             _ => format!("listener {} is open on {address}{advertised}", settings.title()),
         };
         tracing::info!("{served}");
-        let signs_in = settings.protocol.is_some_and(Protocol::signs_in);
+        let uses_sasl = settings.protocol.is_some_and(Protocol::uses_sasl);
         let has_authorizer = config.authorizer_class_name.is_some();
-        if config.security == Security::Open && !signs_in && !has_authorizer && !address.ip().is_loopback() {
+        if config.security == SecurityMode::Open
+            && !uses_sasl
+            && !has_authorizer
+            && !address.ip().is_loopback()
+        {
             tracing::warn!(%address, "authentication is disabled (security = open): any client that reaches this address can read, write and delete everything; see docs/guides/security.md");
         }
     }

@@ -1,6 +1,6 @@
 //! Certificates for inter-broker mTLS (`cluster.principals`).
 
-use chronik_auth::{LinkSettings, Live, PrincipalRules};
+use chronik_auth::{LinkTlsSettings, PrincipalRules, ReloadableTls};
 use chronik_base::Clock;
 use chronik_config::{ClusterEncryption, NodeConfig};
 
@@ -10,7 +10,10 @@ use crate::tls;
 
 /// Loads this node's certificate and the certificates that it accepts. Returns `None` if inter-broker mTLS is not
 /// configured.
-pub(crate) fn of(config: &NodeConfig, clock: SystemClock) -> Result<Option<Live<LinkSettings>>, StartError> {
+pub(crate) fn of(
+    config: &NodeConfig,
+    clock: SystemClock,
+) -> Result<Option<ReloadableTls<LinkTlsSettings>>, StartError> {
     if config.cluster_principals.0.is_empty() {
         return Ok(None);
     }
@@ -25,7 +28,7 @@ pub(crate) fn of(config: &NodeConfig, clock: SystemClock) -> Result<Option<Live<
         tls::trust(config)?.ok_or_else(|| missing("but no CA is trusted: set ssl.truststore.location"))?;
     let problem = |problem| StartError::Config(format!("ssl.principal.mapping.rules: {problem}"));
     let rules: PrincipalRules = config.ssl_principal_mapping_rules.parse().map_err(problem)?;
-    let live = Live::new(LinkSettings { identity, trust, rules }, clock.wall_ms())
+    let live = ReloadableTls::new(LinkTlsSettings { identity, trust, rules }, clock.wall_ms())
         .map_err(|problem| StartError::Config(problem.to_string()))?;
     if let Some(problem) = &live.current().invalid {
         tracing::error!(error = %problem, "invalid node certificate: other nodes reject this node until the file is replaced");

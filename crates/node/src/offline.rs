@@ -4,8 +4,8 @@ use std::path::Path;
 
 use chronik_base::{Clock, Uuid};
 use chronik_log::DataDir;
-use chronik_meta::{Identity, IdentityRole};
-use chronik_quorum::{Recovery, StoredMetadata, read_metadata};
+use chronik_meta::{IdentityRole, NodeIdentity};
+use chronik_quorum::{RecoveryOptions, StoredMetadata, read_metadata};
 
 use crate::addresses::mark_addresses_former;
 use crate::clock::SystemClock;
@@ -17,7 +17,7 @@ use crate::start_error::StartError;
 pub struct StoppedNode {
     directory: DataDir,
     /// The contents of `node.toml`.
-    pub identity: Identity,
+    pub identity: NodeIdentity,
     /// The node's metadata.
     pub metadata: StoredMetadata,
 }
@@ -37,7 +37,7 @@ impl StoppedNode {
 
     fn read(directory: DataDir) -> Result<Self, StartError> {
         let identity = identity_of(directory.path())?;
-        let metadata = read_metadata(&chronik_quorum::DataDir::at(directory.path()))?;
+        let metadata = read_metadata(&chronik_quorum::QuorumDataDir::at(directory.path()))?;
         Ok(Self { directory, identity, metadata })
     }
 
@@ -54,12 +54,12 @@ impl StoppedNode {
     /// The directory can't be read or written.
     pub fn recover(self) -> Result<(), StartError> {
         let Self { directory, mut identity, .. } = self.for_writing()?;
-        let recovery = Recovery {
+        let recovery = RecoveryOptions {
             node: identity.node_id,
             now_ms: SystemClock::new().wall_ms(),
             epoch_id: random_uuid(),
         };
-        chronik_quorum::recover(&chronik_quorum::DataDir::at(directory.path()), recovery)?;
+        chronik_quorum::recover(&chronik_quorum::QuorumDataDir::at(directory.path()), recovery)?;
         identity.role = IdentityRole::Voter;
         Ok(identity.write(directory.path(), true)?)
     }
@@ -78,7 +78,7 @@ impl StoppedNode {
         }
         let Self { directory, mut identity, .. } = self.for_writing()?;
         mark_addresses_former(directory.path())?;
-        chronik_quorum::set_cluster_id(&chronik_quorum::DataDir::at(directory.path()), id)?;
+        chronik_quorum::set_cluster_id(&chronik_quorum::QuorumDataDir::at(directory.path()), id)?;
         // Written last: it marks the change as complete.
         identity.cluster_id = Some(id);
         identity.write(directory.path(), true)?;
@@ -86,8 +86,8 @@ impl StoppedNode {
     }
 }
 
-fn identity_of(path: &Path) -> Result<Identity, StartError> {
-    Identity::find(path)?.ok_or_else(|| {
+fn identity_of(path: &Path) -> Result<NodeIdentity, StartError> {
+    NodeIdentity::find(path)?.ok_or_else(|| {
         StartError::Unusable(format!(
             "{} is not the data directory of a node, because it has no node.toml: check --data-dir",
             path.display()

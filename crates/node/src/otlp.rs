@@ -33,7 +33,7 @@ impl Export {
         }
         let status = status.clone();
         let has_traces = endpoints.traces.is_some();
-        let started = chronik_otlp::Exporter::start(chronik_otlp::Options {
+        let started = chronik_otlp::Exporter::start(chronik_otlp::OtlpOptions {
             endpoints,
             node_id: broker.node_id(),
             version: env!("CARGO_PKG_VERSION"),

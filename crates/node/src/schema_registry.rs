@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Clock};
 use chronik_broker::{Bookmark, Broker, SharedRead, SharedTopic, SharedTopicError};
-use chronik_schema_registry::{Log, LogError, Position, Read, RegisteredSchemas, Registry, TOPIC};
+use chronik_schema_registry::{
+    Log, RegisteredSchemas, Registry, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC,
+};
 
 use crate::clock::SystemClock;
 
@@ -25,25 +27,25 @@ pub(crate) fn registry(broker: &Broker) -> Arc<Registry> {
 }
 
 impl Log for SchemasTopic {
-    fn read(&self, from: Position) -> BoxFuture<Result<Read, LogError>> {
+    fn read(&self, from: SchemaLogPosition) -> BoxFuture<Result<SchemaLogRead, SchemaLogError>> {
         let topic = self.topic.clone();
         Box::pin(async move {
             Ok(match topic.read(bookmark(from)).await.map_err(log_error)? {
-                SharedRead::Missing => Read::Missing,
-                SharedRead::Changed => Read::Changed,
+                SharedRead::Missing => SchemaLogRead::Missing,
+                SharedRead::Changed => SchemaLogRead::Changed,
                 SharedRead::Batches { bytes, next: Bookmark { topic, epoch, offset }, at_end } => {
-                    Read::Batches { bytes, next: Position { topic, epoch, offset }, at_end }
+                    SchemaLogRead::Batches { bytes, next: SchemaLogPosition { topic, epoch, offset }, at_end }
                 }
             })
         })
     }
 
-    fn append(&self, at: Position, batch: Bytes) -> BoxFuture<Result<(), LogError>> {
+    fn append(&self, at: SchemaLogPosition, batch: Bytes) -> BoxFuture<Result<(), SchemaLogError>> {
         let topic = self.topic.clone();
         Box::pin(async move { topic.append(bookmark(at), batch).await.map_err(log_error) })
     }
 
-    fn create(&self) -> BoxFuture<Result<(), LogError>> {
+    fn create(&self) -> BoxFuture<Result<(), SchemaLogError>> {
         let topic = self.topic.clone();
         Box::pin(async move { topic.create().await.map_err(log_error) })
     }
@@ -53,15 +55,15 @@ impl Log for SchemasTopic {
     }
 }
 
-fn bookmark(Position { topic, epoch, offset }: Position) -> Bookmark {
+fn bookmark(SchemaLogPosition { topic, epoch, offset }: SchemaLogPosition) -> Bookmark {
     Bookmark { topic, epoch, offset }
 }
 
-fn log_error(error: SharedTopicError) -> LogError {
+fn log_error(error: SharedTopicError) -> SchemaLogError {
     match error {
-        SharedTopicError::Overtaken => LogError::Overtaken,
-        SharedTopicError::Refused(problem) => LogError::Refused(problem),
-        SharedTopicError::Unavailable(problem) => LogError::Unavailable(problem),
-        SharedTopicError::Undecided(problem) => LogError::Undecided(problem),
+        SharedTopicError::Overtaken => SchemaLogError::Overtaken,
+        SharedTopicError::Refused(problem) => SchemaLogError::Refused(problem),
+        SharedTopicError::Unavailable(problem) => SchemaLogError::Unavailable(problem),
+        SharedTopicError::Undecided(problem) => SchemaLogError::Undecided(problem),
     }
 }

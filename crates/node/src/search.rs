@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId, Transport};
-use chronik_broker::{BESIDE_BROKER, Broker, CommittedError, PeerEar};
+use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, CommittedError};
 use chronik_config::NodeConfig;
 use chronik_log::ReadError;
 use chronik_meta::{Image, Topic};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
-use chronik_search::{Bounds, CommittedBatches, Host, HostError, Options, Search, TopicInfo};
+use chronik_search::{Bounds, CommittedBatches, HostError, Search, SearchHost, SearchOptions, TopicInfo};
 use tokio::runtime::Handle;
 
 /// The index directory, relative to the data directory.
@@ -31,7 +31,7 @@ struct BrokerHost {
     runtime: Handle,
 }
 
-impl Host for BrokerHost {
+impl SearchHost for BrokerHost {
     fn node_id(&self) -> NodeId {
         self.broker.node_id()
     }
@@ -141,12 +141,12 @@ pub(crate) fn start(
     schemas: &Arc<Registry>,
     config: &NodeConfig,
     data_dir: &Path,
-    peer_handler: &PeerEar,
+    peer_handler: &BrokerPeerHandler,
 ) -> std::io::Result<Arc<Search>> {
-    let options = Options {
+    let options = SearchOptions {
         dir: data_dir.join(DIRECTORY),
         memory: config.search_memory,
-        answer_bytes: config.search_response_max_bytes,
+        max_response_bytes: config.search_response_max_bytes,
         timeout_ms: config.search_timeout_ms,
         max_decompressed: config.max_decompressed_bytes,
     };
@@ -154,7 +154,7 @@ pub(crate) fn start(
     let search = Search::start(config.search_enabled, options, Arc::new(host))?;
     let weak_search: Weak<Search> = Arc::downgrade(&search);
     peer_handler.set_beside(Box::new(move |payload| match weak_search.upgrade() {
-        Some(search) => search.answer(&payload),
+        Some(search) => search.handle_peer_call(&payload),
         None => Box::pin(std::future::ready(Err("the node is shutting down".to_owned()))),
     }));
     Ok(search)

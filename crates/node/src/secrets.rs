@@ -16,7 +16,7 @@ pub(crate) fn administrator(
 ) -> Result<Option<Administrator>, StartError> {
     let Some(path) = &config.admin_password_file else { return Ok(None) };
     let (password, _) = first_lines("admin.password.file", path)?;
-    Administrator::with_password(&password, &chronik_broker::strangers(secret, config))
+    Administrator::with_password(&password, &chronik_broker::mock_credentials(secret, config))
         .map(Some)
         .map_err(|problem| StartError::Config(format!("admin.password.file = {path}: {problem}")))
 }

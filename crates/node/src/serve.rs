@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_broker::{CloseReason, ConnectionContext};
-use chronik_http::Caller;
+use chronik_http::HttpPeer;
 use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -144,7 +144,7 @@ impl ServedConnection {
                 control.set_phase(Phase::Http);
                 let socket = connection.into_socket();
                 let (is_over_tls, certified) = (context.is_over_tls(), context.certified());
-                let caller = Caller { peer, is_local: self.is_local, is_over_tls, certified };
+                let caller = HttpPeer { peer, is_local: self.is_local, is_over_tls, certified };
                 self.registered.speaks_http();
                 let connection = http::HttpConnection {
                     control: control.clone(),

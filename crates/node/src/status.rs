@@ -5,10 +5,10 @@ use std::sync::Arc;
 use chronik_base::{BoxFuture, NodeId};
 use chronik_broker::Broker;
 use chronik_http::NodeStatus;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_search::Search;
 use chronik_status::{
-    BalanceReport, ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck,
+    BalanceReport, ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck,
 };
 
 use crate::memory::RequestMemory;
@@ -41,7 +41,7 @@ impl NodeStatus for NodeStatusSource {
     }
 
     fn metrics(&self) -> String {
-        let mut page = Page::new();
+        let mut page = MetricsPage::new();
         let node = NodeMetrics {
             is_ready: self.broker.not_ready().is_none(),
             connections: self.registry.count(),
@@ -68,7 +68,7 @@ impl NodeStatus for NodeStatusSource {
         self.broker.balance_report()
     }
 
-    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>> {
+    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteResponse, Refusal>> {
         let broker = self.broker.clone();
         // The promotion is completed even if the connection breaks.
         let work = tokio::spawn(async move { broker.promote(request).await });

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::Principal;
 use chronik_auth::{
-    CertificateDates, ClientAuth, Identity, Live, PrincipalRules, Protocols, Secret, ServerTls, Source,
-    TrustStore,
+    CertificateDates, ClientAuth, PrincipalRules, Protocols, ReloadableTls, Secret, ServerTls, TlsIdentity,
+    TlsSource, TrustStore,
 };
 use chronik_base::{Clock, FileRange};
 use chronik_broker::Administrator;
@@ -35,7 +35,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The node's certificate, and the mapping from client certificates to principals.
 pub(crate) struct Tls {
-    live: Live<ServerTls>,
+    live: ReloadableTls<ServerTls>,
     rules: PrincipalRules,
     /// The principal that no certificate may authenticate: see [`Administrator::reserved_principal`].
     reserved: Option<Principal>,
@@ -78,7 +78,8 @@ impl Tls {
         };
         let rules = config.ssl_principal_mapping_rules.parse();
         let rules = rules.map_err(|problem| unusable(format!("ssl.principal.mapping.rules: {problem}")))?;
-        let live = Live::new(settings, clock.wall_ms()).map_err(|problem| unusable(problem.to_string()))?;
+        let live =
+            ReloadableTls::new(settings, clock.wall_ms()).map_err(|problem| unusable(problem.to_string()))?;
         let loaded = live.current();
         for warning in &loaded.warnings {
             tracing::warn!("{warning}");
@@ -165,7 +166,7 @@ impl Tls {
     }
 }
 
-pub(crate) fn identity(config: &NodeConfig) -> Result<Option<Identity>, StartError> {
+pub(crate) fn identity(config: &NodeConfig) -> Result<Option<TlsIdentity>, StartError> {
     let files = [
         ("tls.certificate", config.tls_certificate.as_ref()),
         ("ssl.keystore.location", config.ssl_keystore_location.as_ref()),
@@ -179,7 +180,7 @@ pub(crate) fn identity(config: &NodeConfig) -> Result<Option<Identity>, StartErr
             "a TLS key is configured without a certificate: set tls.certificate".to_owned(),
         )),
         (None, None) => Ok(None),
-        (Some(certificate), key) => Ok(Some(Identity {
+        (Some(certificate), key) => Ok(Some(TlsIdentity {
             certificate,
             key,
             store_password: config.ssl_keystore_password.as_ref().map(secret),
@@ -200,10 +201,11 @@ pub(crate) fn trust(config: &NodeConfig) -> Result<Option<TrustStore>, StartErro
 fn one_source(
     files: &[(&str, Option<&String>)],
     (text_setting, text): (&str, Option<&str>),
-) -> Result<Option<Source>, StartError> {
-    let text = text
-        .map(|pem| (text_setting, Source::Text { setting: text_setting.to_owned(), pem: Secret::from(pem) }));
-    let files = files.iter().filter_map(|(name, path)| Some((*name, Source::File((*path)?.into()))));
+) -> Result<Option<TlsSource>, StartError> {
+    let text = text.map(|pem| {
+        (text_setting, TlsSource::Text { setting: text_setting.to_owned(), pem: Secret::from(pem) })
+    });
+    let files = files.iter().filter_map(|(name, path)| Some((*name, TlsSource::File((*path)?.into()))));
     let mut set = files.chain(text);
     match (set.next(), set.next()) {
         (Some((one, _)), Some((other, _))) => Err(StartError::Config(format!(

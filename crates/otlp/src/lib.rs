@@ -24,7 +24,7 @@ use client::{BadEndpoint, CollectorClient};
 pub use endpoints::{CollectorEndpoint, Endpoints};
 
 /// Exporter options.
-pub struct Options {
+pub struct OtlpOptions {
     /// The collector endpoints.
     pub endpoints: Endpoints,
     /// This node's id, for the collector.
@@ -79,8 +79,8 @@ impl Exporter {
     ///
     /// # Errors
     /// Fails if an endpoint is invalid. An unreachable collector is only logged later.
-    pub fn start(options: Options) -> Result<Self, OtlpError> {
-        let Options { endpoints, node_id, version, metrics_interval, sections, page, runtime } = options;
+    pub fn start(options: OtlpOptions) -> Result<Self, OtlpError> {
+        let OtlpOptions { endpoints, node_id, version, metrics_interval, sections, page, runtime } = options;
         endpoints.iter().try_for_each(client::check)?;
         let client = CollectorClient::new(runtime);
         let resource = resource(node_id, version);

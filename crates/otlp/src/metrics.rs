@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use chronik_metrics::{Family, Kind, Section};
+use chronik_metrics::{Family, MetricType, Section};
 use opentelemetry::KeyValue;
 use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
 use opentelemetry_otlp::{ExporterBuildError, MetricExporter, WithExportConfig, WithHttpConfig};
@@ -91,9 +91,9 @@ fn register(meter: &Meter, family: &'static Family, pages: &Arc<SampleCache>) {
         }
     };
     match family.kind {
-        Kind::Gauge => add(false, family.name.to_owned(), family.line_name()),
-        Kind::Counter => add(true, family.name.to_owned(), family.line_name()),
-        Kind::Histogram => {
+        MetricType::Gauge => add(false, family.name.to_owned(), family.line_name()),
+        MetricType::Counter => add(true, family.name.to_owned(), family.line_name()),
+        MetricType::Histogram => {
             for part in ["count", "sum"] {
                 let name = format!("{}_{part}", family.name);
                 add(true, name.clone(), name);

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, UNIX_EPOCH};
 
 use chronik_metrics::{Family, Section};
-use chronik_otlp::{Endpoints, Exporter, Options};
+use chronik_otlp::{Endpoints, Exporter, OtlpOptions};
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value;
@@ -58,7 +58,7 @@ async fn a_collector_gets_traces_and_metrics() {
     let (address, requests) = collector();
     let sections = vec![Section { title: "Test", about: "", families: &FAMILIES }];
     let page = "chronik_connections{protocol=\"kafka\"} 3\nchronik_appended_batches_total 17\n# EOF\n";
-    let exporter = Exporter::start(Options {
+    let exporter = Exporter::start(OtlpOptions {
         endpoints: Endpoints::find(None, |name| {
             (name == "OTEL_EXPORTER_OTLP_ENDPOINT").then(|| format!("http://{address}"))
         }),

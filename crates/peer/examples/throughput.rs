@@ -11,8 +11,8 @@ use bytes::Bytes;
 use chronik_auth::{LinkTls, Secret};
 use chronik_base::{BoxFuture, Chunk, FileRange, Transport, Uuid};
 use chronik_peer::{
-    BULK_FRAME_BYTES, ClusterSecret, Handler, Hello, InboundLink, OutFrame, PeerInfo, PeerSettings, Peers,
-    PeersOptions, Source,
+    BULK_FRAME_BYTES, BulkSource, ClusterSecret, Hello, InboundLink, OutFrame, PeerHandler, PeerInfo,
+    PeerSettings, Peers, PeersOptions,
 };
 use tokio::net::TcpListener;
 
@@ -27,7 +27,7 @@ struct Counter {
 
 struct Counting(Arc<Counter>);
 
-impl Handler for Counting {
+impl PeerHandler for Counting {
     fn call(
         &self,
         _from: &PeerInfo,
@@ -55,7 +55,7 @@ struct Endless {
     checked_bytes: usize,
 }
 
-impl Source for Endless {
+impl BulkSource for Endless {
     fn next(&self) -> Option<OutFrame> {
         Some(OutFrame::partly_checked(1, self.chunks.clone(), self.checked_bytes))
     }
@@ -64,7 +64,7 @@ impl Source for Endless {
 /// A source that yields nothing.
 struct Nothing;
 
-impl Source for Nothing {
+impl BulkSource for Nothing {
     fn next(&self) -> Option<OutFrame> {
         None
     }

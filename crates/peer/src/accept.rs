@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_auth::{Binding, LinkTls};
 use chronik_base::NodeId;
-use chronik_identity::{Gate, Mismatch};
+use chronik_identity::{AdmissionControl, Mismatch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -241,7 +241,7 @@ fn authentication_problem(
     me: NodeId,
 ) -> String {
     let node = greeting.hello.node_id;
-    if secret.is_nobody() {
+    if secret.rejects_all_peers() {
         format!(
             "node {me} accepts no connections from other nodes, because its listener restricts clients (TLS, \
              authentication or ACLs) and it has no inter-broker authentication: set cluster.secret.file on both"
@@ -322,7 +322,7 @@ async fn payload(
 fn judge(me: &Hello, greeting: &Greeting) -> Result<(), HandshakeRejection> {
     let Greeting { hello, expected, .. } = greeting;
     let node = hello.node_id;
-    Gate::check(&hello.process(), &me.process(), *expected).map_err(|mismatch| match mismatch {
+    AdmissionControl::check(&hello.process(), &me.process(), *expected).map_err(|mismatch| match mismatch {
         Mismatch::Myself => HandshakeRejection::with_code(
             RejectionCode::Myself,
             "this node connected to itself: its own address is listed for another node".to_owned(),

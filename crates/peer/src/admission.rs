@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_base::NodeId;
-use chronik_identity::{Conflict, ConnectionId, Decision, Gate, Registration};
+use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, NodeRegistration, PeerConnectionId};
 use tokio::sync::{Notify, watch};
 
 use crate::error::LinkEnd;
@@ -34,8 +34,8 @@ pub(crate) struct PeerAdmission {
 }
 
 struct AdmissionState {
-    control: Gate,
-    links: BTreeMap<ConnectionId, AdmittedLink>,
+    control: AdmissionControl,
+    links: BTreeMap<PeerConnectionId, AdmittedLink>,
     conflicts: VecDeque<(PeerInfo, String, Instant)>,
 }
 
@@ -57,13 +57,13 @@ pub(crate) struct NotAdmitted {
 pub(crate) struct Ticket<'a> {
     admission: &'a PeerAdmission,
     node: NodeId,
-    connection: ConnectionId,
+    connection: PeerConnectionId,
 }
 
 impl PeerAdmission {
     /// `silence_max` is the time after which the connections of a dead process end at the latest.
     pub(crate) fn new(silence_max: Duration) -> Self {
-        let control = Gate::new(millis(silence_max));
+        let control = AdmissionControl::new(millis(silence_max));
         Self {
             state: Mutex::new(AdmissionState { control, links: BTreeMap::new(), conflicts: VecDeque::new() }),
             changed: Notify::new(),
@@ -86,30 +86,32 @@ impl PeerAdmission {
             let changed = self.changed.notified();
             let decision = self.lock().decide(link, millis(arrived), millis(self.started.elapsed()));
             match decision {
-                Decision::Admit { .. } => {
+                AdmissionDecision::Admit { .. } => {
                     return Ok(Ticket { admission: self, node, connection: link.peer.link });
                 }
                 // A rejection ends a process. If this one was stalled, the incumbent's last bytes may have been
                 // read only now, with the end of its connection right behind them. So decide once more.
-                Decision::Reject { incumbent: Some(_), .. } if !was_rejected => {
+                AdmissionDecision::Reject { incumbent: Some(_), .. } if !was_rejected => {
                     was_rejected = true;
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                Decision::Reject { conflict, incumbent } => {
+                AdmissionDecision::Reject { conflict, incumbent } => {
                     let problem = self.report(&link.peer, incumbent);
                     return Err(NotAdmitted { conflict: Some(conflict), problem });
                 }
-                Decision::Wait if self.started.elapsed().saturating_sub(arrived) >= self.wait_max => {
+                AdmissionDecision::Wait
+                    if self.started.elapsed().saturating_sub(arrived) >= self.wait_max =>
+                {
                     let problem = format!("an earlier process of node {node} is still connected");
                     return Err(NotAdmitted { conflict: None, problem });
                 }
-                Decision::Wait => drop(tokio::time::timeout(POLL_INTERVAL, changed).await),
+                AdmissionDecision::Wait => drop(tokio::time::timeout(POLL_INTERVAL, changed).await),
             }
         }
     }
 
     /// Logs and remembers a rejection. Returns its description.
-    fn report(&self, peer: &PeerInfo, incumbent: Option<ConnectionId>) -> String {
+    fn report(&self, peer: &PeerInfo, incumbent: Option<PeerConnectionId>) -> String {
         let mut state = self.lock();
         let node = peer.node();
         let registered = state.control.registration(node);
@@ -125,7 +127,7 @@ impl PeerAdmission {
                     other.hello.directory
                 )
             }
-            (_, Some(Registration { address, directory, .. })) => format!(
+            (_, Some(NodeRegistration { address, directory, .. })) => format!(
                 "a {} process at {} with directory id {directory}",
                 if incumbent.is_some() { "running" } else { "more recently registered" },
                 address.as_deref().unwrap_or("an unknown address"),
@@ -152,7 +154,7 @@ impl PeerAdmission {
     }
 
     /// Updates the registrations from a new image, and closes the connections of stale processes.
-    pub(crate) fn on_image(&self, registrations: &[Registration]) {
+    pub(crate) fn on_image(&self, registrations: &[NodeRegistration]) {
         let mut state = self.lock();
         let stale = state.control.on_image(registrations);
         state.evict(&stale);
@@ -160,7 +162,7 @@ impl PeerAdmission {
         self.changed.notify_waiters();
     }
 
-    /// See [`Gate::connected_as_registered`].
+    /// See [`AdmissionControl::connected_as_registered`].
     pub(crate) fn connected_as_registered(&self) -> Vec<NodeId> {
         self.lock().control.connected_as_registered()
     }
@@ -178,17 +180,17 @@ impl PeerAdmission {
 }
 
 impl AdmissionState {
-    fn decide(&mut self, link: &Arc<LinkShared>, arrived_ms: u64, now_ms: u64) -> Decision {
+    fn decide(&mut self, link: &Arc<LinkShared>, arrived_ms: u64, now_ms: u64) -> AdmissionDecision {
         let node = link.node();
         for (connection, admitted) in self.links.iter_mut().filter(|(_, other)| other.link.node() == node) {
             let (received_bytes, _) = admitted.link.counted();
             if received_bytes != admitted.received_bytes {
-                self.control.on_heard(node, *connection, admitted.sampled_ms);
+                self.control.on_data_received(node, *connection, admitted.sampled_ms);
             }
             (admitted.received_bytes, admitted.sampled_ms) = (received_bytes, now_ms);
         }
         let decision = self.control.admit(link.peer.link, &link.peer.hello.process(), arrived_ms);
-        if let Decision::Admit { evict } = &decision {
+        if let AdmissionDecision::Admit { evict } = &decision {
             self.evict(evict);
             let admitted = AdmittedLink { link: link.clone(), received_bytes: 0, sampled_ms: now_ms };
             self.links.insert(link.peer.link, admitted);
@@ -196,7 +198,7 @@ impl AdmissionState {
         decision
     }
 
-    fn evict(&mut self, connections: &[ConnectionId]) {
+    fn evict(&mut self, connections: &[PeerConnectionId]) {
         for admitted in connections.iter().filter_map(|connection| self.links.remove(connection)) {
             admitted.link.close(LinkEnd::Ours("another process is registered with that node id"));
         }

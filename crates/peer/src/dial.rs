@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_auth::{Binding, LinkTls};
-use chronik_identity::{Gate, Mismatch};
+use chronik_identity::{AdmissionControl, Mismatch};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -219,7 +219,8 @@ async fn prove(mut dialler: Dialler, challenges: Vec<Vec<u8>>) -> (Option<Dialle
 fn check(address: &str, me: &Greeting, found: &Hello) -> Result<(), DialError> {
     let address = address.to_owned();
     let ours = &me.hello;
-    Gate::check(&ours.process(), &found.process(), me.expected).map_err(|mismatch| match mismatch {
+    AdmissionControl::check(&ours.process(), &found.process(), me.expected).map_err(|mismatch| match mismatch
+    {
         Mismatch::Myself => DialError::Myself { address },
         Mismatch::WrongNode { expected } => DialError::WrongNode { address, expected, found: found.node_id },
         Mismatch::OtherCluster => {

@@ -43,7 +43,7 @@ pub enum PeerEvent {
 
 /// The owner of the connections. All methods run on a link's task and must not block; only the future that
 /// [`PeerHandler::call`] returns may be slow.
-pub trait Handler: Send + Sync + 'static {
+pub trait PeerHandler: Send + Sync + 'static {
     /// Handles a call from node `from`. Calls run concurrently, and responses are sent as they complete. The caller
     /// receives an error as [`CallError::Refused`](chronik_base::CallError). Return an error for an unknown kind too.
     fn call(&self, from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>>;
@@ -89,7 +89,7 @@ pub trait Handler: Send + Sync + 'static {
 }
 
 /// Bulk data for an accepted link. The link polls it when its socket has room and no small message is queued.
-pub trait Source: Send + Sync + 'static {
+pub trait BulkSource: Send + Sync + 'static {
     /// Returns the next message, or `None` if there is none now; [`InboundLink::wake`] then makes the link poll again.
     /// Runs on the link's task and must not block: return on-disk data as a file range. A payload should not exceed
     /// [`BULK_FRAME_BYTES`](crate::BULK_FRAME_BYTES).

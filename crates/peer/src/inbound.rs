@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::Chunk;
 
 use crate::error::{LinkEnd, SendError};
-use crate::handler::{PeerInfo, Source};
+use crate::handler::{BulkSource, PeerInfo};
 use crate::link_shared::LinkShared;
 use crate::out_frame::OutFrame;
 
@@ -52,7 +52,7 @@ impl InboundLink {
     }
 
     /// Sets or replaces the bulk source, and polls it. The link drops the source when it closes.
-    pub fn set_source(&self, source: Arc<dyn Source>) {
+    pub fn set_source(&self, source: Arc<dyn BulkSource>) {
         self.shared.set_source(source);
     }
 

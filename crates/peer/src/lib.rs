@@ -44,7 +44,7 @@ mod socket_options;
 mod status;
 mod target;
 
-pub use chronik_identity::Registration;
+pub use chronik_identity::NodeRegistration;
 pub use error::{AddressCallError, DialError, LinkEnd, SendError};
 pub use file_copier::FileCopier;
 pub use file_sender::FileSender;
@@ -52,7 +52,7 @@ pub use frame::{
     BULK_FRAME_BYTES, FrameError, GREETING_BYTES_MAX, HEADER_BYTES, MAGIC, PAYLOAD_BYTES_MAX,
     PROTOCOL_VERSION,
 };
-pub use handler::{Handler, PeerEvent, PeerInfo, Source};
+pub use handler::{BulkSource, PeerEvent, PeerHandler, PeerInfo};
 pub use hello::Hello;
 pub use inbound::InboundLink;
 pub use out_frame::OutFrame;
@@ -62,4 +62,4 @@ pub use reader::count_frames;
 pub use routes::PersistAddresses;
 pub use secret::{ClusterSecret, UnusableSecret};
 pub use send_queue::SendQueue;
-pub use status::{InboundStatus, PeerLinkStatus, PeerState, RejectedConnection, Rejection};
+pub use status::{DialState, InboundStatus, PeerLinkStatus, RejectedConnection, Rejection};

@@ -18,7 +18,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::error::{LinkEnd, SendError};
 use crate::frame::{BULK_FRAME_BYTES, FrameError, FrameType, PeerFrame};
-use crate::handler::Handler;
+use crate::handler::PeerHandler;
 use crate::hello::{Hello, RejectionCode, RejectionFrame};
 use crate::inbound::InboundLink;
 use crate::link_shared::{LinkPoll, LinkShared};
@@ -71,7 +71,7 @@ pub(crate) struct PeerLink {
     /// The socket, for direct writes by senders while the link is open.
     for_senders: Option<Arc<std::net::TcpStream>>,
     shared: Arc<LinkShared>,
-    handler: Arc<dyn Handler>,
+    handler: Arc<dyn PeerHandler>,
     side: LinkSide,
     me: Hello,
     settings: LinkTimeouts,
@@ -107,7 +107,7 @@ impl PeerLink {
     pub(crate) fn new(
         (socket, reader): (LinkSocket, PeerFrameReader),
         shared: Arc<LinkShared>,
-        handler: Arc<dyn Handler>,
+        handler: Arc<dyn PeerHandler>,
         side: LinkSide,
         me: Hello,
         settings: LinkTimeouts,
@@ -465,7 +465,7 @@ mod tests {
     /// A handler that always responds with these bytes.
     struct FixedResponder(Bytes);
 
-    impl Handler for FixedResponder {
+    impl PeerHandler for FixedResponder {
         fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
             Box::pin(std::future::ready(Ok(self.0.clone())))
         }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::error::{LinkEnd, SendError};
 use crate::frame::FrameType;
-use crate::handler::{PeerInfo, Source};
+use crate::handler::{BulkSource, PeerInfo};
 use crate::out_frame::Outgoing;
 
 /// The shared state of one link.
@@ -39,7 +39,7 @@ struct LinkState {
     waker: Option<Waker>,
     calls: HashMap<u64, oneshot::Sender<Result<Bytes, String>>>,
     next_request: u64,
-    source: Option<Arc<dyn Source>>,
+    source: Option<Arc<dyn BulkSource>>,
     writer: SocketWriter,
     /// The socket, if senders may write to it.
     socket: Weak<TcpStream>,
@@ -246,7 +246,7 @@ impl LinkShared {
         LinkPoll { may_write: true, begun, closing: state.closing.clone() }
     }
 
-    pub(crate) fn set_source(&self, source: Arc<dyn Source>) {
+    pub(crate) fn set_source(&self, source: Arc<dyn BulkSource>) {
         let mut state = self.lock();
         if state.ended.is_none() {
             state.source = Some(source);
@@ -264,7 +264,7 @@ impl LinkShared {
     }
 
     /// Returns the source if a poll is pending, and clears the flag so that a later wake counts again.
-    pub(crate) fn take_pending_source(&self) -> Option<Arc<dyn Source>> {
+    pub(crate) fn take_pending_source(&self) -> Option<Arc<dyn BulkSource>> {
         if !self.source_pending.swap(false, Ordering::AcqRel) {
             return None;
         }
@@ -396,7 +396,7 @@ mod tests {
 
     use super::*;
     use crate::frame::HEADER_BYTES;
-    use crate::handler::Handler;
+    use crate::handler::PeerHandler;
     use crate::hello::Hello;
     use crate::link::{LinkSide, LinkTimeouts, PeerLink};
     use crate::link_socket::LinkSocket;
@@ -404,7 +404,7 @@ mod tests {
 
     struct Deaf;
 
-    impl Handler for Deaf {
+    impl PeerHandler for Deaf {
         fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
             Box::pin(std::future::ready(Ok(Bytes::new())))
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, Chunk, NodeId, Transport, Uuid};
-use chronik_identity::{AddressBook, Registration};
+use chronik_identity::{AddressBook, NodeRegistration};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -18,7 +18,7 @@ use crate::admission::{NotAdmitted, PeerAdmission, Ticket};
 use crate::by_address::Addresses;
 use crate::dial::{DialTimes, dial};
 use crate::error::{AddressCallError, DialError, SendError};
-use crate::handler::{Handler, PeerInfo};
+use crate::handler::{PeerHandler, PeerInfo};
 use crate::hello::{Greeting, Hello, RejectionCode};
 use crate::inbound::InboundLink;
 use crate::link::LinkTimeouts;
@@ -44,7 +44,7 @@ pub struct PeersOptions {
     /// This node's identity.
     pub me: Hello,
     /// Receives calls, messages and events.
-    pub handler: Arc<dyn Handler>,
+    pub handler: Arc<dyn PeerHandler>,
     /// The runtime for the connection tasks.
     pub runtime: Handle,
     /// Timeouts and limits.
@@ -107,7 +107,7 @@ pub struct Peers {
 }
 
 pub(crate) struct PeersShared {
-    pub(crate) handler: Arc<dyn Handler>,
+    pub(crate) handler: Arc<dyn PeerHandler>,
     pub(crate) runtime: Handle,
     pub(crate) settings: PeerSettings,
     pub(crate) log: PeerLogLimiter,
@@ -180,7 +180,7 @@ impl Peers {
     /// Takes all broker registrations of a new metadata image. They decide which process of each node is admitted,
     /// and replace the addresses to dial. `known` are the addresses of nodes that may not be registered. This
     /// blocks if the address book has to be persisted.
-    pub fn set_registrations(&self, registrations: Vec<Registration>, known: &[(NodeId, String)]) {
+    pub fn set_registrations(&self, registrations: Vec<NodeRegistration>, known: &[(NodeId, String)]) {
         self.shared.admission.on_image(&registrations);
         self.shared.routes.on_image(&self.shared, registrations, known);
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use chronik_base::NodeId;
-use chronik_identity::{AddressBook, AddressRecord, Registration};
+use chronik_identity::{AddressBook, AddressRecord, NodeRegistration};
 
 use crate::peers::{PeersShared, lock};
 
@@ -25,7 +25,7 @@ pub(crate) struct PeerRoutes {
 struct RoutesState {
     book: AddressBook,
     persist: Option<PersistAddresses>,
-    registrations: Vec<Registration>,
+    registrations: Vec<NodeRegistration>,
     known: Vec<(NodeId, String)>,
 }
 
@@ -38,7 +38,7 @@ impl PeerRoutes {
     pub(crate) fn on_image(
         &self,
         peers: &Arc<PeersShared>,
-        registrations: Vec<Registration>,
+        registrations: Vec<NodeRegistration>,
         known: &[(NodeId, String)],
     ) {
         let mut state = lock(&self.state);

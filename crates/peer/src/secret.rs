@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    Binding, Credentials, DEFAULT_ITERATIONS, LinkTls, Mechanism, SaslClient, SaslServer, Secret, Step,
+    Binding, Credentials, DEFAULT_ITERATIONS, LinkTls, Mechanism, SaslClient, SaslServer, SaslStep, Secret,
     credential_of, random_salt,
 };
 
@@ -86,7 +86,7 @@ impl ClusterSecret {
     }
 
     /// Whether every peer is rejected, because authentication is required but no method is configured.
-    pub fn is_nobody(&self) -> bool {
+    pub fn rejects_all_peers(&self) -> bool {
         self.is_required && !self.is_set()
     }
 
@@ -175,8 +175,8 @@ impl ClusterSecret {
         };
         let mut acceptor = Acceptor(self.accepted.iter().map(begin).collect());
         let challenges = acceptor.step(&greeting.claim.first_messages, |step| match step {
-            Step::Challenge(challenge) => Some(challenge),
-            Step::Done(_) => None,
+            SaslStep::Challenge(challenge) => Some(challenge),
+            SaslStep::Done(_) => None,
         });
         (!challenges.is_empty()).then_some((acceptor, challenges))
     }
@@ -240,13 +240,13 @@ impl Acceptor {
     /// Verifies the dialler's proofs. Returns this node's own proofs if one of the secrets matches.
     pub(crate) fn check(mut self, proofs: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
         let responses = self.step(proofs, |step| match step {
-            Step::Done(done) => Some(done.answer),
-            Step::Challenge(_) => None,
+            SaslStep::Done(done) => Some(done.reply),
+            SaslStep::Challenge(_) => None,
         });
         responses.iter().any(|response| !response.is_empty()).then_some(responses)
     }
 
-    fn step(&mut self, messages: &[Vec<u8>], select: impl Fn(Step) -> Option<Vec<u8>>) -> Vec<Vec<u8>> {
+    fn step(&mut self, messages: &[Vec<u8>], select: impl Fn(SaslStep) -> Option<Vec<u8>>) -> Vec<Vec<u8>> {
         // The time is only for tokens that expire, and there are none here.
         let mut step = |((server, expected), message): (&mut (SaslServer, ExpectedCredential), &Vec<u8>)| {
             server.step(message, expected, 0).ok().and_then(&select).unwrap_or_default()

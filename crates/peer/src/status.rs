@@ -11,7 +11,7 @@ use crate::hello::Hello;
 
 /// The state of the link that this node dials to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerState {
+pub enum DialState {
     /// A connection is being made.
     Dialling,
     /// The handshake has completed.
@@ -28,7 +28,7 @@ pub struct PeerLinkStatus {
     /// Where it is dialled; empty if only a former address is known.
     pub address: String,
     /// The state of that link.
-    pub state: PeerState,
+    pub state: DialState,
     /// For how long it has been connected or disconnected. Failed tries don't restart this time.
     pub state_for: Duration,
     /// Why the last try failed or the last connection broke, in one line; `None` while connected.

@@ -16,7 +16,7 @@ use crate::hello::{Greeting, Hello};
 use crate::link::{LinkSide, PeerLink};
 use crate::link_shared::LinkShared;
 use crate::peers::PeersShared;
-use crate::status::{PeerLinkStatus, PeerState};
+use crate::status::{DialState, PeerLinkStatus};
 
 /// How long a call waits for a dial that has just begun: 200 ms.
 const DIAL_WAIT: Duration = Duration::from_millis(200);
@@ -43,7 +43,7 @@ pub(crate) struct DialTarget {
 }
 
 struct DialTargetState {
-    state: PeerState,
+    state: DialState,
     link: Option<Arc<LinkShared>>,
     since: Instant,
     dial_began: Instant,
@@ -65,7 +65,7 @@ impl DialTarget {
             address,
             turn,
             state: Mutex::new(DialTargetState {
-                state: PeerState::Dialling,
+                state: DialState::Dialling,
                 link: None,
                 since: now,
                 dial_began: now,
@@ -108,7 +108,7 @@ impl DialTarget {
                 let state = self.lock();
                 match (&state.link, state.state) {
                     (Some(link), _) => return Ok(link.clone()),
-                    (None, PeerState::Dialling) => deadline.min(state.dial_began + DIAL_WAIT),
+                    (None, DialState::Dialling) => deadline.min(state.dial_began + DIAL_WAIT),
                     (None, _) => return Err(self.disconnected(&state)),
                 }
             };
@@ -134,7 +134,7 @@ impl DialTarget {
 
     /// Skips the current backoff.
     pub(crate) fn nudge(&self) {
-        if self.lock().state == PeerState::Waiting {
+        if self.lock().state == DialState::Waiting {
             self.nudge.notify_one();
         }
     }
@@ -188,7 +188,7 @@ impl DialTarget {
         let mut delay = settings.backoff_min;
         while !self.is_stopped() {
             self.change(|state| {
-                state.state = PeerState::Dialling;
+                state.state = DialState::Dialling;
                 state.dial_began = Instant::now();
             });
             let greeting = peers.greeting(Some(self.node));
@@ -218,7 +218,7 @@ impl DialTarget {
             let _ = tokio::time::timeout(with_jitter(delay), self.nudge.notified()).await;
             delay = (2 * delay).min(settings.backoff_max);
         }
-        self.change(|state| state.state = PeerState::Waiting);
+        self.change(|state| state.state = DialState::Waiting);
     }
 
     async fn stopped(&self) {
@@ -249,7 +249,7 @@ impl DialTarget {
             peers.settings.link_settings(None),
         );
         self.change(|state| {
-            state.state = PeerState::Connected;
+            state.state = DialState::Connected;
             state.link = Some(link.clone());
             state.since = Instant::now();
             state.problem = None;
@@ -273,7 +273,7 @@ impl DialTarget {
         link.end(end.clone());
         let (received, sent) = link.counted();
         self.change(|state| {
-            state.state = PeerState::Waiting;
+            state.state = DialState::Waiting;
             state.link = None;
             state.since = Instant::now();
             state.problem = Some(end.to_string());
@@ -296,7 +296,7 @@ impl DialTarget {
         let is_refused = matches!(error, DialError::Refused { .. });
         peers.log.warn(&self.no_connection(), &error.to_string());
         self.change(|state| {
-            state.state = PeerState::Waiting;
+            state.state = DialState::Waiting;
             state.problem = Some(error.to_string());
             state.dial_error = Some(error);
             state.failed_dials += 1;

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use chronik_base::NodeId;
 
-use super::{Node, Placement};
+use super::{Placement, PlacementNode};
 
 /// Partitions with their replicas, and the load of each node.
 pub struct Board<'a> {
-    nodes: &'a [Node],
+    nodes: &'a [PlacementNode],
     /// The rack of each node that has one.
     racks: HashMap<NodeId, &'a str>,
     /// The replicas of each partition.
@@ -21,12 +21,12 @@ pub struct Board<'a> {
 
 impl<'a> Board<'a> {
     /// Builds the current state. `nodes` are all nodes whose rack is known.
-    pub fn new(placements: &[Placement], nodes: &'a [Node]) -> Self {
+    pub fn new(placements: &[Placement], nodes: &'a [PlacementNode]) -> Self {
         Self::of_replicas(placements.iter().map(|placement| placement.replicas.clone()).collect(), nodes)
     }
 
     /// Builds the state from the replicas of each partition.
-    pub fn of_replicas(replicas: Vec<Vec<NodeId>>, nodes: &'a [Node]) -> Self {
+    pub fn of_replicas(replicas: Vec<Vec<NodeId>>, nodes: &'a [PlacementNode]) -> Self {
         let mut board = Self {
             nodes,
             racks: nodes.iter().filter_map(|node| Some((node.id, node.rack.as_deref()?))).collect(),

@@ -15,13 +15,13 @@ use chronik_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, OngoingPartitionReassignment,
 };
 
-use crate::{Move, Node, Placement, PlanError, evacuate, rebalance};
+use crate::{Move, Placement, PlacementNode, PlanError, evacuate, rebalance};
 
 /// The input of a plan.
 #[derive(Clone, Debug, Default)]
-pub struct Cluster {
+pub struct ClusterLayout {
     /// All nodes, including those that are down.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<PlacementNode>,
     /// The current replicas, or the target replicas during a reassignment.
     pub placements: Vec<Placement>,
     /// The nodes that are fenced.
@@ -33,7 +33,7 @@ pub struct Cluster {
 /// Ongoing reassignments, by topic and partition index.
 pub type Ongoing = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
-impl Cluster {
+impl ClusterLayout {
     /// Reads the nodes, and the replicas of one topic or of all topics.
     ///
     /// # Errors
@@ -45,10 +45,10 @@ impl Cluster {
         ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot describe the cluster".to_owned()
         })?;
-        let mut nodes: Vec<Node> = response
+        let mut nodes: Vec<PlacementNode> = response
             .brokers
             .iter()
-            .map(|broker| Node {
+            .map(|broker| PlacementNode {
                 id: broker.broker_id,
                 rack: broker.rack.as_ref().map(ToString::to_string).filter(|rack| !rack.is_empty()),
                 takes_replicas: !broker.is_fenced,

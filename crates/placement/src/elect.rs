@@ -10,7 +10,7 @@ const UNCLEAN: i8 = 1;
 
 /// The result of an election.
 #[derive(Debug, Default)]
-pub struct Elected {
+pub struct ElectionSummary {
     /// Partitions whose leader changed.
     pub elected: u64,
     /// Partitions that needed no election.
@@ -25,7 +25,7 @@ pub struct Elected {
 ///
 /// # Errors
 /// Fails if the request fails or is rejected.
-pub async fn elect_preferred(client: &Client) -> Result<Elected, ClientError> {
+pub async fn elect_preferred(client: &Client) -> Result<ElectionSummary, ClientError> {
     let mut done = elect(client, false, None).await?;
     let refused = done.rejections.len();
     done.rejections.retain(|refusal| refusal.code() != Some(ErrorCode::PreferredLeaderNotAvailable));
@@ -42,7 +42,7 @@ pub async fn elect(
     client: &Client,
     unclean: bool,
     partitions: Option<Vec<TopicPartitions>>,
-) -> Result<Elected, ClientError> {
+) -> Result<ElectionSummary, ClientError> {
     let request = ElectLeadersRequest {
         election_type: if unclean { UNCLEAN } else { PREFERRED },
         topic_partitions: partitions,
@@ -54,7 +54,7 @@ pub async fn elect(
     };
     let response = client.send_until_decided(&request, codes).await?;
     ClientError::check(response.error_code, None, || "election".to_owned())?;
-    let mut done = Elected::default();
+    let mut done = ElectionSummary::default();
     for topic in &response.replica_election_results {
         for partition in &topic.partition_result {
             let what = || format!("{}-{}", topic.topic, partition.partition_id);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chronik_base::NodeId;
 
 use super::board::Board;
-use super::{Move, Node, Placement, PlanError, listed, moves};
+use super::{Move, Placement, PlacementNode, PlanError, listed, moves};
 
 /// Moves every replica on a `leaving` node to another node, preferring racks that the partition does not span yet, and
 /// then the node with the fewest replicas. Other replicas stay. The replica count is unchanged unless
@@ -15,7 +15,7 @@ use super::{Move, Node, Placement, PlanError, listed, moves};
 /// [`PlanError::TooFewNodes`].
 pub fn evacuate(
     placements: &[Placement],
-    nodes: &[Node],
+    nodes: &[PlacementNode],
     leaving: impl Fn(NodeId) -> bool,
     replication_factor: Option<usize>,
 ) -> Result<Vec<Move>, PlanError> {

@@ -20,14 +20,14 @@ mod tests;
 use chronik_base::NodeId;
 use chronik_status::count;
 
-pub use cluster::{Cluster, Ongoing, alter, ongoing, set_cordoned};
-pub use elect::{Elected, elect, elect_preferred};
+pub use cluster::{ClusterLayout, Ongoing, alter, ongoing, set_cordoned};
+pub use elect::{ElectionSummary, elect, elect_preferred};
 pub use evacuate::{evacuate, summary};
 pub use rebalance::rebalance;
 
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
+pub struct PlacementNode {
     /// The node id.
     pub id: NodeId,
     /// The rack, if any.

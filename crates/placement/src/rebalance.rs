@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use chronik_base::NodeId;
 
 use super::board::Board;
-use super::{Move, Node, Placement, moves};
+use super::{Move, Placement, PlacementNode, moves};
 
 /// Spreads replicas over `nodes`, so that no two nodes differ by more than one, if the racks and the present
 /// placement allow it. It copies as little as possible. Then it spreads the preferred leaders, which needs no
 /// copies. Replicas on other nodes (those that are down) stay where they are.
-pub fn rebalance(placements: &[Placement], nodes: &[Node]) -> Vec<Move> {
+pub fn rebalance(placements: &[Placement], nodes: &[PlacementNode]) -> Vec<Move> {
     let mut board = Board::new(placements, nodes);
     spread_over_racks(&mut board);
     let mut seen = HashMap::new();

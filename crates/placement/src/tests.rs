@@ -6,12 +6,12 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn node(id: NodeId) -> Node {
-    Node { id, rack: None, takes_replicas: true }
+fn node(id: NodeId) -> PlacementNode {
+    PlacementNode { id, rack: None, takes_replicas: true }
 }
 
-fn racked(id: NodeId, rack: &str) -> Node {
-    Node { id, rack: Some(rack.to_owned()), takes_replicas: true }
+fn racked(id: NodeId, rack: &str) -> PlacementNode {
+    PlacementNode { id, rack: Some(rack.to_owned()), takes_replicas: true }
 }
 
 fn placement(partition: i32, replicas: &[NodeId]) -> Placement {
@@ -38,12 +38,16 @@ fn loads(placements: &[Placement]) -> BTreeMap<NodeId, usize> {
 }
 
 /// Moves everything onto `nodes`.
-fn onto(placements: &[Placement], nodes: &[Node], factor: Option<usize>) -> Result<Vec<Move>, PlanError> {
+fn onto(
+    placements: &[Placement],
+    nodes: &[PlacementNode],
+    factor: Option<usize>,
+) -> Result<Vec<Move>, PlanError> {
     evacuate(placements, nodes, |id| nodes.iter().all(|node| node.id != id), factor)
 }
 
 /// Counted independently of the planner.
-fn racks_of(replicas: &[NodeId], nodes: &[Node]) -> usize {
+fn racks_of(replicas: &[NodeId], nodes: &[PlacementNode]) -> usize {
     let name = |id: &NodeId| {
         let rack = nodes.iter().find(|node| node.id == *id).and_then(|node| node.rack.clone());
         rack.unwrap_or_else(|| format!("node {id}"))
@@ -64,8 +68,8 @@ fn a_drained_node_gives_its_replicas_to_the_rest() {
 
 #[test]
 fn replicas_on_another_node_that_is_down_stay() {
-    let down = Node { takes_replicas: false, ..node(2) };
-    let leaving = Node { takes_replicas: false, ..node(1) };
+    let down = PlacementNode { takes_replicas: false, ..node(2) };
+    let leaving = PlacementNode { takes_replicas: false, ..node(1) };
     let before = [placement(0, &[1, 2]), placement(1, &[2, 3])];
     let moves = evacuate(&before, &[leaving, down, node(3)], |id| id == 1, None).unwrap();
     assert_eq!((moves.len(), &moves[0].to[..]), (1, &[2, 3][..]));
@@ -126,10 +130,10 @@ fn a_partition_in_one_rack_moves_into_two() {
 }
 
 /// Generates nodes, with or without racks, and partitions on them.
-fn cluster() -> impl Strategy<Value = (Vec<Node>, Vec<Placement>)> {
+fn cluster() -> impl Strategy<Value = (Vec<PlacementNode>, Vec<Placement>)> {
     (2..7usize, 0..4usize).prop_flat_map(|(count, racks)| {
-        let nodes: Vec<Node> = (0..count)
-            .map(|at| Node {
+        let nodes: Vec<PlacementNode> = (0..count)
+            .map(|at| PlacementNode {
                 id: at as NodeId + 1,
                 rack: (racks > 0).then(|| format!("r{}", at % racks)),
                 takes_replicas: true,
@@ -160,7 +164,7 @@ proptest! {
 
     #[test]
     fn a_drain_moves_what_it_must_and_evens_that_out((nodes, before) in cluster(), away in 1..7i32) {
-        let rest: Vec<Node> = nodes.iter().filter(|node| node.id != away).cloned().collect();
+        let rest: Vec<PlacementNode> = nodes.iter().filter(|node| node.id != away).cloned().collect();
         let allowed: BTreeSet<NodeId> = rest.iter().map(|node| node.id).collect();
         let planned = onto(&before, &rest, None);
         if before.iter().any(|placement| placement.replicas.len() > rest.len()) {
@@ -196,7 +200,7 @@ proptest! {
     fn a_rebalanced_cluster_is_even_with_the_fewest_copies((nodes, before) in cluster(), extra in 0..3i32) {
         let mut nodes = nodes;
         for id in 0..extra {
-            nodes.push(Node { id: 100 + id, rack: nodes[0].rack.clone(), takes_replicas: true });
+            nodes.push(PlacementNode { id: 100 + id, rack: nodes[0].rack.clone(), takes_replicas: true });
         }
         let allowed: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
         let moves = rebalance(&before, &nodes);

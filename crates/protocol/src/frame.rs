@@ -25,7 +25,7 @@ pub fn set_throttle_time(frame: &mut Vec<Chunk>, key: ApiKey, version: i16, thro
         }
         return;
     }
-    let Some((from, before)) = messages::throttle_time_place(key) else { return };
+    let Some((from, before)) = messages::throttle_time_position(key) else { return };
     let Some(Chunk::Bytes(first)) = frame.first_mut().filter(|_| version >= from) else { return };
     let header = if ResponseHeader::version(key, version) == 0 { 8 } else { 9 };
     let mut bytes = BytesMut::from(std::mem::take(first));

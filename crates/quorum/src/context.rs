@@ -16,13 +16,13 @@ use tokio::task::JoinSet;
 
 use crate::guard::cluster_of;
 use crate::message::HeartbeatMessage;
-use crate::options::{OnRestart, PeerEvent, Registration, Timing};
+use crate::options::{ConnectionEvent, OnRestart, QuorumTiming, RegistrationOptions};
 use crate::published::PublishedImage;
 use crate::status::Counts;
 
 /// A node's data directory.
 #[derive(Clone, Debug)]
-pub struct DataDir {
+pub struct QuorumDataDir {
     /// Its disk.
     pub host: Host,
     /// Its path.
@@ -31,7 +31,7 @@ pub struct DataDir {
     pub durable: bool,
 }
 
-impl DataDir {
+impl QuorumDataDir {
     /// Returns a durable directory on the OS file system.
     pub fn at(path: &Path) -> Self {
         Self { host: Host::default(), path: path.to_owned(), durable: true }
@@ -39,11 +39,11 @@ impl DataDir {
 }
 
 pub(crate) struct QuorumContext {
-    pub(crate) registration: Registration,
+    pub(crate) registration: RegistrationOptions,
     /// The cluster of the data directory, if it is not new.
     pub(crate) cluster_id: Option<Uuid>,
-    pub(crate) data_dir: DataDir,
-    pub(crate) timing: Timing,
+    pub(crate) data_dir: QuorumDataDir,
+    pub(crate) timing: QuorumTiming,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) on_restart: OnRestart,
@@ -74,7 +74,7 @@ pub(crate) struct Presence {
 
 /// The state of the connections to other nodes.
 pub(crate) struct Connections {
-    pub(crate) last_event: Mutex<BTreeMap<NodeId, PeerEvent>>,
+    pub(crate) last_event: Mutex<BTreeMap<NodeId, ConnectionEvent>>,
     lost: broadcast::Sender<NodeId>,
 }
 
@@ -85,7 +85,7 @@ impl Connections {
 
     /// Whether the node's host refuses connections, so that its process is gone.
     pub(crate) fn is_refused(&self, node: NodeId) -> bool {
-        lock(&self.last_event).get(&node) == Some(&PeerEvent::Refused)
+        lock(&self.last_event).get(&node) == Some(&ConnectionEvent::Refused)
     }
 
     /// Ends the waits of [`Connections::lost`] for this node.

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_base::{NodeId, Uuid};
-use chronik_meta::{AlterPartition, Command, Image, MetaOffset, SessionStatus, Sessions};
+use chronik_meta::{AlterPartition, BrokerSessions, Command, Image, MetaOffset, SessionStatus};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
 use crate::context::{QuorumContext, lock};
 use crate::message::{HeartbeatMessage, HeartbeatReply};
-use crate::options::PeerEvent;
+use crate::options::ConnectionEvent;
 use crate::plan;
 use crate::publisher::Publisher;
 use crate::submit::Submitter;
@@ -77,7 +77,7 @@ impl ControllerSignals {
 /// The state that belongs to one leadership of this node.
 pub(crate) struct LeadershipState {
     term: u64,
-    sessions: Sessions,
+    sessions: BrokerSessions,
     /// Each broker's last applied offset, from its heartbeats.
     offsets: BTreeMap<NodeId, MetaOffset>,
     /// Brokers in controlled shutdown: the broker epoch, and the offset that every broker must apply first.
@@ -105,7 +105,7 @@ impl Controller {
         let image = self.context.image();
         let mut proposals = Vec::new();
         let response = self.while_leading(&image, |leading| {
-            let beat = chronik_meta::Heartbeat {
+            let beat = chronik_meta::BrokerHeartbeat {
                 node: from,
                 epoch: heartbeat.broker_epoch,
                 offset: heartbeat.offset,
@@ -213,15 +213,17 @@ impl Controller {
     /// Gives every broker a full session, except those whose address refuses connections.
     fn begin_to_lead(&self, term: u64, image: &Image) -> LeadershipState {
         let now = self.context.now();
-        let mut sessions =
-            Sessions::new(u64::try_from(self.context.timing.session.as_millis()).unwrap_or(u64::MAX), now);
+        let mut sessions = BrokerSessions::new(
+            u64::try_from(self.context.timing.session.as_millis()).unwrap_or(u64::MAX),
+            now,
+        );
         // This creates the sessions. None can have expired yet.
         let _ = sessions.tick(image, now);
         for (node, event) in lock(&self.context.connections.last_event).iter() {
             match event {
-                PeerEvent::Refused => sessions.on_refused(*node),
-                PeerEvent::Disconnected => sessions.on_disconnected(*node, now),
-                PeerEvent::Connected => {}
+                ConnectionEvent::Refused => sessions.on_refused(*node),
+                ConnectionEvent::Disconnected => sessions.on_disconnected(*node, now),
+                ConnectionEvent::Connected => {}
             }
         }
         // The previous leader has already been silent for an election timeout. If it is alive, its heartbeat arrives
@@ -250,7 +252,7 @@ impl Controller {
                 // This node is evidently alive.
                 if let Some(epoch) = self.context.broker_epoch() {
                     let own = self.context.heartbeat(epoch);
-                    let beat = chronik_meta::Heartbeat {
+                    let beat = chronik_meta::BrokerHeartbeat {
                         node: self.context.me(),
                         epoch,
                         offset: own.offset,
@@ -284,16 +286,16 @@ impl Controller {
     }
 
     /// Handles a connection event.
-    pub(crate) fn on_peer(self: &Arc<Self>, node: NodeId, event: PeerEvent) {
+    pub(crate) fn on_peer(self: &Arc<Self>, node: NodeId, event: ConnectionEvent) {
         let now = self.context.now();
         if let Some(leading) = lock(&self.leading).as_mut() {
             match event {
-                PeerEvent::Refused => leading.sessions.on_refused(node),
-                PeerEvent::Disconnected => leading.sessions.on_disconnected(node, now),
-                PeerEvent::Connected => {}
+                ConnectionEvent::Refused => leading.sessions.on_refused(node),
+                ConnectionEvent::Disconnected => leading.sessions.on_disconnected(node, now),
+                ConnectionEvent::Connected => {}
             }
         }
-        if event != PeerEvent::Connected {
+        if event != ConnectionEvent::Connected {
             self.signals.sessions_changed.notify_one();
         }
     }
@@ -302,12 +304,12 @@ impl Controller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::Mode;
+    use crate::options::QuorumMode;
     use crate::testing;
 
     #[tokio::test]
     async fn a_shutdown_that_was_refused_once_is_proposed_again() {
-        let (quorum, _folder) = testing::node(Mode::Single).await;
+        let (quorum, _folder) = testing::node(QuorumMode::Single).await;
         let id = Uuid::from_random([2; 16]);
         let (rack, endpoints) = (None, Vec::new());
         let register = Command::RegisterBroker { id: 2, rack, endpoints, incarnation: id, directory: id };

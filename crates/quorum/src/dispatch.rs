@@ -14,7 +14,7 @@ use crate::message::{
     self, CheckedRequest, CheckedResponse, HeartbeatMessage, MetadataFetch, ProbeResponse, QuorumRole,
     RequestOrigin, Submit, VoterChange, kind,
 };
-use crate::options::{PeerEvent, Restart};
+use crate::options::{ConnectionEvent, Restart};
 use crate::promote;
 use crate::quorum::QuorumComponents;
 use crate::state::lineage::{HistoryClaim, HistoryComparison};
@@ -222,14 +222,14 @@ impl QuorumComponents {
     }
 
     /// Handles a connection event.
-    pub(crate) fn on_peer(&self, node: NodeId, event: PeerEvent) {
+    pub(crate) fn on_peer(&self, node: NodeId, event: ConnectionEvent) {
         let context = &self.context;
         lock(&context.connections.last_event).insert(node, event);
         self.controller.on_peer(node, event);
-        if let (Some(raft), PeerEvent::Refused) = (self.authority.raft(), event) {
+        if let (Some(raft), ConnectionEvent::Refused) = (self.authority.raft(), event) {
             raft.on_refused(node);
         }
-        if event != PeerEvent::Connected {
+        if event != ConnectionEvent::Connected {
             return context.connections.lose(node);
         }
         context.turn();
@@ -245,7 +245,7 @@ impl QuorumComponents {
                     QuorumRole::Voter | QuorumRole::Observer => true,
                 };
                 if is_settled
-                    || lock(&shared.connections.last_event).get(&node) != Some(&PeerEvent::Connected)
+                    || lock(&shared.connections.last_event).get(&node) != Some(&ConnectionEvent::Connected)
                 {
                     return;
                 }

@@ -15,7 +15,7 @@ use chronik_meta::{Image, MetaError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::context::{DataDir, QuorumContext, registered_at};
+use crate::context::{QuorumContext, QuorumDataDir, registered_at};
 use crate::open::{open_store, set_aside};
 use crate::quorum::QuorumError;
 use crate::state::loss;
@@ -55,7 +55,7 @@ pub(crate) enum RepairStep {
     DistrustReplicas,
 }
 
-fn read(data_dir: &DataDir, name: &str) -> Result<Option<Discarded>, FileError> {
+fn read(data_dir: &QuorumDataDir, name: &str) -> Result<Option<Discarded>, FileError> {
     let Some(bytes) = data_dir.host.read(&data_dir.path.join(name))? else { return Ok(None) };
     let (term, image) =
         bytes.split_first_chunk().map_or((0, &[][..]), |(term, image)| (u64::from_le_bytes(*term), image));
@@ -64,7 +64,7 @@ fn read(data_dir: &DataDir, name: &str) -> Result<Option<Discarded>, FileError> 
 }
 
 /// Step 1.
-pub(crate) fn mark(data_dir: &DataDir, term: Option<u64>, image: &Image) -> Result<(), FileError> {
+pub(crate) fn mark(data_dir: &QuorumDataDir, term: Option<u64>, image: &Image) -> Result<(), FileError> {
     // The logs are still those of the first history, if that repair is unfinished.
     let unfinished = read(data_dir, DISCARDED)?;
     let mut bytes = term.map_or(0, |term| term.saturating_add(1)).to_le_bytes().to_vec();
@@ -73,13 +73,13 @@ pub(crate) fn mark(data_dir: &DataDir, term: Option<u64>, image: &Image) -> Resu
 }
 
 /// Whether the next start discards the metadata.
-pub(crate) fn is_marked(data_dir: &DataDir) -> Result<bool, FileError> {
+pub(crate) fn is_marked(data_dir: &QuorumDataDir) -> Result<bool, FileError> {
     data_dir.host.exists(&data_dir.path.join(DIVERGED))
 }
 
 /// Step 2. Returns the metadata discarded by this or an earlier start, until the repair is complete.
-pub(crate) fn discard(data_dir: &DataDir) -> Result<Option<Discarded>, QuorumError> {
-    let DataDir { host, path, durable } = data_dir;
+pub(crate) fn discard(data_dir: &QuorumDataDir) -> Result<Option<Discarded>, QuorumError> {
+    let QuorumDataDir { host, path, durable } = data_dir;
     if is_marked(data_dir)? {
         set_aside(data_dir)?;
         if host.exists(&path.join("meta"))? {
@@ -91,7 +91,7 @@ pub(crate) fn discard(data_dir: &DataDir) -> Result<Option<Discarded>, QuorumErr
 }
 
 /// Abandons a repair, on a node whose metadata becomes the cluster's.
-pub(crate) fn forget(data_dir: &DataDir) -> Result<(), FileError> {
+pub(crate) fn forget(data_dir: &QuorumDataDir) -> Result<(), FileError> {
     [DIVERGED, DISCARDED]
         .iter()
         .try_for_each(|name| data_dir.host.remove(&data_dir.path.join(name), data_dir.durable))
@@ -122,7 +122,7 @@ pub(crate) async fn repair(
     step.send_replace(RepairStep::DistrustReplicas);
     // The sender is in scope, so this cannot fail.
     drop(step.subscribe().wait_for(|step| *step == RepairStep::Idle).await);
-    let DataDir { host, path, durable } = &context.data_dir;
+    let QuorumDataDir { host, path, durable } = &context.data_dir;
     while let Err(error) = host.remove(&path.join(DISCARDED), *durable) {
         context.problems.set_blocked(&format!("this node stays fenced: {error}"));
         sleep(context.timing.session).await;
@@ -131,7 +131,7 @@ pub(crate) async fn repair(
     context.turn();
 }
 
-fn report(data_dir: &DataDir, discarded: &Image, current: &Image) {
+fn report(data_dir: &QuorumDataDir, discarded: &Image, current: &Image) {
     let (path, lines) = (data_dir.path.join(LOSS_REPORT), loss::differences(discarded, current));
     tracing::warn!(differences = lines.len(), report = %path.display(), "discarded metadata that the cluster does not have");
     for difference in lines.iter().take(LOGGED) {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use chronik_base::NodeId;
 use chronik_files::FileError;
 
-use crate::context::DataDir;
+use crate::context::QuorumDataDir;
 
 const FILE: &str = "quorum.toml";
 
@@ -52,7 +52,7 @@ pub(crate) enum FormationPhase {
 /// # Errors
 /// `quorum.toml` cannot be used.
 pub fn has_voted(data_dir: &Path) -> Result<bool, VoterStateError> {
-    Ok(VoterState::read(&DataDir::at(data_dir))?.quorum.is_some())
+    Ok(VoterState::read(&QuorumDataDir::at(data_dir))?.quorum.is_some())
 }
 
 /// An error in reading or writing `quorum.toml`.
@@ -86,7 +86,7 @@ impl From<FileError> for VoterStateError {
 
 impl VoterState {
     /// Reads the file. If it is missing, the node is standalone.
-    pub(crate) fn read(data_dir: &DataDir) -> Result<Self, VoterStateError> {
+    pub(crate) fn read(data_dir: &QuorumDataDir) -> Result<Self, VoterStateError> {
         let path = data_dir.path.join(FILE);
         let Some(bytes) = data_dir.host.read(&path)? else { return Ok(Self::default()) };
         parse(&String::from_utf8_lossy(&bytes))
@@ -94,7 +94,7 @@ impl VoterState {
     }
 
     /// Replaces the file atomically.
-    pub(crate) fn write(&self, data_dir: &DataDir) -> Result<(), VoterStateError> {
+    pub(crate) fn write(&self, data_dir: &QuorumDataDir) -> Result<(), VoterStateError> {
         let quorum = match self.quorum {
             Some(FormationPhase::TakingIn) => "quorum = taking-in\n",
             Some(FormationPhase::Formed) => "quorum = formed\n",
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn voter_state_round_trips() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(VoterState::read(&DataDir::at(dir.path())).unwrap(), VoterState::default());
+        assert_eq!(VoterState::read(&QuorumDataDir::at(dir.path())).unwrap(), VoterState::default());
         for standing in [
             VoterState {
                 generation: 3,
@@ -190,8 +190,8 @@ mod tests {
                 term: 7,
             },
         ] {
-            standing.write(&DataDir::at(dir.path())).unwrap();
-            assert_eq!(VoterState::read(&DataDir::at(dir.path())).unwrap(), standing);
+            standing.write(&QuorumDataDir::at(dir.path())).unwrap();
+            assert_eq!(VoterState::read(&QuorumDataDir::at(dir.path())).unwrap(), standing);
         }
     }
 
@@ -200,7 +200,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let read = |text: &str| {
             fs::write(dir.path().join(FILE), text).unwrap();
-            VoterState::read(&DataDir::at(dir.path())).unwrap_err().to_string()
+            VoterState::read(&QuorumDataDir::at(dir.path())).unwrap_err().to_string()
         };
         assert!(read("format = 2\n").contains("format 2"));
         assert!(read("generation = 2\n").contains("format is missing"));

@@ -21,7 +21,7 @@ pub struct JoinRequest {
     /// New at each start of the process.
     pub incarnation: Uuid,
     /// The node id that the operator chose, if any.
-    pub wanted: Option<NodeId>,
+    pub requested_id: Option<NodeId>,
     /// Its rack or zone.
     pub rack: Option<String>,
     /// Its listeners.
@@ -56,7 +56,7 @@ pub struct Invitation {
 
 /// The response of an invited node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InviteAnswer {
+pub enum InviteResponse {
     /// The node accepts.
     Joining,
     /// The node is already a follower.
@@ -71,7 +71,7 @@ impl JoinRequest {
         message::request(RequestOrigin { cluster_id: self.cluster_id, generation: 0 }, |out| {
             out.uuid(&self.directory);
             out.uuid(&self.incarnation);
-            out.optional_node(self.wanted);
+            out.optional_node(self.requested_id);
             out.optional_text(self.rack.as_deref());
             out.list(self.endpoints.iter(), |out, endpoint| {
                 out.text(&endpoint.listener);
@@ -86,7 +86,7 @@ impl JoinRequest {
             cluster_id: caller.cluster_id,
             directory: input.uuid("a directory id")?,
             incarnation: input.uuid("an incarnation")?,
-            wanted: input.optional_node("a node id")?,
+            requested_id: input.optional_node("a node id")?,
             rack: input.optional_text("a rack")?,
             endpoints: input.list("endpoints", |input| {
                 Ok(Endpoint {
@@ -149,13 +149,13 @@ impl Invitation {
     }
 }
 
-impl InviteAnswer {
+impl InviteResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = MessageWriter::default();
         match self {
-            InviteAnswer::Joining => out.u8(0),
-            InviteAnswer::Member => out.u8(1),
-            InviteAnswer::Refused(problem) => {
+            InviteResponse::Joining => out.u8(0),
+            InviteResponse::Member => out.u8(1),
+            InviteResponse::Refused(problem) => {
                 out.u8(2);
                 out.text(problem);
             }
@@ -170,9 +170,9 @@ impl InviteAnswer {
     pub fn decode(payload: Bytes) -> Result<Self, WireError> {
         message::read(payload, |input| {
             Ok(match input.u8("a response")? {
-                0 => InviteAnswer::Joining,
-                1 => InviteAnswer::Member,
-                2 => InviteAnswer::Refused(input.text("an error message")?),
+                0 => InviteResponse::Joining,
+                1 => InviteResponse::Member,
+                2 => InviteResponse::Refused(input.text("an error message")?),
                 _ => return Err(WireError::Malformed("a response")),
             })
         })
@@ -195,13 +195,13 @@ pub struct Invited<'a> {
 }
 
 /// Decides whether a node accepts an invitation.
-pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteAnswer {
+pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteResponse {
     let Invited { node_id, cluster_id, image, .. } = *own;
     if cluster_id == invitation.cluster_id && !cluster_id.is_zero() {
         return if own.follows {
-            InviteAnswer::Member
+            InviteResponse::Member
         } else {
-            InviteAnswer::Refused(format!(
+            InviteResponse::Refused(format!(
                 "this node is itself the metadata leader of cluster {cluster_id}: two nodes were \
                  started with the same data; one of them must be stopped"
             ))
@@ -214,16 +214,16 @@ pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteAn
     } else if image.topic_count() > 0 {
         "has topics of its own"
     } else if own.keeps_id && node_id != invitation.node_id {
-        return InviteAnswer::Refused(format!(
+        return InviteResponse::Refused(format!(
             "this node was started as node {node_id}, but node {} at {} invites it as node {}: run the \
              same version of Chronik on both, or start this node without --node-id and with an empty \
              --data-dir",
             invitation.leader, invitation.leader_address, invitation.node_id
         ));
     } else {
-        return InviteAnswer::Joining;
+        return InviteResponse::Joining;
     };
-    InviteAnswer::Refused(format!(
+    InviteResponse::Refused(format!(
         "this node {what} (cluster {cluster_id}, {} topics) and will not discard its data to follow \
          node {} at {} (cluster {}): start it with an empty --data-dir to make it a follower",
         image.topic_count(),
@@ -275,16 +275,16 @@ pub(crate) fn assign_id(
     }
     let known = image.brokers().find(|broker| broker.directory == request.directory).map(|broker| broker.id);
     if let Some(id) = known.or_else(|| promised.get(&request.directory).copied()) {
-        return match request.wanted {
-            Some(wanted) if wanted != id => Err(format!(
-                "this data directory belongs to node {id}, but was started as node {wanted}: use \
+        return match request.requested_id {
+            Some(requested_id) if requested_id != id => Err(format!(
+                "this data directory belongs to node {id}, but was started as node {requested_id}: use \
                  --node-id {id}, or another --data-dir"
             )),
             _ => Ok(id),
         };
     }
     let is_promised = |id: NodeId| promised.values().any(|other| *other == id);
-    match request.wanted {
+    match request.requested_id {
         Some(id) if id < 0 => Err(format!("invalid node id {id}: it must be at least 0")),
         // A broker's disk was replaced, and its operator gives the id. Whether the earlier process is still
         // alive is checked at registration.

@@ -54,15 +54,18 @@ mod wire;
 
 pub use chronik_files::Host;
 pub use chronik_raft::{Mutant, Timing as RaftTiming};
-pub use context::DataDir;
+pub use context::QuorumDataDir;
 pub use divergence::LOSS_REPORT;
 pub use generation::{VoterStateError, has_voted};
-pub use join::{Invitation, InviteAnswer, Invited, JoinRequest, Joined, decide_invitation};
-pub use lost_identity::{Started, lost_identity};
+pub use join::{Invitation, InviteResponse, Invited, JoinRequest, Joined, decide_invitation};
+pub use lost_identity::{StartupHints, lost_identity};
 pub use message::{QuorumRole, kind};
-pub use offline::{Recovery, StoredMetadata, read_metadata, recover, set_cluster_id};
-pub use options::{Mode, OnChange, OnRestart, PeerEvent, QuorumOptions, Registration, Restart, Timing};
+pub use offline::{RecoveryOptions, StoredMetadata, read_metadata, recover, set_cluster_id};
+pub use options::{
+    ConnectionEvent, OnChange, OnRestart, QuorumMode, QuorumOptions, QuorumTiming, RegistrationOptions,
+    Restart,
+};
 pub use plan::{is_cordoned, is_in_maintenance};
 pub use quorum::{Quorum, QuorumError};
-pub use status::{ObserverStatus, QuorumCounters, QuorumStatus, RaftNumbers, VoterStatus};
+pub use status::{ObserverFetchStatus, QuorumCounters, QuorumStatus, RaftNumbers, VoterReplicationStatus};
 pub use wire::WireError;

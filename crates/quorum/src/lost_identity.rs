@@ -7,16 +7,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::{NodeId, Timestamp};
-use chronik_meta::{Broker, Identity, IdentityRole, Image, StoreError};
+use chronik_meta::{Broker, IdentityRole, Image, NodeIdentity, StoreError};
 
-use crate::context::{DataDir, address_of};
+use crate::context::{QuorumDataDir, address_of};
 use crate::generation::VoterState;
 use crate::open::open_store;
 use crate::quorum::QuorumError;
 
 /// The startup parameters of a node without `node.toml`.
 #[derive(Clone, Copy, Debug)]
-pub struct Started {
+pub struct StartupHints {
     /// The id that it was started with, if the operator chose one.
     pub node_id: Option<NodeId>,
     /// The port on which other nodes reach it.
@@ -30,14 +30,14 @@ pub struct Started {
 ///
 /// # Errors
 /// The metadata cannot be read, or matches several nodes.
-pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identity>, QuorumError> {
+pub fn lost_identity(data_dir: &Path, started: StartupHints) -> Result<Option<NodeIdentity>, QuorumError> {
     let raft = data_dir.join("raft");
     let voted = raft.exists().then(|| voters_image(data_dir, &raft)).transpose()?;
     let is_voter = voted.is_some();
     let image = match voted.filter(|image| image.offset() > 0) {
         Some(image) => Arc::new(image),
         None if data_dir.join("meta").exists() => {
-            Arc::clone(open_store(&DataDir::at(data_dir), false)?.image())
+            Arc::clone(open_store(&QuorumDataDir::at(data_dir), false)?.image())
         }
         None => return Ok(None),
     };
@@ -48,7 +48,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
         let known = image.brokers().map(|broker| broker.id).collect();
         QuorumError::IdentityLost { path: data_dir.join("node.toml"), known }
     })?;
-    let standing = VoterState::read(&DataDir::at(data_dir))?;
+    let standing = VoterState::read(&QuorumDataDir::at(data_dir))?;
     let role = match standing.decides {
         _ if is_voter => IdentityRole::Voter,
         Some(false) => IdentityRole::Observer,
@@ -56,7 +56,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
         _ => IdentityRole::Standalone,
     };
     tracing::warn!(path = %data_dir.display(), node = broker.id, cluster = %image.cluster_id(), "node.toml is missing or empty; recovered the node identity from the metadata");
-    Ok(Some(Identity {
+    Ok(Some(NodeIdentity {
         node_id: broker.id,
         cluster_id: Some(image.cluster_id()),
         created: started.now_ms,
@@ -66,7 +66,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
 }
 
 /// The broker that the node was started as, else the one that is reached on its port, else the only one.
-fn find_self(image: &Image, started: Started) -> Option<&Arc<Broker>> {
+fn find_self(image: &Image, started: StartupHints) -> Option<&Arc<Broker>> {
     if let Some(id) = started.node_id {
         return image.broker(id);
     }

@@ -163,7 +163,7 @@ impl MetadataPush {
 
     /// Whether this node has had no contact with another voter for a session, so that the others may have committed
     /// changes without it.
-    pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_isolated(&self, now_ms: u64) -> bool {
         let last_seen_ms = self.context.presence.last_response_ms.load(Ordering::Acquire);
         let last_seen_ms = last_seen_ms.max(self.voter_contact_ms.load(Ordering::Acquire));
         if now_ms.saturating_sub(last_seen_ms) < u64::from(millis(self.context.timing.session)) {

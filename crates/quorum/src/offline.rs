@@ -6,7 +6,7 @@ use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Command, Image};
 use chronik_raft::{era_of, first_term_of};
 
-use crate::context::{DataDir, registered_at};
+use crate::context::{QuorumDataDir, registered_at};
 use crate::divergence;
 use crate::generation::{FormationPhase, VoterState};
 use crate::open::{RAFT, create_quorum, open_store};
@@ -35,8 +35,8 @@ pub struct StoredMetadata {
 ///
 /// # Errors
 /// The metadata is missing or cannot be read.
-pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> {
-    let DataDir { host, path, .. } = data_dir;
+pub fn read_metadata(data_dir: &QuorumDataDir) -> Result<StoredMetadata, QuorumError> {
+    let QuorumDataDir { host, path, .. } = data_dir;
     let VoterState { sources, term, quorum, .. } = VoterState::read(data_dir)?;
     let stored = if host.exists(&path.join(RAFT))? {
         let stored = chronik_raft::read_stored(host, &path.join(RAFT))?;
@@ -55,7 +55,7 @@ pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> 
 
 /// The inputs of [`recover`].
 #[derive(Clone, Copy, Debug)]
-pub struct Recovery {
+pub struct RecoveryOptions {
     /// The node that the directory belongs to.
     pub node: NodeId,
     /// The wall-clock time, in milliseconds.
@@ -69,7 +69,7 @@ pub struct Recovery {
 ///
 /// # Errors
 /// The files cannot be read or written, or there is no metadata.
-pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError> {
+pub fn recover(data_dir: &QuorumDataDir, recovery: RecoveryOptions) -> Result<(), QuorumError> {
     let StoredMetadata { mut image, term, voters, .. } = read_metadata(data_dir)?;
     // The old quorum may have assigned epochs and producer ids that this node does not know of.
     image.apply(&Command::BeginEpoch { id: recovery.epoch_id });
@@ -98,8 +98,8 @@ pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError
 ///
 /// # Errors
 /// The files cannot be read or written, or there is no metadata.
-pub fn set_cluster_id(data_dir: &DataDir, id: Uuid) -> Result<(), QuorumError> {
-    let DataDir { host, path, .. } = data_dir;
+pub fn set_cluster_id(data_dir: &QuorumDataDir, id: Uuid) -> Result<(), QuorumError> {
+    let QuorumDataDir { host, path, .. } = data_dir;
     if read_metadata(data_dir)?.is_voter {
         chronik_raft::rewrite_image(host, &path.join(RAFT), |image| image.with_cluster_id(id))?;
     }

@@ -9,12 +9,12 @@ use chronik_raft::{RaftNode, RaftOptions, RaftStartError, blocking};
 use tokio::time::{Instant, sleep};
 
 use crate::authority::Store;
-use crate::context::{DataDir, QuorumContext};
+use crate::context::{QuorumContext, QuorumDataDir};
 use crate::divergence::{self, Discarded};
 use crate::generation::{FormationPhase, VoterState};
 use crate::guard::Marked;
 use crate::message::QuorumRole;
-use crate::options::Mode;
+use crate::options::QuorumMode;
 use crate::promote::complete_promotion;
 use crate::quorum::QuorumError;
 use crate::state::promotion::Promotion;
@@ -34,7 +34,7 @@ pub(crate) struct OpenedMetadata {
 /// Opens the store of `mode`, and publishes its image.
 pub(crate) async fn open(
     context: &QuorumContext,
-    mode: &Mode,
+    mode: &QuorumMode,
     timing: chronik_raft::Timing,
 ) -> Result<OpenedMetadata, QuorumError> {
     let data_dir = &context.data_dir;
@@ -42,11 +42,11 @@ pub(crate) async fn open(
     let mut standing = VoterState::read(data_dir)?;
     let discarded = divergence::discard(data_dir)?;
     let (store, role) = match mode {
-        Mode::Raft { .. } => {
+        QuorumMode::Raft { .. } => {
             let min_term = discarded.as_ref().and_then(|discarded| discarded.term).unwrap_or_default();
             (Store::Raft(open_raft(context, &mut standing, timing, min_term).await?), QuorumRole::Raft)
         }
-        Mode::Observer { sources } => {
+        QuorumMode::Observer { sources } => {
             // A promotion from before the node joined a quorum no longer counts: its local metadata is from that time.
             if standing.decides.is_some() && data_dir.host.exists(&data_dir.path.join(RAFT))? {
                 standing.decides = None;
@@ -61,7 +61,7 @@ pub(crate) async fn open(
             }
             open_local(context, observes(mode, &standing), &mut standing).await?
         }
-        Mode::Single => {
+        QuorumMode::Single => {
             let observes = observes(mode, &standing);
             if standing.quorum.is_some() {
                 retry_while_in_use(|| {
@@ -164,10 +164,10 @@ async fn retry_while_in_use<T, F: Future<Output = Result<T, QuorumError>>>(
 }
 
 /// Whether a node is an observer: as configured, unless it was promoted or replaced since.
-fn observes(mode: &Mode, standing: &VoterState) -> bool {
+fn observes(mode: &QuorumMode, standing: &VoterState) -> bool {
     match (mode, standing.decides) {
-        (Mode::Raft { .. }, _) => false,
-        (Mode::Observer { .. }, Some(true)) => {
+        (QuorumMode::Raft { .. }, _) => false,
+        (QuorumMode::Observer { .. }, Some(true)) => {
             tracing::info!(
                 generation = standing.generation,
                 "starting as the voter because this node was promoted"
@@ -175,20 +175,23 @@ fn observes(mode: &Mode, standing: &VoterState) -> bool {
             false
         }
         // A node that has been in a quorum since is that quorum's last voter.
-        (Mode::Single, Some(false)) if standing.quorum.is_none() => {
+        (QuorumMode::Single, Some(false)) if standing.quorum.is_none() => {
             tracing::warn!(
                 voter = standing.voter,
                 "another node was promoted while this node was unavailable; starting as its follower"
             );
             true
         }
-        (Mode::Observer { .. }, _) => true,
-        (Mode::Single, _) => false,
+        (QuorumMode::Observer { .. }, _) => true,
+        (QuorumMode::Single, _) => false,
     }
 }
 
 /// The metadata of this node's standalone run, unless it has been in a quorum since.
-fn standalone_image(data_dir: &DataDir, standing: &VoterState) -> Result<Option<Arc<Image>>, QuorumError> {
+fn standalone_image(
+    data_dir: &QuorumDataDir,
+    standing: &VoterState,
+) -> Result<Option<Arc<Image>>, QuorumError> {
     let follows = standing.decides != Some(true) && !standing.sources.is_empty();
     if standing.quorum == Some(FormationPhase::Formed)
         || follows
@@ -202,12 +205,12 @@ fn standalone_image(data_dir: &DataDir, standing: &VoterState) -> Result<Option<
 
 /// Replaces the Raft directory by that of a new quorum, whose only voter is `node`.
 pub(crate) fn create_quorum(
-    data_dir: &DataDir,
+    data_dir: &QuorumDataDir,
     node: (NodeId, &str),
     term: u64,
     image: Image,
 ) -> Result<(), QuorumError> {
-    let DataDir { host, path, durable } = data_dir;
+    let QuorumDataDir { host, path, durable } = data_dir;
     let new = path.join("raft.new");
     host.remove_folder(&new)?;
     chronik_raft::create(host, &new, *durable, node, term, image)?;
@@ -217,7 +220,11 @@ pub(crate) fn create_quorum(
 
 /// Moves the metadata of a quorum of one into the node's own store, in a new generation. After a crash it starts
 /// over.
-fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut VoterState) -> Result<(), QuorumError> {
+fn leave_quorum(
+    data_dir: &QuorumDataDir,
+    node: NodeId,
+    standing: &mut VoterState,
+) -> Result<(), QuorumError> {
     let directory = data_dir.path.join(RAFT);
     if data_dir.host.exists(&directory)? {
         let stored = chronik_raft::read_stored(&data_dir.host, &directory)?;
@@ -240,7 +247,7 @@ fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut VoterState) -> 
 
 /// Sets aside the files of a quorum that this node has left. If it becomes a voter again, it starts from the state that
 /// the voters have by then.
-pub(crate) fn set_aside(DataDir { host, path, durable }: &DataDir) -> Result<(), QuorumError> {
+pub(crate) fn set_aside(QuorumDataDir { host, path, durable }: &QuorumDataDir) -> Result<(), QuorumError> {
     let (directory, aside) = (path.join(RAFT), path.join("raft.left"));
     if host.exists(&directory)? {
         host.remove_folder(&aside)?;
@@ -249,7 +256,7 @@ pub(crate) fn set_aside(DataDir { host, path, durable }: &DataDir) -> Result<(),
     Ok(())
 }
 
-pub(crate) fn open_store(data_dir: &DataDir, existing: bool) -> Result<MetaStore, QuorumError> {
+pub(crate) fn open_store(data_dir: &QuorumDataDir, existing: bool) -> Result<MetaStore, QuorumError> {
     let options = StoreOptions { flush: data_dir.durable, existing, ..StoreOptions::default() };
     let (store, recovery) = MetaStore::open_on(data_dir.host.clone(), &data_dir.path.join("meta"), options)?;
     if let Some(truncation) = recovery.truncation {

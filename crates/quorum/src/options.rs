@@ -25,9 +25,9 @@ pub struct QuorumOptions {
     /// The disk and the threads.
     pub host: chronik_files::Host,
     /// The node's metadata mode.
-    pub mode: Mode,
+    pub mode: QuorumMode,
     /// How the node registers as a broker.
-    pub registration: Registration,
+    pub registration: RegistrationOptions,
     /// The cluster that the data directory belongs to, if it is not new.
     pub cluster_id: Option<Uuid>,
     /// A random id, used if this node bootstraps a cluster.
@@ -39,7 +39,7 @@ pub struct QuorumOptions {
     /// Whether to fsync each change before it takes effect. Off only if nothing has to survive the process.
     pub durable: bool,
     /// Intervals and timeouts.
-    pub timing: Timing,
+    pub timing: QuorumTiming,
     /// Raft's intervals and timeouts.
     pub raft: chronik_raft::Timing,
     /// Whether the broker can serve. If it has to open logs first, pass false and call
@@ -52,7 +52,7 @@ pub struct QuorumOptions {
     /// [`Quorum::set_rebalance_leaders`](crate::Quorum::set_rebalance_leaders).
     pub rebalance_leaders: bool,
     /// `features.upgrade` is `manual`: the cluster enables new features only on request.
-    pub upgrades_by_hand: bool,
+    pub manual_feature_upgrades: bool,
     /// Called for each change of the image.
     pub on_change: OnChange,
     /// Called when the node has to change its mode.
@@ -61,7 +61,7 @@ pub struct QuorumOptions {
 
 /// A node's metadata mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum QuorumMode {
     /// The node is the only voter.
     Single,
     /// The node is one of several voters, or will become one.
@@ -78,7 +78,7 @@ pub enum Mode {
 
 /// How a node registers as a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Registration {
+pub struct RegistrationOptions {
     /// Its id.
     pub node_id: NodeId,
     /// The operator chose this id, so the node rejects an invitation that would assign another one.
@@ -95,7 +95,7 @@ pub struct Registration {
 
 /// Intervals and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timing {
+pub struct QuorumTiming {
     /// `broker.heartbeat.interval.ms`: 200 ms by default.
     pub heartbeat: Duration,
     /// `broker.session.timeout.ms`: how long a broker may be silent before it is fenced; 1500 ms by default.
@@ -112,7 +112,7 @@ pub struct Timing {
     pub shutdown: Duration,
 }
 
-impl Default for Timing {
+impl Default for QuorumTiming {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(200),
@@ -127,7 +127,7 @@ impl Default for Timing {
 
 /// A change of the connection to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerEvent {
+pub enum ConnectionEvent {
     /// The connection is up.
     Connected,
     /// The connection was lost, for an unknown reason.

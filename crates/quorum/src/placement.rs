@@ -43,7 +43,7 @@ impl PlacementTask {
                 rebalance_at = None;
                 continue;
             }
-            if what & BROKERS != 0 && !self.submitter.upgrades_by_hand {
+            if what & BROKERS != 0 && !self.submitter.manual_feature_upgrades {
                 self.propose_in_steps(|image| self.due_features(image)).await;
             }
             if what & (BROKERS | PARTITIONS) != 0 && self.replicate_everything {

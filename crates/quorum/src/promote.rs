@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::authority::{Authority, Store};
-use crate::context::{DataDir, QuorumContext};
+use crate::context::{QuorumContext, QuorumDataDir};
 use crate::generation::VoterState;
 use crate::message::{self, QuorumRole, RequestOrigin, kind};
 use crate::quorum::QuorumError;
@@ -77,7 +77,7 @@ impl Succession {
 pub(crate) async fn complete_promotion(
     store: &MetaHandle,
     node: NodeId,
-    data_dir: &DataDir,
+    data_dir: &QuorumDataDir,
     standing: &mut VoterState,
 ) -> Result<(), QuorumError> {
     if standing.decides != Some(true) || standing.data == standing.generation {

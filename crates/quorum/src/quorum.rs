@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::agent::Agent;
 use crate::authority::{Authority, Store};
-use crate::context::{Connections, DataDir, Presence, QuorumContext, lock};
+use crate::context::{Connections, Presence, QuorumContext, QuorumDataDir, lock};
 use crate::controller::{Controller, ControllerSignals, LEADERSHIPS};
 use crate::divergence::{self, Discarded, RepairStep};
 use crate::generation::VoterStateError;
@@ -22,7 +22,7 @@ use crate::join::{JoinRequest, Joined};
 use crate::message::{QuorumRole, VoterChange};
 use crate::metadata_push::MetadataPush;
 use crate::open::{OpenedMetadata, open};
-use crate::options::{Mode, PeerEvent, QuorumOptions};
+use crate::options::{ConnectionEvent, QuorumMode, QuorumOptions};
 use crate::placement::PlacementTask;
 use crate::published::PublishedImage;
 use crate::publisher::Publisher;
@@ -140,7 +140,7 @@ impl Quorum {
         let context = Arc::new(QuorumContext {
             registration: options.registration,
             cluster_id: options.cluster_id,
-            data_dir: DataDir { host: options.host, path: options.data_dir, durable: options.durable },
+            data_dir: QuorumDataDir { host: options.host, path: options.data_dir, durable: options.durable },
             timing: options.timing,
             clock: options.clock,
             transport: options.transport,
@@ -157,13 +157,13 @@ impl Quorum {
         let OpenedMetadata { store, state, discarded } = open(&context, &options.mode, options.raft).await?;
         context.presence.is_repairing.store(discarded.is_some(), Ordering::Release);
         let listed = match options.mode {
-            Mode::Raft { voters } => voters,
-            Mode::Single | Mode::Observer { .. } => Vec::new(),
+            QuorumMode::Raft { voters } => voters,
+            QuorumMode::Single | QuorumMode::Observer { .. } => Vec::new(),
         };
         let former_nodes = discarded.as_ref().map(Discarded::nodes).unwrap_or_default();
         let authority = Arc::new(Authority::new(context.clone(), store, listed, former_nodes, state));
         let submitter =
-            Arc::new(Submitter::new(context.clone(), authority.clone(), options.upgrades_by_hand));
+            Arc::new(Submitter::new(context.clone(), authority.clone(), options.manual_feature_upgrades));
         let publisher = Arc::new(Publisher {
             context: context.clone(),
             authority: authority.clone(),
@@ -290,8 +290,8 @@ impl Quorum {
     /// Whether this node has had no contact with another voter for a broker session, so that it may have been fenced.
     /// The partitions that it leads may then have other leaders. `now_ms` is from the quorum's clock; callers already
     /// have it for each request.
-    pub fn is_cut_off(&self, now_ms: u64) -> bool {
-        self.parts.push.is_cut_off(now_ms)
+    pub fn is_isolated(&self, now_ms: u64) -> bool {
+        self.parts.push.is_isolated(now_ms)
     }
 
     /// The epoch of this process's registration, once this node's image has it.
@@ -366,7 +366,7 @@ impl Quorum {
     }
 
     /// Reports a change of the connection to a node.
-    pub fn on_peer(&self, node: NodeId, event: PeerEvent) {
+    pub fn on_peer(&self, node: NodeId, event: ConnectionEvent) {
         self.parts.on_peer(node, event);
     }
 

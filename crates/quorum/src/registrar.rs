@@ -6,7 +6,7 @@ use chronik_meta::Command;
 
 use crate::authority::{Authority, Store};
 use crate::context::{ProblemCategory, QuorumContext, lock};
-use crate::join::{self, Invitation, InviteAnswer, Invited, JoinRequest, Joined};
+use crate::join::{self, Invitation, InviteResponse, Invited, JoinRequest, Joined};
 use crate::message::{QuorumRole, kind};
 use crate::options::Restart;
 use crate::state::joining::{Assigned, Joining};
@@ -20,9 +20,9 @@ pub(crate) struct Registrar {
 }
 
 impl Registrar {
-    pub(crate) fn on_invite(&self, invitation: Invitation) -> InviteAnswer {
+    pub(crate) fn on_invite(&self, invitation: Invitation) -> InviteResponse {
         if let Store::Raft(_) = &self.authority.store {
-            return InviteAnswer::Refused(format!(
+            return InviteResponse::Refused(format!(
                 "this node is a voter of a Raft quorum (cluster {}): start it with `standalone` and an empty --data-dir to make it a follower",
                 self.context.cluster()
             ));
@@ -37,18 +37,18 @@ impl Registrar {
         };
         let response = join::decide_invitation(&own, &invitation);
         match &response {
-            InviteAnswer::Joining => {
+            InviteResponse::Joining => {
                 tracing::info!(leader = invitation.leader, address = %invitation.leader_address, node = invitation.node_id, cluster = %invitation.cluster_id, "accepted an invitation to join a cluster as a follower");
                 (self.context.on_restart)(Restart::Follow(invitation));
             }
-            InviteAnswer::Refused(problem) => {
+            InviteResponse::Refused(problem) => {
                 self.context.problems.note(
                     invitation.leader,
                     ProblemCategory::Invitation,
                     Some(problem.clone()),
                 );
             }
-            InviteAnswer::Member => {}
+            InviteResponse::Member => {}
         }
         response
     }

@@ -27,9 +27,9 @@ pub struct QuorumStatus {
     /// For how many milliseconds no leader has been known.
     pub leaderless_ms: Option<u64>,
     /// The voters by id.
-    pub voters: Vec<VoterStatus>,
+    pub voters: Vec<VoterReplicationStatus>,
     /// Nodes that fetch metadata from this one.
-    pub observers: Vec<ObserverStatus>,
+    pub observers: Vec<ObserverFetchStatus>,
     /// The last offset in this node's image.
     pub offset: MetaOffset,
     /// The sessions of the brokers; only on the leader.
@@ -44,7 +44,7 @@ pub struct QuorumStatus {
 
 /// A voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VoterStatus {
+pub struct VoterReplicationStatus {
     /// Its id.
     pub node: NodeId,
     /// Its address; may be empty.
@@ -57,7 +57,7 @@ pub struct VoterStatus {
 
 /// A node that fetches metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ObserverStatus {
+pub struct ObserverFetchStatus {
     /// Its id.
     pub node: NodeId,
     /// Its last offset.
@@ -164,7 +164,7 @@ impl QuorumComponents {
         let voters = view.voters.iter().map(|(node, address)| {
             let follower =
                 raft.iter().flat_map(|raft| &raft.followers).find(|follower| follower.node == *node);
-            VoterStatus {
+            VoterReplicationStatus {
                 node: *node,
                 address: address.clone(),
                 lag: follower.map(|follower| follower.lag),
@@ -176,7 +176,7 @@ impl QuorumComponents {
         let mut observers = lock(&self.publisher.feed).observers(now);
         // A node that has just become a voter is still listed as an observer.
         observers.retain(|node, _| !view.voters.iter().any(|(voter, _)| voter == node));
-        let observers = observers.into_iter().map(|(node, seen)| ObserverStatus {
+        let observers = observers.into_iter().map(|(node, seen)| ObserverFetchStatus {
             node,
             offset: seen.offset,
             lag: offset.saturating_sub(seen.offset),

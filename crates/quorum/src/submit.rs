@@ -28,7 +28,7 @@ pub(crate) struct Submitter {
     context: Arc<QuorumContext>,
     authority: Arc<Authority>,
     /// `features.upgrade` is `manual`.
-    pub(crate) upgrades_by_hand: bool,
+    pub(crate) manual_feature_upgrades: bool,
     remembered: SubmissionCache,
     sequence: AtomicU64,
     /// Held by a leader during a config change, from the check of the current values until the commit.
@@ -39,12 +39,12 @@ impl Submitter {
     pub(crate) fn new(
         context: Arc<QuorumContext>,
         authority: Arc<Authority>,
-        upgrades_by_hand: bool,
+        manual_feature_upgrades: bool,
     ) -> Self {
         Self {
             context,
             authority,
-            upgrades_by_hand,
+            manual_feature_upgrades,
             remembered: SubmissionCache::default(),
             sequence: AtomicU64::new(1),
             altering: Default::default(),
@@ -224,14 +224,14 @@ impl Submitter {
     /// commands: see [`chronik_meta::HistoryPosition`].
     fn prepare(&self, commands: &mut Vec<Command>, term: u64) -> Precheck {
         let image = self.authority.stored_image();
-        let precheck = Precheck::take_from(commands, &image, self.upgrades_by_hand);
+        let precheck = Precheck::take_from(commands, &image, self.manual_feature_upgrades);
         let id = Uuid(
             (u128::from_le_bytes(self.context.registration.incarnation.0) ^ u128::from(term)).to_le_bytes(),
         );
         let epoch = Command::BeginEpoch { id };
         // A single node has no other history to diverge from. While a voter has not registered, its version is unknown.
         let may_begin = || {
-            !self.upgrades_by_hand
+            !self.manual_feature_upgrades
                 && image.brokers().nth(1).is_some()
                 && image.check_level(&epoch).is_ok()
                 && self.authority.view().voters.iter().all(|(node, _)| image.broker(*node).is_some())

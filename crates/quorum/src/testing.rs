@@ -8,7 +8,7 @@ use chronik_base::{BoxFuture, CallError, Clock, NodeId, Timestamp, Transport, Uu
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::options::{Mode, QuorumOptions, Registration};
+use crate::options::{QuorumMode, QuorumOptions, RegistrationOptions};
 use crate::quorum::Quorum;
 
 struct RealClock(Instant);
@@ -33,14 +33,14 @@ impl Transport for Nowhere {
 }
 
 /// Starts node 1, with its data in a temporary directory.
-pub(crate) async fn node(mode: Mode) -> (Quorum, TempDir) {
+pub(crate) async fn node(mode: QuorumMode) -> (Quorum, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let id = Uuid::from_random([1; 16]);
     let options = QuorumOptions {
         data_dir: folder.path().to_owned(),
         host: Default::default(),
         mode,
-        registration: Registration {
+        registration: RegistrationOptions {
             node_id: 1,
             keeps_id: false,
             rack: None,
@@ -58,7 +58,7 @@ pub(crate) async fn node(mode: Mode) -> (Quorum, TempDir) {
         ready: true,
         replicate_everything: false,
         rebalance_leaders: true,
-        upgrades_by_hand: false,
+        manual_feature_upgrades: false,
         on_change: Box::new(|_| {}),
         on_restart: Box::new(|_| {}),
     };

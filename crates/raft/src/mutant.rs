@@ -18,7 +18,7 @@ pub enum Mutant {
     /// A promoted follower keeps the generation.
     NoGeneration,
     /// A second process with a node's id is admitted.
-    NoIdentityGate,
+    NoAdmissionControl,
 }
 
 #[cfg(simulation)]
@@ -36,7 +36,7 @@ impl Mutant {
         Self::NoLineageCheck,
         Self::NoReadBarrier,
         Self::NoGeneration,
-        Self::NoIdentityGate,
+        Self::NoAdmissionControl,
     ];
 
     /// Whether this bug is active on this thread. Never in the product.

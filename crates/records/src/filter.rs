@@ -23,7 +23,7 @@ pub struct FilterOptions {
 
 /// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Filtered {
+pub enum FilteredBatch {
     /// All records are retained: use the batch's own bytes.
     Unchanged,
     /// The new batch. Base offset, last offset, leader epoch and producer fields are the same as before.
@@ -64,7 +64,7 @@ pub fn filter_batch(
     batch: &Batch<'_>,
     options: &FilterOptions,
     mut keep: impl FnMut(&Record<'_>) -> bool,
-) -> Result<Filtered, FilterError> {
+) -> Result<FilteredBatch, FilterError> {
     let header = *batch.header();
     let records = batch.records(options.max_decompressed_bytes)?;
     let failed = |error| FilterError::new(&header, error);
@@ -82,9 +82,9 @@ pub fn filter_batch(
     }
     if kept.is_empty() {
         return match (options.retain_empty, total) {
-            (false, _) => Ok(Filtered::Removed),
-            (true, 0) => Ok(Filtered::Unchanged),
-            (true, _) => Ok(Filtered::Rewritten(empty_batch(&header).map_err(failed)?)),
+            (false, _) => Ok(FilteredBatch::Removed),
+            (true, 0) => Ok(FilteredBatch::Unchanged),
+            (true, _) => Ok(FilteredBatch::Rewritten(empty_batch(&header).map_err(failed)?)),
         };
     }
     let new_horizon = match header.delete_horizon() {
@@ -92,9 +92,9 @@ pub fn filter_batch(
         _ => None,
     };
     if kept.len() == total && new_horizon.is_none() {
-        return Ok(Filtered::Unchanged);
+        return Ok(FilteredBatch::Unchanged);
     }
-    rewrite(&header, batch.compression()?, &kept, new_horizon).map(Filtered::Rewritten).map_err(failed)
+    rewrite(&header, batch.compression()?, &kept, new_horizon).map(FilteredBatch::Rewritten).map_err(failed)
 }
 
 /// Adds a delete horizon to a batch, for a marker whose transaction has no records left.
@@ -203,15 +203,15 @@ mod tests {
         records.iter().map(|r| owned(r.unwrap())).collect()
     }
 
-    fn filter(bytes: &[u8], options: FilterOptions, keep: &[&[u8]]) -> Filtered {
+    fn filter(bytes: &[u8], options: FilterOptions, keep: &[&[u8]]) -> FilteredBatch {
         let batch = Batch::parse(bytes).unwrap();
         filter_batch(&batch, &options, |record| keep.contains(&record.key.unwrap())).unwrap()
     }
 
     #[track_caller]
-    fn rewritten(filtered: Filtered) -> Bytes {
+    fn rewritten(filtered: FilteredBatch) -> Bytes {
         match filtered {
-            Filtered::Rewritten(bytes) => bytes,
+            FilteredBatch::Rewritten(bytes) => bytes,
             other => panic!("{other:?}"),
         }
     }
@@ -239,8 +239,8 @@ mod tests {
     #[test]
     fn nothing_to_do_copies_nothing() {
         let old = batch(Compression::Lz4, TimestampType::CreateTime);
-        assert_eq!(filter(&old, OPTIONS, &[b"a", b"b", b"c"]), Filtered::Unchanged);
-        assert_eq!(filter(&old, OPTIONS, &[]), Filtered::Removed);
+        assert_eq!(filter(&old, OPTIONS, &[b"a", b"b", b"c"]), FilteredBatch::Unchanged);
+        assert_eq!(filter(&old, OPTIONS, &[]), FilteredBatch::Removed);
     }
 
     #[test]
@@ -255,8 +255,8 @@ mod tests {
         assert_eq!((header.max_timestamp, header.attributes.compression_id()), (NO_TIMESTAMP, 0));
         assert_eq!(new.len(), HEADER_SIZE);
         // Filter again: the batch is retained while its producer is known, and removed afterwards.
-        assert_eq!(filter(&new, options, &[]), Filtered::Unchanged);
-        assert_eq!(filter(&new, OPTIONS, &[]), Filtered::Removed);
+        assert_eq!(filter(&new, options, &[]), FilteredBatch::Unchanged);
+        assert_eq!(filter(&new, OPTIONS, &[]), FilteredBatch::Removed);
     }
 
     #[test]
@@ -268,7 +268,7 @@ mod tests {
             assert_eq!(BatchHeader::parse(&new).unwrap().delete_horizon(), Some(90_000));
             assert_eq!(plain(&new), plain(&old));
             let later = FilterOptions { delete_horizon: Some(99_999), ..OPTIONS };
-            assert_eq!(filter(&new, later, &[b"a", b"b", b"c"]), Filtered::Unchanged);
+            assert_eq!(filter(&new, later, &[b"a", b"b", b"c"]), FilteredBatch::Unchanged);
             let fewer = rewritten(filter(&new, later, &[b"b"]));
             assert_eq!(BatchHeader::parse(&fewer).unwrap().delete_horizon(), Some(90_000));
             assert_eq!(plain(&fewer), plain(&old)[1..2]);

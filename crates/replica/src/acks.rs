@@ -17,14 +17,14 @@ struct Waiter<T> {
     end_offset: i64,
     since_ms: u64,
     deadline_ms: u64,
-    who: T,
+    requester: T,
 }
 
 /// A wait that timed out.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AckTimeout<T> {
     /// The waiter.
-    pub who: T,
+    pub requester: T,
     /// The last offset that it waited for.
     pub last_offset: i64,
     /// How long it waited, in milliseconds.
@@ -40,8 +40,8 @@ impl<T> Default for AckQueue<T> {
 impl<T> AckQueue<T> {
     /// Adds a waiter for everything below `end_offset`. Most waiters arrive in offset order, as appends do. One with a
     /// lower offset (a duplicate, for example) is inserted at its sorted position.
-    pub fn push(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) {
-        let waiter = Waiter { end_offset, since_ms: now_ms, deadline_ms, who };
+    pub fn push(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, requester: T) {
+        let waiter = Waiter { end_offset, since_ms: now_ms, deadline_ms, requester };
         let at = if self.waiting.back().is_none_or(|last| last.end_offset <= end_offset) {
             self.waiting.len()
         } else {
@@ -54,7 +54,7 @@ impl<T> AckQueue<T> {
     pub fn acknowledge(&mut self, offset: i64, mut to: impl FnMut(T)) {
         while self.waiting.front().is_some_and(|first| first.end_offset <= offset) {
             if let Some(first) = self.waiting.pop_front() {
-                to(first.who);
+                to(first.requester);
             }
         }
         // Release the capacity that a burst allocated: the partition may be idle from now on.
@@ -67,14 +67,14 @@ impl<T> AckQueue<T> {
     pub fn fail_above(&mut self, offset: i64, mut to: impl FnMut(T)) {
         let kept = self.waiting.partition_point(|waiter| waiter.end_offset <= offset);
         for waiter in self.waiting.split_off(kept) {
-            to(waiter.who);
+            to(waiter.requester);
         }
     }
 
     /// Fails all waits, because leadership was lost or the storage failed.
     pub fn fail_all(&mut self, mut to: impl FnMut(T)) {
         for waiter in std::mem::take(&mut self.waiting) {
-            to(waiter.who);
+            to(waiter.requester);
         }
     }
 
@@ -86,7 +86,7 @@ impl<T> AckQueue<T> {
         for waiter in std::mem::take(&mut self.waiting) {
             if waiter.deadline_ms <= now_ms {
                 to(AckTimeout {
-                    who: waiter.who,
+                    requester: waiter.requester,
                     last_offset: waiter.end_offset - 1,
                     waited_ms: now_ms.saturating_sub(waiter.since_ms),
                 });
@@ -118,7 +118,7 @@ mod tests {
 
     fn acknowledged(queue: &mut AckQueue<u32>, offset: i64) -> Vec<u32> {
         let mut out = Vec::new();
-        queue.acknowledge(offset, |who| out.push(who));
+        queue.acknowledge(offset, |requester| out.push(requester));
         out
     }
 
@@ -144,7 +144,7 @@ mod tests {
         queue.expire(39, |timeout| out.push(timeout));
         assert_eq!(out, []);
         queue.expire(45, |timeout| out.push(timeout));
-        assert_eq!(out, [AckTimeout { who: 2, last_offset: 5, waited_ms: 35 }]);
+        assert_eq!(out, [AckTimeout { requester: 2, last_offset: 5, waited_ms: 35 }]);
         assert_eq!(acknowledged(&mut queue, 5), [1]);
     }
 
@@ -155,7 +155,7 @@ mod tests {
         queue.push(8, 0, 1, 2);
         queue.push(9, 0, 1, 3);
         let mut out = Vec::new();
-        queue.fail_above(5, |who| out.push(who));
+        queue.fail_above(5, |requester| out.push(requester));
         assert_eq!(out, [2, 3]);
         assert_eq!(acknowledged(&mut queue, 5), [1]);
     }
@@ -166,7 +166,7 @@ mod tests {
         queue.push(5, 0, 1, 1);
         queue.push(6, 0, 1, 2);
         let mut out = Vec::new();
-        queue.fail_all(|who| out.push(who));
+        queue.fail_all(|requester| out.push(requester));
         assert_eq!(out, [1, 2]);
         assert!(queue.is_empty());
     }

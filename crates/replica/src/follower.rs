@@ -2,7 +2,9 @@
 
 use chronik_base::NodeId;
 
-use crate::subscription::{Answer, EpochLog, StreamId, Subscription, SubscriptionRefusal};
+use crate::subscription::{
+    EpochLog, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
+};
 
 /// The state of a follower's replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +171,7 @@ impl Follower {
         stream: StreamId,
         log: &(impl EpochLog + ?Sized),
         flushed_end: i64,
-    ) -> Subscription {
+    ) -> SubscriptionRequest {
         let log_end = log.log_end();
         self.log_end = log_end;
         // Truncated records are not committed in this log, even when it grows past that offset again.
@@ -178,7 +180,7 @@ impl Follower {
         self.acked = self.flushed;
         self.state = FollowerState::Subscribing;
         self.stream = Some(stream);
-        Subscription {
+        SubscriptionRequest {
             epoch: self.epoch,
             stream,
             log_end,
@@ -198,29 +200,31 @@ impl Follower {
     ///
     /// # Errors
     /// [`FollowerError::StaleStream`]: the response belongs to an earlier subscription and must be ignored.
-    pub fn on_answer(
+    pub fn on_subscription_response(
         &mut self,
         stream: StreamId,
-        response: Answer,
+        response: SubscriptionResponse,
         log: &(impl EpochLog + ?Sized),
     ) -> Result<FollowerAction, FollowerError> {
         if self.stream != Some(stream) || self.state != FollowerState::Subscribing {
             return Err(FollowerError::StaleStream { found: stream });
         }
         match response {
-            Answer::Stream { high_watermark, log_start } => {
+            SubscriptionResponse::Stream { high_watermark, log_start } => {
                 self.state = FollowerState::Streaming;
                 self.learn(high_watermark, log_start);
                 return Ok(FollowerAction::Stream);
             }
-            Answer::Refused(refusal) => {
+            SubscriptionResponse::Refused(refusal) => {
                 self.on_disconnected();
                 return Ok(FollowerAction::Refused(refusal));
             }
-            Answer::Reset { .. } | Answer::Diverged { .. } => self.on_disconnected(),
+            SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. } => {
+                self.on_disconnected()
+            }
         }
         Ok(match response {
-            Answer::Diverged { epoch, end_offset, log_start } => {
+            SubscriptionResponse::Diverged { epoch, end_offset, log_start } => {
                 // The logs match up to the lower of their two end offsets for this epoch (KIP-279).
                 match log.end_of_epoch(epoch).map(|(_, own_end)| end_offset.min(own_end)) {
                     Some(common) if common >= log.log_start() => FollowerAction::TruncateTo(common),
@@ -228,8 +232,8 @@ impl Follower {
                     _ => FollowerAction::ResetTo(log_start),
                 }
             }
-            Answer::Reset { log_start } => FollowerAction::ResetTo(log_start),
-            Answer::Stream { .. } | Answer::Refused(_) => FollowerAction::Stream,
+            SubscriptionResponse::Reset { log_start } => FollowerAction::ResetTo(log_start),
+            SubscriptionResponse::Stream { .. } | SubscriptionResponse::Refused(_) => FollowerAction::Stream,
         })
     }
 

@@ -72,7 +72,7 @@ pub struct WatermarkProgress {
 
 /// The outcome of a wait for `acks=all`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Settled {
+pub enum AckOutcome {
     /// The high watermark has reached the waiter's offset.
     Acknowledged,
     /// Too few replicas are in sync or connected to commit the records: `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
@@ -272,7 +272,7 @@ impl<T> Leader<T> {
     /// Handles isolation from the quorum, which may have replaced this leader without its knowledge. Fails all waits
     /// for `acks=all` if an in-sync follower is missing. Waits for `acks=1` continue, because the leader's own write
     /// completes them shortly.
-    pub fn on_cut_off(&mut self, now_ms: u64, to: impl FnMut(T)) {
+    pub fn on_isolated(&mut self, now_ms: u64, to: impl FnMut(T)) {
         if self.lacks_follower(now_ms) {
             self.on_commit.fail_all(to);
         }
@@ -288,26 +288,38 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Queues `who` until everything below `end_offset` is in the leader's log (`acks=1`). Returns `who` if that is
+    /// Queues `requester` until everything below `end_offset` is in the leader's log (`acks=1`). Returns `requester` if that is
     /// already the case.
-    pub fn wait_for_write(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) -> Option<T> {
+    pub fn wait_for_write(
+        &mut self,
+        end_offset: i64,
+        now_ms: u64,
+        deadline_ms: u64,
+        requester: T,
+    ) -> Option<T> {
         self.on_appended(end_offset, now_ms);
         if end_offset <= self.written {
-            return Some(who);
+            return Some(requester);
         }
-        self.on_write.push(end_offset, now_ms, deadline_ms, who);
+        self.on_write.push(end_offset, now_ms, deadline_ms, requester);
         None
     }
 
-    /// Queues `who` until the high watermark reaches `end_offset` (`acks=all`). Returns `who` if that is already the
+    /// Queues `requester` until the high watermark reaches `end_offset` (`acks=all`). Returns `requester` if that is already the
     /// case.
     #[inline]
-    pub fn wait_for_commit(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) -> Option<T> {
+    pub fn wait_for_commit(
+        &mut self,
+        end_offset: i64,
+        now_ms: u64,
+        deadline_ms: u64,
+        requester: T,
+    ) -> Option<T> {
         self.on_appended(end_offset, now_ms);
         if end_offset <= self.high_watermark {
-            return Some(who);
+            return Some(requester);
         }
-        self.on_commit.push(end_offset, now_ms, deadline_ms, who);
+        self.on_commit.push(end_offset, now_ms, deadline_ms, requester);
         None
     }
 
@@ -396,7 +408,7 @@ impl<T> Leader<T> {
     /// Computes [`crate::LeaderLog::anew_below`] for a follower whose log ends at `log_end`. Tombstones below
     /// `forgotten_to` may have been removed. The follower may have missed them, unless it is in sync or they were
     /// retained for it.
-    pub fn begins_anew_below(&self, follower: NodeId, log_end: i64, forgotten_to: i64) -> i64 {
+    pub fn compute_reset_below(&self, follower: NodeId, log_end: i64, forgotten_to: i64) -> i64 {
         let has_seen_them = self.followers.iter().any(|member| {
             member.node == follower
                 && (member.counts() || member.gets_tombstones && log_end >= member.flushed)
@@ -460,7 +472,7 @@ impl<T> Leader<T> {
 
     /// Advances time, and fails waits for `acks=all` while too few replicas are present. Call this at
     /// [`Leader::next_tick_ms`] (an early call is harmless), then call [`Leader::propose`].
-    pub fn tick(&mut self, now_ms: u64, to: impl FnMut(T, Settled)) {
+    pub fn tick(&mut self, now_ms: u64, to: impl FnMut(T, AckOutcome)) {
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         self.followers.iter_mut().for_each(|member| member.update_targets(log_end, now_ms, lag_ms));
         self.settle_or_fail(now_ms, to);
@@ -511,11 +523,11 @@ impl<T> Leader<T> {
     /// Records that the log was truncated to `end_offset` because a write failed. Flushed records are never truncated.
     /// If any of the removed records was sent to a follower, this leader must give up its epoch: two different records
     /// must never have the same epoch and offset.
-    pub fn on_cut(&mut self, end_offset: i64) {
+    pub fn on_truncated(&mut self, end_offset: i64) {
         self.written = self.written.min(end_offset.max(self.flushed));
         self.appended = self.appended.min(end_offset.max(self.flushed));
         let log_end = self.appended;
-        self.followers.iter_mut().for_each(|member| member.on_cut(log_end));
+        self.followers.iter_mut().for_each(|member| member.on_truncated(log_end));
     }
 
     /// Returns true if the partition has other replicas.
@@ -559,11 +571,11 @@ impl<T> Leader<T> {
     pub(crate) fn settle_or_fail(
         &mut self,
         now_ms: u64,
-        mut to: impl FnMut(T, Settled),
+        mut to: impl FnMut(T, AckOutcome),
     ) -> WatermarkProgress {
-        let progress = self.settle(|who| to(who, Settled::Acknowledged));
+        let progress = self.settle(|requester| to(requester, AckOutcome::Acknowledged));
         if !self.on_commit.is_empty() && self.check_in_sync(now_ms).is_err() {
-            self.on_commit.fail_all(|who| to(who, Settled::NotEnoughReplicas));
+            self.on_commit.fail_all(|requester| to(requester, AckOutcome::NotEnoughReplicas));
         }
         progress
     }

@@ -6,7 +6,7 @@
 //!   high watermark, completed waits and ISR proposals.
 //! - [`Follower`] is a follower of one partition in one leader epoch. It subscribes at the end of its log, truncates
 //!   where its log diverges from the leader's, accepts batches in order, and acknowledges what it has flushed.
-//! - [`answer_subscription`] is the leader's side of a subscription.
+//! - [`respond_to_subscription`] is the leader's side of a subscription.
 //!
 //! The crate has no clock: the caller passes monotonic milliseconds. A standalone node runs the same code, as a leader
 //! that is the only member of its ISR.
@@ -28,11 +28,12 @@ mod subscription;
 
 pub use acks::{AckQueue, AckTimeout};
 pub use follower::{Ack, Append, Follower, FollowerAction, FollowerError, FollowerState};
-pub use leader::{Leader, LeaderError, LeaderStart, Settled, StreamStart, WatermarkProgress};
+pub use leader::{AckOutcome, Leader, LeaderError, LeaderStart, StreamStart, WatermarkProgress};
 pub use member::{COPY_GRACE_MS, DISCONNECT_GRACE_MS, MemberState};
 pub use partition::PartitionUpdate;
 pub use proposal::{IsrProposal, PROPOSAL_RETRY_MS, ProposalFailure};
-pub use report::{FollowerLag, WaitCause, WaitingOn};
+pub use report::{FollowerLagReport, WaitCause, WaitingOn};
 pub use subscription::{
-    Answer, EpochLog, LeaderLog, StreamId, Subscription, SubscriptionRefusal, answer_subscription,
+    EpochLog, LeaderLog, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
+    respond_to_subscription,
 };

@@ -184,7 +184,7 @@ impl FollowerTracker {
     }
 
     /// Records that the leader's log was truncated to `leader_end`.
-    pub(crate) fn on_cut(&mut self, leader_end: i64) {
+    pub(crate) fn on_truncated(&mut self, leader_end: i64) {
         for goal in &mut self.targets {
             goal.end = goal.end.min(leader_end);
         }

@@ -2,7 +2,7 @@
 
 use chronik_base::NodeId;
 
-use crate::leader::{Leader, LeaderError, Settled, WatermarkProgress};
+use crate::leader::{AckOutcome, Leader, LeaderError, WatermarkProgress};
 use crate::member::FollowerTracker;
 
 /// An update from the quorum that changes neither the leader nor the leader epoch.
@@ -30,7 +30,7 @@ impl<T> Leader<T> {
         &mut self,
         update: PartitionUpdate<'_>,
         now_ms: u64,
-        to: impl FnMut(T, Settled),
+        to: impl FnMut(T, AckOutcome),
     ) -> Result<WatermarkProgress, LeaderError> {
         self.check_epoch(update.leader_epoch)?;
         if update.partition_epoch > self.partition_epoch {

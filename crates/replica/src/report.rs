@@ -53,7 +53,7 @@ impl std::fmt::Display for WaitCause {
 
 /// The replication lag of one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerLag {
+pub struct FollowerLagReport {
     /// The follower.
     pub node: NodeId,
     /// Whether the follower is in the ISR committed by the quorum.
@@ -116,8 +116,8 @@ impl<T> Leader<T> {
     }
 
     /// Returns the lag of each follower.
-    pub fn lag(&self, now_ms: u64) -> impl Iterator<Item = FollowerLag> {
-        self.followers.iter().map(move |member| FollowerLag {
+    pub fn lag(&self, now_ms: u64) -> impl Iterator<Item = FollowerLagReport> {
+        self.followers.iter().map(move |member| FollowerLagReport {
             node: member.node,
             in_isr: member.in_isr,
             state: member.state(self.appended),

@@ -20,7 +20,7 @@ impl std::fmt::Display for StreamId {
 
 /// A follower's request for a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Subscription {
+pub struct SubscriptionRequest {
     /// The leader epoch known to the follower.
     pub epoch: i32,
     /// The stream id, which the response, batches and acknowledgements carry.
@@ -35,7 +35,7 @@ pub struct Subscription {
 
 /// The leader's response to a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum SubscriptionResponse {
     /// The logs match. The leader streams batches from the follower's log end.
     Stream {
         /// The leader's high watermark.
@@ -101,7 +101,7 @@ pub trait EpochLog {
     fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)>;
 }
 
-/// The leader's log, for [`answer_subscription`].
+/// The leader's log, for [`respond_to_subscription`].
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderLog<'a, L: ?Sized> {
     /// The leader epoch.
@@ -110,43 +110,46 @@ pub struct LeaderLog<'a, L: ?Sized> {
     pub high_watermark: i64,
     /// A follower whose log ends below this offset may hold deleted records whose tombstones have been removed. See
     /// [`crate::Leader::begins_anew_below`].
-    pub anew_below: i64,
+    pub reset_below: i64,
     /// The offset at which a new replica must start: that of the first batch, which may be below the log start offset.
     pub first_offset: i64,
     /// The log.
     pub log: &'a L,
 }
 
-/// Computes the leader's response to the subscription `request`. After [`Answer::Stream`], call
+/// Computes the leader's response to the subscription `request`. After [`SubscriptionResponse::Stream`], call
 /// [`crate::Leader::on_follower_subscribed`], which also checks that the node is a replica, and send batches from
 /// `request.log_end` on.
-pub fn answer_subscription<L: EpochLog + ?Sized>(request: &Subscription, leader: LeaderLog<'_, L>) -> Answer {
+pub fn respond_to_subscription<L: EpochLog + ?Sized>(
+    request: &SubscriptionRequest,
+    leader: LeaderLog<'_, L>,
+) -> SubscriptionResponse {
     let (found, current) = (request.epoch, leader.epoch);
     if found < current {
-        return Answer::Refused(SubscriptionRefusal::StaleEpoch { found, current });
+        return SubscriptionResponse::Refused(SubscriptionRefusal::StaleEpoch { found, current });
     }
     if found > current {
-        return Answer::Refused(SubscriptionRefusal::NewerEpoch { found, current });
+        return SubscriptionResponse::Refused(SubscriptionRefusal::NewerEpoch { found, current });
     }
     let log = leader.log;
     let (log_start, log_end) = (leader.first_offset.min(log.log_start()), log.log_end());
     // A follower log that ends where the leader's starts has no records to keep.
-    let stream = match request.log_end > log_start && request.log_end < leader.anew_below {
-        true => Answer::Reset { log_start },
-        false => Answer::Stream { high_watermark: leader.high_watermark, log_start },
+    let stream = match request.log_end > log_start && request.log_end < leader.reset_below {
+        true => SubscriptionResponse::Reset { log_start },
+        false => SubscriptionResponse::Stream { high_watermark: leader.high_watermark, log_start },
     };
     if request.log_end < log_start {
-        return Answer::Reset { log_start };
+        return SubscriptionResponse::Reset { log_start };
     }
     if request.last_epoch < 0 {
         // An empty log cannot diverge, but it may have been reset to an offset beyond this leader's log end.
-        return if request.log_end <= log_end { stream } else { Answer::Reset { log_start } };
+        return if request.log_end <= log_end { stream } else { SubscriptionResponse::Reset { log_start } };
     }
     match log.end_of_epoch(request.last_epoch) {
         Some((epoch, end_offset)) if epoch == request.last_epoch && request.log_end <= end_offset => stream,
-        Some((epoch, end_offset)) => Answer::Diverged { epoch, end_offset, log_start },
+        Some((epoch, end_offset)) => SubscriptionResponse::Diverged { epoch, end_offset, log_start },
         // All of the leader's records from those epochs are below its log start, so the logs share nothing.
         None if request.log_end == log_start => stream,
-        None => Answer::Diverged { epoch: -1, end_offset: log_start, log_start },
+        None => SubscriptionResponse::Diverged { epoch: -1, end_offset: log_start, log_start },
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_client::{Client, ClientError, Options};
+use chronik_client::{Client, ClientError, ClientOptions};
 use chronik_http::axum::http::StatusCode;
-use chronik_http::{ApiError, Asker};
+use chronik_http::{ApiError, Requester};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -15,12 +15,12 @@ use time::format_description::well_known::Rfc3339;
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Creates a client that acts as the principal of `requester`.
-pub fn client_of(requester: &Asker) -> Client {
-    let options = Options {
+pub fn client_of(requester: &Requester) -> Client {
+    let options = ClientOptions {
         client_id: chronik_http::CLIENT_ID.to_owned(),
         connect_timeout: TIMEOUT,
         request_timeout: TIMEOUT,
-        ..Options::default()
+        ..ClientOptions::default()
     };
     Client::within(Arc::new(requester.clone()), options)
 }
@@ -29,7 +29,7 @@ pub fn client_of(requester: &Asker) -> Client {
 ///
 /// # Errors
 /// 403 if the principal may not perform `operation` on the topic.
-pub fn authorize_topic(requester: &Asker, operation: Operation, topic: &str) -> Result<(), ApiError> {
+pub fn authorize_topic(requester: &Requester, operation: Operation, topic: &str) -> Result<(), ApiError> {
     if requester.rights.may(operation, ResourceKind::Topic, topic) {
         return Ok(());
     }

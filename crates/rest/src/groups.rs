@@ -5,7 +5,7 @@ use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_client::{ClientError, GroupDescription, GroupSummary, MoveTo, OffsetMove, To, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Operation, Path, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
 use crate::SharedRestState;
@@ -69,15 +69,15 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
     routes
         .add(
             Operation::get("/v1/groups", "list_groups", "Lists the groups")
-                .for_the_served()
-                .answers::<GroupList>("The groups, sorted by name"),
+                .for_authenticated()
+                .responds::<GroupList>("The groups, sorted by name"),
             list,
         )
         .add(
             Operation::get(path, "describe_group", "Describes a group with its members and lag")
-                .for_the_served()
+                .for_authenticated()
                 .path::<String>("group", group)
-                .answers::<GroupDetails>("The group")
+                .responds::<GroupDetails>("The group")
                 .refuses(404, none),
             describe,
         )
@@ -85,7 +85,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
             Operation::new(Method::DELETE, path, "delete_group", "Deletes an empty group and its offsets")
                 .writes_on_behalf()
                 .path::<String>("group", group)
-                .answers::<DeletedGroup>("The group was deleted")
+                .responds::<DeletedGroup>("The group was deleted")
                 .refuses(404, none)
                 .refuses(409, "The group has active members"),
             delete,
@@ -99,26 +99,26 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
             .writes_on_behalf()
             .path::<String>("group", group)
             .body::<OffsetResetRequest>("The reset target")
-            .answers::<OffsetResetResponse>("The offsets before and after")
+            .responds::<OffsetResetResponse>("The offsets before and after")
             .refuses(404, "The topic does not exist")
             .refuses(409, "The group has active members"),
             move_offsets,
         )
 }
 
-async fn list(requester: Asker) -> Result<Json<GroupList>, ApiError> {
+async fn list(requester: Requester) -> Result<Json<GroupList>, ApiError> {
     let mut found = client_of(&requester).groups(&[]).await.map_err(refusal)?;
     found.groups.sort_by(|one, other| one.group.cmp(&other.group));
     let problems = found.rejections.iter().map(ToString::to_string).collect();
     Ok(Json(GroupList { groups: found.groups, problems }))
 }
 
-async fn describe(requester: Asker, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
+async fn describe(requester: Requester, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
     let group = client_of(&requester).describe_group(&group).await.map_err(refusal)?;
     Ok(Json(GroupDetails { lag: group.lag(), group }))
 }
 
-async fn delete(requester: Asker, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
+async fn delete(requester: Requester, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
     let response = client_of(&requester).send(To::Group(&group), &request).await.map_err(refusal)?;
     for result in &response.results {
@@ -129,7 +129,7 @@ async fn delete(requester: Asker, Path(group): Path<String>) -> Result<Json<Dele
 }
 
 async fn move_offsets(
-    requester: Asker,
+    requester: Requester,
     Path(group): Path<String>,
     Json(moving): Json<OffsetResetRequest>,
 ) -> Result<Json<OffsetResetResponse>, ApiError> {

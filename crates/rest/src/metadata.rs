@@ -1,7 +1,7 @@
 //! The server metadata that clients of Confluent's Schema Registry and platform tools request.
 
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Operation, Routes};
+use chronik_http::{ApiError, Json, Operation, Requester, Routes};
 use serde::Serialize;
 
 use crate::client::{client_of, numbered};
@@ -54,16 +54,16 @@ struct Deployment {
 /// Returns the routes, which are also served under the registry's prefix.
 pub(crate) fn routes() -> Routes {
     let about = "Server metadata, for Confluent's clients and tools";
-    let get = |path, id, about| Operation::get(path, id, about).for_the_served().numbers_errors();
+    let get = |path, id, about| Operation::get(path, id, about).for_authenticated().numbers_errors();
     Routes::new("server metadata", about)
         .add(
             get("/v1/metadata/id", "metadata_id", "Returns the cluster id")
-                .answers::<ServerId>("The cluster id"),
+                .responds::<ServerId>("The cluster id"),
             cluster_id,
         )
         .add(
             get("/v1/metadata/version", "metadata_version", "Returns the version of the registry API")
-                .answers::<ServerVersion>("The version"),
+                .responds::<ServerVersion>("The version"),
             async || {
                 Json(ServerVersion {
                     version: VERSION,
@@ -73,7 +73,7 @@ pub(crate) fn routes() -> Routes {
         )
         .add(
             get("/v1/metadata/deployment", "metadata_deployment", "Returns the deployment type")
-                .answers::<Deployment>("Nothing"),
+                .responds::<Deployment>("Nothing"),
             async || Json(Deployment { attributes: Vec::new() }),
         )
         .also_below("/registry")
@@ -81,7 +81,7 @@ pub(crate) fn routes() -> Routes {
         .also_below("/registry/contexts/{context}")
 }
 
-async fn cluster_id(requester: Asker) -> Result<Json<ServerId>, ApiError> {
+async fn cluster_id(requester: Requester) -> Result<Json<ServerId>, ApiError> {
     let metadata = client_of(&requester).metadata(Some(&[]), false).await;
     let metadata = metadata.map_err(|problem| numbered(500, UNAVAILABLE, problem.to_string()))?;
     let kafka_cluster = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();

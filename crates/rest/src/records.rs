@@ -10,9 +10,9 @@ use chronik_access::Operation as Right;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::HeaderMap;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Exact, Json, Operation, Path, Routes};
+use chronik_http::{ApiError, Exact, Json, Operation, Path, Requester, Routes};
 use chronik_records::RecordPart;
-use chronik_schema_registry::{SubjectSchema, Which};
+use chronik_schema_registry::{SchemaSelector, SubjectSchema};
 use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,7 +101,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
                     "The records. A request with an `Idempotency-Key` header is executed only once",
                 )
                 .body_limit(BODY_BYTES_MAX)
-                .answers::<RecordsWritten>("All in-sync replicas have the records")
+                .responds::<RecordsWritten>("All in-sync replicas have the records")
                 .refuses(404, "The topic does not exist"),
             write_records,
         )
@@ -110,7 +110,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
 
 async fn write_records(
     State(shared): State<SharedRestState>,
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     headers: HeaderMap,
     Json(body): Json<RecordsToWrite>,
@@ -163,8 +163,8 @@ async fn schema_of(
 ) -> Result<Option<Arc<SubjectSchema>>, ApiError> {
     let which = match named {
         None => return Ok(None),
-        Some(SchemaToUse::Id(id)) => Which::Id(id),
-        Some(SchemaToUse::Word(SchemaKeyword::Latest)) => Which::Latest,
+        Some(SchemaToUse::Id(id)) => SchemaSelector::Id(id),
+        Some(SchemaToUse::Word(SchemaKeyword::Latest)) => SchemaSelector::Latest,
     };
     let requested =
         RequestedSchema { part, subject: SubjectStrategy::OfTopic, choice: SchemaChoice::Known(which) };

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Asker, Exact, What};
+use chronik_http::{ApiError, AuditDetail, Exact, Requester};
 use chronik_records::RecordPart;
-use chronik_schema_registry::{NewSchema, Refusal, Registry, SchemaType, SubjectSchema, Which};
-use chronik_schemas::{Invalid, JsonForm, Misfit, ParsedSchema, frame};
+use chronik_schema_registry::{
+    NewSchema, Registry, RegistryError, SchemaSelector, SchemaType, SubjectSchema,
+};
+use chronik_schemas::{InvalidSchema, JsonForm, ParsedSchema, SchemaMismatch, frame};
 
 use crate::client::numbered;
 
@@ -39,7 +41,7 @@ pub(crate) enum SubjectStrategy {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SchemaChoice {
     /// An existing schema.
-    Known(Which),
+    Known(SchemaSelector),
     /// This schema text, which is registered if necessary.
     Text(SchemaType, String),
 }
@@ -56,19 +58,19 @@ pub(crate) struct RequestedSchema {
 #[derive(Clone, Debug)]
 pub(crate) enum EncodingProblem {
     /// The registry rejected the request.
-    Refused(Refusal),
+    Refused(RegistryError),
     /// The schema text is invalid.
-    Invalid(Invalid),
+    Invalid(InvalidSchema),
     /// The subject is derived from the schema name, but the schema is unnamed or not resolved yet.
     Nameless,
     /// The value does not conform to the schema.
-    Unfit(Misfit),
+    Unfit(SchemaMismatch),
 }
 
 /// Resolves the schemas of one request, each at most once.
 pub(crate) struct SchemaResolver<'a> {
     registry: &'a Arc<Registry>,
-    requester: &'a Asker,
+    requester: &'a Requester,
     topic: &'a str,
     found: HashMap<RequestedSchema, Result<Arc<SubjectSchema>, EncodingProblem>>,
     /// Short descriptions of the schemas that were registered.
@@ -76,7 +78,7 @@ pub(crate) struct SchemaResolver<'a> {
 }
 
 impl<'a> SchemaResolver<'a> {
-    pub(crate) fn new(registry: &'a Arc<Registry>, requester: &'a Asker, topic: &'a str) -> Self {
+    pub(crate) fn new(registry: &'a Arc<Registry>, requester: &'a Requester, topic: &'a str) -> Self {
         Self { registry, requester, topic, found: HashMap::new(), registered: Vec::new() }
     }
 
@@ -119,7 +121,7 @@ impl<'a> SchemaResolver<'a> {
             SubjectStrategy::OfTopicAndRecord => format!("{}-", self.topic),
         };
         let name = match &requested.choice {
-            SchemaChoice::Known(Which::Id(id)) => {
+            SchemaChoice::Known(SchemaSelector::Id(id)) => {
                 self.registry.schema_of_id_for(self.requester, &of_topic(), *id).await?.name()
             }
             SchemaChoice::Known(_) => None,
@@ -134,7 +136,7 @@ impl<'a> SchemaResolver<'a> {
     pub(crate) fn respond(self, response: impl IntoResponse) -> Response {
         let mut response = response.into_response();
         if !self.registered.is_empty() {
-            response.extensions_mut().insert(What::SideEffect(self.registered.join(", ")));
+            response.extensions_mut().insert(AuditDetail::SideEffect(self.registered.join(", ")));
         }
         response
     }
@@ -152,8 +154,8 @@ pub(crate) fn encode(
     Ok(Bytes::from(frame(schema.id, longer.map_or(bytes.as_slice(), str::as_bytes))))
 }
 
-impl From<Refusal> for EncodingProblem {
-    fn from(refusal: Refusal) -> Self {
+impl From<RegistryError> for EncodingProblem {
+    fn from(refusal: RegistryError) -> Self {
         Self::Refused(refusal)
     }
 }

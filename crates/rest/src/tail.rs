@@ -12,7 +12,7 @@ use chronik_client::{ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition,
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Exact, InProgress, Operation, Path, Query};
+use chronik_http::{ApiError, Exact, InProgress, Operation, Path, Query, Requester};
 use chronik_records::Record;
 use futures_core::Stream;
 use serde::{Deserialize, Serialize};
@@ -84,10 +84,10 @@ pub(crate) fn operation() -> Operation {
         "tail_topic",
         "Streams new records, starting at the end of the topic",
     )
-    .for_the_served()
+    .for_authenticated()
     .path::<String>("topic", "The topic")
     .query::<bool>("from_start", "Start at the earliest offsets")
-    .answers_as::<TailRecord>(
+    .responds_as::<TailRecord>(
         "text/event-stream",
         "One event per record. The event id holds each partition's position: send it as \
              `Last-Event-ID` to resume",
@@ -119,7 +119,7 @@ impl Stream for Events {
 }
 
 pub(crate) async fn follow(
-    requester: Asker,
+    requester: Requester,
     request: InProgress,
     Path(topic): Path<String>,
     Query(begin): Query<TailQuery>,
@@ -157,14 +157,14 @@ pub(crate) async fn follow(
 }
 
 /// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
-async fn send(requester: Asker, mut reader: TopicReader, events: Sender<Event>) {
+async fn send(requester: Requester, mut reader: TopicReader, events: Sender<Event>) {
     let mut resume_positions = reader.positions().clone();
     loop {
         // Fetch again only once all events are sent, so that large ones don't pile up.
         if events.reserve_many(WAITING_MAX).await.is_err() {
             return;
         }
-        if requester.rights.have_ended() {
+        if requester.rights.has_expired() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }

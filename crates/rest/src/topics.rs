@@ -6,7 +6,7 @@ use chronik_client::protocol::messages::metadata::MetadataResponseTopic;
 use chronik_client::{ClientError, EARLIEST, LATEST, NewTopic, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Operation, Path, Query, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{client_of, refusal};
@@ -101,8 +101,8 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
     routes
         .add(
             Operation::get("/v1/topics", "list_topics", "Lists the topics")
-                .for_the_served()
-                .answers::<TopicList>("The topics, sorted by name"),
+                .for_authenticated()
+                .responds::<TopicList>("The topics, sorted by name"),
             list,
         )
         .add(
@@ -110,15 +110,15 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
                 .writes_on_behalf()
                 .query::<bool>("validate_only", "Only validate the request")
                 .body::<TopicToCreate>("The topic")
-                .answers::<TopicResource>("The created topic")
+                .responds::<TopicResource>("The created topic")
                 .refuses(409, "The topic already exists"),
             create,
         )
         .add(
             Operation::get(path, "describe_topic", "Describes a topic with its partitions and configs")
-                .for_the_served()
+                .for_authenticated()
                 .path::<String>("topic", TOPIC)
-                .answers::<TopicResource>("The topic")
+                .responds::<TopicResource>("The topic")
                 .refuses(404, "The topic does not exist"),
             describe,
         )
@@ -127,7 +127,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
                 .writes_on_behalf()
                 .path::<String>("topic", TOPIC)
                 .body::<TopicChanges>("The changes")
-                .answers::<TopicResource>("The updated topic")
+                .responds::<TopicResource>("The updated topic")
                 .refuses(404, "The topic does not exist"),
             alter,
         )
@@ -135,13 +135,13 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
             Operation::new(Method::DELETE, path, "delete_topic", "Deletes a topic and its records")
                 .writes_on_behalf()
                 .path::<String>("topic", TOPIC)
-                .answers::<DeletedTopic>("The topic was deleted")
+                .responds::<DeletedTopic>("The topic was deleted")
                 .refuses(404, "The topic does not exist"),
             delete,
         )
 }
 
-async fn list(requester: Asker) -> Result<Json<TopicList>, ApiError> {
+async fn list(requester: Requester) -> Result<Json<TopicList>, ApiError> {
     let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut topics: Vec<TopicListEntry> = metadata.topics.iter().map(TopicListEntry::from).collect();
     topics.sort_by(|one, other| one.name.cmp(&other.name));
@@ -149,7 +149,7 @@ async fn list(requester: Asker) -> Result<Json<TopicList>, ApiError> {
 }
 
 async fn create(
-    requester: Asker,
+    requester: Requester,
     Query(query): Query<CreateQuery>,
     Json(topic): Json<TopicToCreate>,
 ) -> Result<Json<TopicResource>, ApiError> {
@@ -176,12 +176,12 @@ async fn create(
     details(&client, &name).await.map(Json)
 }
 
-async fn describe(requester: Asker, Path(topic): Path<String>) -> Result<Json<TopicResource>, ApiError> {
+async fn describe(requester: Requester, Path(topic): Path<String>) -> Result<Json<TopicResource>, ApiError> {
     details(&client_of(&requester), &topic).await.map(Json)
 }
 
 async fn alter(
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     Json(changes): Json<TopicChanges>,
 ) -> Result<Json<TopicResource>, ApiError> {
@@ -203,7 +203,7 @@ async fn alter(
     details(&client, &topic).await.map(Json)
 }
 
-async fn delete(requester: Asker, Path(topic): Path<String>) -> Result<Json<DeletedTopic>, ApiError> {
+async fn delete(requester: Requester, Path(topic): Path<String>) -> Result<Json<DeletedTopic>, ApiError> {
     for (_, outcome) in
         client_of(&requester).delete_topics(std::slice::from_ref(&topic)).await.map_err(refusal)?
     {

@@ -2,21 +2,21 @@
 //! may register schemas for it. Operations that span subjects need permission on the cluster.
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_http::Asker;
+use chronik_http::Requester;
 
 use crate::contract::Reference;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{seen_from, topic};
 use crate::parser::check_reference_count;
 use crate::state::{RegistryState, SchemaVersion};
 
 /// The permissions of a request's principal.
 #[derive(Clone, Debug)]
-pub(crate) struct SubjectAuthorizer(pub(crate) Asker);
+pub(crate) struct SubjectAuthorizer(pub(crate) Requester);
 
 impl SubjectAuthorizer {
     /// Authorizes an operation on a subject or context.
-    pub(crate) fn check(&self, operation: Operation, subject: &str) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, operation: Operation, subject: &str) -> Result<(), RegistryError> {
         let (kind, name) = match topic(subject) {
             "" => (ResourceKind::Cluster, CLUSTER_NAME),
             topic => (ResourceKind::Topic, topic),
@@ -24,7 +24,7 @@ impl SubjectAuthorizer {
         if self.0.rights.may(operation, kind, name) {
             return Ok(());
         }
-        Err(Refusal::denied(&format!(
+        Err(RegistryError::denied(&format!(
             "{} is not authorized to {operation:?} the {kind:?} {name}",
             self.0.principal
         )))
@@ -36,7 +36,7 @@ impl SubjectAuthorizer {
         operation: Operation,
         subject: &str,
         references: &[Reference],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RegistryError> {
         self.check(operation, subject)?;
         check_reference_count(references.len())?;
         let targets = references.iter().map(|reference| seen_from(subject, &reference.subject));
@@ -53,14 +53,14 @@ impl SubjectAuthorizer {
         &self,
         state: &'s RegistryState,
         found: (&'s str, &'s SchemaVersion),
-    ) -> Result<(&'s str, &'s SchemaVersion), Refusal> {
+    ) -> Result<(&'s str, &'s SchemaVersion), RegistryError> {
         if self.sees(found.0) {
             return Ok(found);
         }
         let mut others = state.uses(found.1.id, crate::names::split(found.0).0);
         others.find(|(subject, _)| self.sees(subject)).ok_or_else(|| {
-            let Asker { principal, .. } = &self.0;
-            Refusal::denied(&format!(
+            let Requester { principal, .. } = &self.0;
+            RegistryError::denied(&format!(
                 "{principal} is not authorized to Describe any topic that uses schema {}",
                 found.1.id
             ))

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::SchemaName;
-use chronik_http::Asker;
+use chronik_http::Requester;
 use chronik_records::{RecordPart, written_by};
 use chronik_schemas::{ParsedSchema, SchemaType};
 
 use crate::authorization::SubjectAuthorizer;
 use crate::contract::Reference;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{Prefix, split, topic};
 use crate::parser::ParseStrictness;
 use crate::registry::Registry;
@@ -63,7 +63,7 @@ pub enum SchemaScope {
     /// The schemas of the topic's own subjects, which every reader of the topic may describe.
     Topic,
     /// The schemas that this principal may fetch by id.
-    Principal(Asker),
+    Principal(Requester),
 }
 
 impl SchemaScope {
@@ -122,7 +122,8 @@ impl Registry {
     ) -> Result<Option<Arc<ParsedSchema>>, String> {
         let subject = format!("{topic}-value");
         let found = self.read_recent(move |state, parser| {
-            let (subject, version) = scope.find(state, schema, &subject).ok_or_else(Refusal::no_schema)?;
+            let (subject, version) =
+                scope.find(state, schema, &subject).ok_or_else(RegistryError::no_schema)?;
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         });
         match found.await {
@@ -157,7 +158,7 @@ impl Registry {
         let within = subject.clone();
         let all_there = self.read_recent(move |state, _| {
             let is_there = |name: &SchemaName| state.by_name(*name, &within).is_some();
-            if names.iter().all(is_there) { Ok(()) } else { Err(Refusal::no_schema()) }
+            if names.iter().all(is_there) { Ok(()) } else { Err(RegistryError::no_schema()) }
         });
         let _ = all_there.await;
         let found = self.read_immutable(move |state, parser| {

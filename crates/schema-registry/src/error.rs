@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use chronik_http::What;
+use chronik_http::AuditDetail;
 
 use crate::decide::Incompatibility;
 
@@ -15,13 +15,13 @@ const RECORDED_MAX: usize = 300;
 /// Why a request was rejected or failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct RegistryError {
     code: u32,
     pub(crate) message: String,
     words: Vec<String>,
 }
 
-impl Refusal {
+impl RegistryError {
     fn new(code: u32, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), words: Vec::new() }
     }
@@ -43,11 +43,11 @@ impl Refusal {
     }
 
     /// Returns the detail for the audit log.
-    pub fn recorded(&self) -> What {
+    pub fn recorded(&self) -> AuditDetail {
         // Denials are already audited. Other errors may quote whole schemas.
         match self.is_denied() {
-            true => What::Nothing,
-            false => What::This(self.message.chars().take(RECORDED_MAX).collect()),
+            true => AuditDetail::Nothing,
+            false => AuditDetail::This(self.message.chars().take(RECORDED_MAX).collect()),
         }
     }
 

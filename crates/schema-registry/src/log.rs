@@ -8,7 +8,7 @@ pub const TOPIC: &str = "_schemas";
 
 /// A read position in the topic. The default is the beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Position {
+pub struct SchemaLogPosition {
     /// The topic id.
     pub topic: TopicId,
     /// The leader epoch.
@@ -19,7 +19,7 @@ pub struct Position {
 
 /// The result of a read.
 #[derive(Clone, Debug)]
-pub enum Read {
+pub enum SchemaLogRead {
     /// The topic does not exist.
     Missing,
     /// Records that were read earlier are no longer in the topic.
@@ -29,7 +29,7 @@ pub enum Read {
         /// The encoded batches.
         bytes: Bytes,
         /// The position of the next read.
-        next: Position,
+        next: SchemaLogPosition,
         /// Whether the read reached the end of the topic.
         at_end: bool,
     },
@@ -37,7 +37,7 @@ pub enum Read {
 
 /// A failure to read or write the topic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LogError {
+pub enum SchemaLogError {
     /// A concurrent append came first; nothing was written.
     #[error("a concurrent write came first")]
     Overtaken,
@@ -56,13 +56,13 @@ pub enum LogError {
 /// request, and appends only if nothing was appended in the meantime.
 pub trait Log: Send + Sync + 'static {
     /// Reads from a position. The read sees every write acknowledged before it, from any node.
-    fn read(&self, from: Position) -> BoxFuture<Result<Read, LogError>>;
+    fn read(&self, from: SchemaLogPosition) -> BoxFuture<Result<SchemaLogRead, SchemaLogError>>;
 
     /// Appends a record batch if the topic ends at this position. On success, the batch is durable.
-    fn append(&self, at: Position, batch: Bytes) -> BoxFuture<Result<(), LogError>>;
+    fn append(&self, at: SchemaLogPosition, batch: Bytes) -> BoxFuture<Result<(), SchemaLogError>>;
 
     /// Creates the topic if it does not exist.
-    fn create(&self) -> BoxFuture<Result<(), LogError>>;
+    fn create(&self) -> BoxFuture<Result<(), SchemaLogError>>;
 
     /// Returns the wall-clock time, in milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::decide::{RegistryDecision, SchemaRequest, delete_subject, delete_version, register, set_config};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::record::RegistryKey;
 use crate::state::{DeletedFilter, RegistryState};
@@ -158,8 +158,8 @@ impl Node {
                 decision.map(|RegistryDecision { response, records }| (Outcome::Deleted(response), records))
             }
         };
-        let (response, records) =
-            decided.unwrap_or_else(|rejection: Refusal| (Outcome::Refused(rejection.code()), Vec::new()));
+        let (response, records) = decided
+            .unwrap_or_else(|rejection: RegistryError| (Outcome::Refused(rejection.code()), Vec::new()));
         let written =
             records.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write())));
         self.decided = Some((request, written.collect(), response));

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use chronik_access::Operation as Right;
-use chronik_http::Asker;
+use chronik_http::Requester;
 use chronik_schemas::{ParsedSchema, SchemaType};
 
 use crate::authorization::SubjectAuthorizer;
 use crate::contract::Reference;
 use crate::decide::{self, RegistryDecision, SchemaRequest};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::registry::Registry;
 use crate::routes::aliased;
@@ -17,7 +17,7 @@ use crate::state::{DeletedFilter, RegistryState};
 
 /// Selects a schema of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Which {
+pub enum SchemaSelector {
     /// The latest version that is not deleted.
     Latest,
     /// The schema of this version.
@@ -57,33 +57,33 @@ impl Registry {
     /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_for(
         self: &Arc<Self>,
-        caller: &Asker,
+        caller: &Requester,
         subject: &str,
-        which: Which,
-    ) -> Result<SubjectSchema, Refusal> {
+        which: SchemaSelector,
+    ) -> Result<SubjectSchema, RegistryError> {
         let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
         let look = move |state: &RegistryState, parser: &CachingParser| {
             let name = aliased(state, subject.clone());
             rights.check(Right::Describe, &name)?;
             let found = match which {
-                Which::Latest => state.version(&name, -1, DeletedFilter::Hidden),
-                Which::Version(version) => state.version(&name, version, DeletedFilter::Hidden),
-                Which::Id(id) => state.versions(&name).iter().find(|version| version.id == id),
+                SchemaSelector::Latest => state.version(&name, -1, DeletedFilter::Hidden),
+                SchemaSelector::Version(version) => state.version(&name, version, DeletedFilter::Hidden),
+                SchemaSelector::Id(id) => state.versions(&name).iter().find(|version| version.id == id),
             };
             let found = found.ok_or_else(|| match which {
-                Which::Id(_) => Refusal::no_schema(),
-                Which::Version(version) if state.has_any(&name, DeletedFilter::Hidden) => {
-                    Refusal::no_version(version)
+                SchemaSelector::Id(_) => RegistryError::no_schema(),
+                SchemaSelector::Version(version) if state.has_any(&name, DeletedFilter::Hidden) => {
+                    RegistryError::no_version(version)
                 }
-                _ => Refusal::no_subject(&name),
+                _ => RegistryError::no_subject(&name),
             })?;
             let schema = parser.parse(state, &name, &found.schema, ParseStrictness::Stored)?;
             Ok(SubjectSchema { version: found.version, id: found.id, schema, subject: name })
         };
         match which {
-            Which::Latest => self.read(look).await,
+            SchemaSelector::Latest => self.read(look).await,
             // These are immutable.
-            Which::Version(_) | Which::Id(_) => self.read_immutable(look).await,
+            SchemaSelector::Version(_) | SchemaSelector::Id(_) => self.read_immutable(look).await,
         }
     }
 
@@ -94,13 +94,13 @@ impl Registry {
     /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_of_id_for(
         self: &Arc<Self>,
-        caller: &Asker,
+        caller: &Requester,
         subject: &str,
         id: i32,
-    ) -> Result<Arc<ParsedSchema>, Refusal> {
+    ) -> Result<Arc<ParsedSchema>, RegistryError> {
         let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
         let look = move |state: &RegistryState, parser: &CachingParser| {
-            let found = state.by_id(id, &subject).ok_or_else(Refusal::no_schema)?;
+            let found = state.by_id(id, &subject).ok_or_else(RegistryError::no_schema)?;
             let (subject, version) = rights.visible(state, found)?;
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         };
@@ -114,10 +114,10 @@ impl Registry {
     /// unavailable.
     pub async fn register_for(
         &self,
-        caller: &Asker,
+        caller: &Requester,
         subject: &str,
         new: NewSchema,
-    ) -> Result<(SubjectSchema, bool), Refusal> {
+    ) -> Result<(SubjectSchema, bool), RegistryError> {
         self.write(registration(caller, subject, new)).await
     }
 
@@ -127,10 +127,10 @@ impl Registry {
     /// The same as for a real registration.
     pub async fn would_register_for(
         &self,
-        caller: &Asker,
+        caller: &Requester,
         subject: &str,
         new: NewSchema,
-    ) -> Result<(SubjectSchema, bool), Refusal> {
+    ) -> Result<(SubjectSchema, bool), RegistryError> {
         let decide = registration(caller, subject, new);
         self.read(move |state, parser| Ok(decide(state, parser)?.response)).await
     }
@@ -138,10 +138,10 @@ impl Registry {
 
 /// Evaluates a registration.
 fn registration(
-    caller: &Asker,
+    caller: &Requester,
     subject: &str,
     new: NewSchema,
-) -> impl Fn(&RegistryState, &CachingParser) -> Result<RegistryDecision<(SubjectSchema, bool)>, Refusal>
+) -> impl Fn(&RegistryState, &CachingParser) -> Result<RegistryDecision<(SubjectSchema, bool)>, RegistryError>
 + Send
 + Sync
 + use<> {

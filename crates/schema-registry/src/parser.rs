@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronik_base::SchemaGuid;
-use chronik_schemas::{ParsedSchema, Referred, SchemaType};
+use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 use crate::contract::Reference;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{seen_from, split};
 use crate::schema::Schema;
 use crate::state::{DeletedFilter, RegistryState};
@@ -80,7 +80,7 @@ impl CachingParser {
         subject: &str,
         schema: &Schema,
         age: ParseStrictness,
-    ) -> Result<Arc<ParsedSchema>, Refusal> {
+    ) -> Result<Arc<ParsedSchema>, RegistryError> {
         let name = (split(subject).0.to_owned(), schema.kind, schema.guid, age, state.removals());
         let halves = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new schema is checked for references to deleted versions every time.
@@ -88,12 +88,12 @@ impl CachingParser {
         if is_plain && let Some(parsed) = halves().get(&name) {
             return Ok(parsed);
         }
-        let (deleted, parse): (_, fn(_, &str, &[Referred]) -> _) = match age {
+        let (deleted, parse): (_, fn(_, &str, &[ReferencedSchema]) -> _) = match age {
             ParseStrictness::New => (DeletedFilter::Hidden, ParsedSchema::parse),
             ParseStrictness::Stored => (DeletedFilter::Shown, ParsedSchema::parse_stored),
         };
         let references = resolve(state, subject, &schema.references, deleted)?;
-        let parsed = Arc::new(parse(schema.kind, &schema.text, &references).map_err(Refusal::invalid)?);
+        let parsed = Arc::new(parse(schema.kind, &schema.text, &references).map_err(RegistryError::invalid)?);
         let referred: usize = references.iter().map(|each| each.text.len()).sum();
         let bytes = parsed.canonical().len() + referred;
         halves().put(name, Parsed { schema: parsed.clone(), bytes });
@@ -102,9 +102,11 @@ impl CachingParser {
 }
 
 /// Rejects a schema with more references than the limit.
-pub(crate) fn check_reference_count(count: usize) -> Result<(), Refusal> {
+pub(crate) fn check_reference_count(count: usize) -> Result<(), RegistryError> {
     match count > REFERENCES_MAX {
-        true => Err(Refusal::invalid(format!("the schema references more than {REFERENCES_MAX} schemas"))),
+        true => {
+            Err(RegistryError::invalid(format!("the schema references more than {REFERENCES_MAX} schemas")))
+        }
         false => Ok(()),
     }
 }
@@ -115,8 +117,8 @@ fn resolve(
     subject: &str,
     references: &[Reference],
     deleted: DeletedFilter,
-) -> Result<Vec<Referred>, Refusal> {
-    let mut found: Vec<Referred> = Vec::new();
+) -> Result<Vec<ReferencedSchema>, RegistryError> {
+    let mut found: Vec<ReferencedSchema> = Vec::new();
     // The stack of pending references. A visited reference is pushed again, to be emitted after its dependencies.
     let subject = Rc::<str>::from(subject);
     let mut open: Vec<(Rc<str>, &Reference, bool)> =
@@ -127,12 +129,15 @@ fn resolve(
         let target = Rc::<str>::from(seen_from(&parent, &reference.subject));
         let version = state.version(&target, reference.version, deleted).ok_or_else(|| {
             let Reference { name, version, .. } = reference;
-            Refusal::invalid(format!(
+            RegistryError::invalid(format!(
                 "reference {name:?} points to version {version} of '{target}', which does not exist"
             ))
         })?;
         if is_resolved {
-            found.push(Referred { name: reference.name.clone(), text: version.schema.text.to_string() });
+            found.push(ReferencedSchema {
+                name: reference.name.clone(),
+                text: version.schema.text.to_string(),
+            });
             continue;
         }
         if !seen.insert((reference.name.as_str(), target.clone(), version.version)) {
@@ -141,7 +146,7 @@ fn resolve(
         check_reference_count(seen.len())?;
         bytes += version.schema.text.len();
         if bytes > REFERENCES_BYTES_MAX {
-            return Err(Refusal::invalid(format!(
+            return Err(RegistryError::invalid(format!(
                 "the referenced schemas exceed {REFERENCES_BYTES_MAX} bytes in total"
             )));
         }

@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::decide::RegistryDecision;
-use crate::error::Refusal;
-use crate::log::{Log, LogError, Position, Read, TOPIC};
+use crate::error::RegistryError;
+use crate::log::{Log, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC};
 use crate::parser::CachingParser;
 use crate::record::{InvalidRegistryRecord, RegistryKey, RegistryValue};
 use crate::state::{RegistryChange, RegistryState, SkipReason};
@@ -73,18 +73,18 @@ struct LoadedState {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct LoadProgress {
     /// `None` while the topic does not exist.
-    position: Option<Position>,
+    position: Option<SchemaLogPosition>,
     /// True once the topic has been read to its end.
     is_whole: bool,
 }
 
 impl LoadProgress {
     /// Returns the progress after this read.
-    fn after(self, read: &Read) -> Self {
+    fn after(self, read: &SchemaLogRead) -> Self {
         match read {
-            Read::Missing => Self { position: None, is_whole: true },
-            Read::Changed => Self::default(),
-            Read::Batches { next, at_end, .. } => {
+            SchemaLogRead::Missing => Self { position: None, is_whole: true },
+            SchemaLogRead::Changed => Self::default(),
+            SchemaLogRead::Batches { next, at_end, .. } => {
                 Self { position: Some(*next), is_whole: self.is_whole || *at_end }
             }
         }
@@ -92,7 +92,7 @@ impl LoadProgress {
 }
 
 /// The result of a state lookup.
-type LookupResult<T> = Result<T, Refusal>;
+type LookupResult<T> = Result<T, RegistryError>;
 
 impl Registry {
     /// Creates a registry on this topic. Nothing is read until the first request.
@@ -137,11 +137,11 @@ impl Registry {
     ) -> LookupResult<T> {
         let problem = self.catch_up_soon().await.err();
         self.look(move |loaded, parser| match problem {
-            Some(problem) if !loaded.progress.is_whole => Err(Refusal::store(problem)),
+            Some(problem) if !loaded.progress.is_whole => Err(RegistryError::store(problem)),
             // Anything missing from the cached state may be new.
             Some(problem) => {
                 look(&loaded.state, parser).map_err(|rejection| match rejection.status() == 404 {
-                    true => Refusal::store(problem),
+                    true => RegistryError::store(problem),
                     false => rejection,
                 })
             }
@@ -214,19 +214,19 @@ impl Registry {
             match tried {
                 Ok(Some(response)) => return response,
                 Ok(None) if alone.is_none() => alone = Some(self.writing.lock().await),
-                Ok(None) | Err(LogError::Overtaken) if has_time => {}
-                Ok(None) | Err(LogError::Overtaken) => {
-                    return Err(Refusal::store(format!(
+                Ok(None) | Err(SchemaLogError::Overtaken) if has_time => {}
+                Ok(None) | Err(SchemaLogError::Overtaken) => {
+                    return Err(RegistryError::store(format!(
                         "timed out after {WRITE_WAIT:?} because of concurrent writes; retry the request"
                     )));
                 }
-                Err(LogError::Unavailable(_)) if has_time => tokio::time::sleep(PAUSE).await,
-                Err(LogError::Unavailable(problem)) => return Err(Refusal::store(problem)),
-                Err(LogError::Refused(problem)) => return Err(Refusal::too_large(problem)),
-                Err(LogError::Undecided(problem)) => {
+                Err(SchemaLogError::Unavailable(_)) if has_time => tokio::time::sleep(PAUSE).await,
+                Err(SchemaLogError::Unavailable(problem)) => return Err(RegistryError::store(problem)),
+                Err(SchemaLogError::Refused(problem)) => return Err(RegistryError::too_large(problem)),
+                Err(SchemaLogError::Undecided(problem)) => {
                     let message =
                         format!("the outcome of the write is unknown; retry the request: {problem}");
-                    return Err(Refusal::undecided(message));
+                    return Err(RegistryError::undecided(message));
                 }
             }
         }
@@ -239,7 +239,7 @@ impl Registry {
             impl Fn(&RegistryState, &CachingParser) -> LookupResult<RegistryDecision<T>> + Send + Sync + 'static,
         >,
         may_write: bool,
-    ) -> Result<Option<LookupResult<T>>, LogError> {
+    ) -> Result<Option<LookupResult<T>>, SchemaLogError> {
         self.catch_up().await?;
         let (now_ms, bytes_max) = (self.log.now_ms(), self.bytes_max);
         let decided = self
@@ -269,7 +269,7 @@ impl Registry {
     }
 
     /// Reads the topic to its current end. Concurrent callers share a read that started after they arrived.
-    async fn catch_up(&self) -> Result<(), LogError> {
+    async fn catch_up(&self) -> Result<(), SchemaLogError> {
         let begun = self.reads_begun.load(SeqCst);
         let mut last = self.reads.lock().await;
         if last.number > begun {
@@ -279,12 +279,12 @@ impl Registry {
         loop {
             let from = *self.known.progress.lock().unwrap_or_else(PoisonError::into_inner);
             let read = self.log.read(from.position.unwrap_or_default()).await?;
-            let is_end = matches!(read, Read::Missing | Read::Batches { at_end: true, .. });
-            let is_news = matches!(&read, Read::Batches { bytes, .. } if !bytes.is_empty());
+            let is_end = matches!(read, SchemaLogRead::Missing | SchemaLogRead::Batches { at_end: true, .. });
+            let is_news = matches!(&read, SchemaLogRead::Batches { bytes, .. } if !bytes.is_empty());
             if is_news || from != from.after(&read) {
                 let known = self.known.clone();
                 let work = tokio::task::spawn_blocking(move || known.take(from, read));
-                work.await.map_err(|error| LogError::Unavailable(error.to_string()))??;
+                work.await.map_err(|error| SchemaLogError::Unavailable(error.to_string()))??;
             }
             if is_end {
                 break;
@@ -302,21 +302,22 @@ impl Registry {
         let work = tokio::task::spawn_blocking(move || {
             look(&known.loaded.read().unwrap_or_else(PoisonError::into_inner), &known.parser)
         });
-        work.await.unwrap_or_else(|_| Err(Refusal::store("internal error; see the node's log for details")))
+        work.await
+            .unwrap_or_else(|_| Err(RegistryError::store("internal error; see the node's log for details")))
     }
 }
 
 impl RegistryCache {
     /// Applies `read`, which started at `from`, to the state.
-    fn take(&self, from: LoadProgress, read: Read) -> Result<(), LogError> {
+    fn take(&self, from: LoadProgress, read: SchemaLogRead) -> Result<(), SchemaLogError> {
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         if loaded.progress != from {
             // The task of a cancelled request has already done the same work.
             return Ok(());
         }
         match &read {
-            Read::Missing | Read::Changed => loaded.state = RegistryState::default(),
-            Read::Batches { bytes, .. } => {
+            SchemaLogRead::Missing | SchemaLogRead::Changed => loaded.state = RegistryState::default(),
+            SchemaLogRead::Batches { bytes, .. } => {
                 let first = from.position.unwrap_or_default().offset;
                 if let Err(error) = apply(&mut loaded.state, bytes, first) {
                     // An earlier update stopped partway.
@@ -337,7 +338,7 @@ impl RegistryCache {
 }
 
 /// Applies the records from an offset. Every node skips the same unreadable records.
-fn apply(state: &mut RegistryState, bytes: &[u8], first: i64) -> Result<(), LogError> {
+fn apply(state: &mut RegistryState, bytes: &[u8], first: i64) -> Result<(), SchemaLogError> {
     let batches: Vec<Batch> = Batches::new(bytes).collect::<Result<_, _>>().map_err(damaged)?;
     // Parsing is most of the work, and can run in parallel.
     let threads = if bytes.len() < SHARED_BYTES { 1 } else { available_parallelism().map_or(1, usize::from) };
@@ -371,7 +372,7 @@ struct TimestampedChange {
 }
 
 /// Parses the records of these batches, from an offset.
-fn changes(batches: &[Batch], first: i64) -> Result<Vec<TimestampedChange>, LogError> {
+fn changes(batches: &[Batch], first: i64) -> Result<Vec<TimestampedChange>, SchemaLogError> {
     let mut changes = Vec::new();
     for batch in batches.iter().filter(|batch| !batch.header().attributes.is_control()) {
         for record in batch.records(DEFAULT_MAX_DECOMPRESSED_BYTES).map_err(damaged)?.iter() {
@@ -384,8 +385,8 @@ fn changes(batches: &[Batch], first: i64) -> Result<Vec<TimestampedChange>, LogE
     Ok(changes)
 }
 
-fn damaged(error: impl Display) -> LogError {
-    LogError::Unavailable(format!("failed to read {TOPIC}: {error}"))
+fn damaged(error: impl Display) -> SchemaLogError {
+    SchemaLogError::Unavailable(format!("failed to read {TOPIC}: {error}"))
 }
 
 /// Rejects records that add a version to a full registry. Deletions always pass.
@@ -399,7 +400,7 @@ fn check_size(
     if !adds || state.bytes() < bytes_max {
         return Ok(());
     }
-    Err(Refusal::too_large(format!(
+    Err(RegistryError::too_large(format!(
         "the registered schemas total {} bytes, and the limit is {bytes_max}: delete unused versions \
          permanently, or raise schema.registry.max.bytes",
         state.bytes()
@@ -414,7 +415,7 @@ fn batch(
 ) -> LookupResult<Bytes> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let mut add = |key: &[u8], value: Option<&[u8]>| {
-        batch.append(now_ms, Some(key), value, &[]).map_err(Refusal::too_large)
+        batch.append(now_ms, Some(key), value, &[]).map_err(RegistryError::too_large)
     };
     for (key, value) in records {
         if let Some(spelling) = state.other_spelling(key) {
@@ -422,7 +423,7 @@ fn batch(
         }
         add(&key.write(), value.as_ref().map(RegistryValue::write).as_deref())?;
     }
-    batch.finish().map_err(Refusal::too_large)
+    batch.finish().map_err(RegistryError::too_large)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::contract::{Metadata, RuleSet};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{GLOBAL_CONTEXT, join};
 
 /// The compatibility that a new version must have with earlier versions.
@@ -140,22 +140,22 @@ const LEVEL: &str = "compatibilityLevel";
 
 impl Config {
     /// Applies an update: a value replaces the old one, and null clears it.
-    pub(crate) fn with(&self, request: Map<String, Value>) -> Result<Self, Refusal> {
+    pub(crate) fn with(&self, request: Map<String, Value>) -> Result<Self, RegistryError> {
         let mut fields = as_map(self);
         for (name, mut value) in request {
             let name = if name == LEVEL_IN_REQUESTS { LEVEL } else { &name };
             if let (LEVEL, Value::String(level)) = (name, &mut value) {
                 level.make_ascii_uppercase();
                 if serde_json::from_value::<Compatibility>(Value::String(level.clone())).is_err() {
-                    return Err(Refusal::compatibility_level(level));
+                    return Err(RegistryError::compatibility_level(level));
                 }
             }
             fields.insert(name.to_owned(), value);
         }
         let config: Self = serde_json::from_value(Value::Object(fields))
-            .map_err(|error| Refusal::body(&format!("invalid config: {error}")))?;
+            .map_err(|error| RegistryError::body(&format!("invalid config: {error}")))?;
         for rules in [&config.default_rule_set, &config.override_rule_set].into_iter().flatten() {
-            rules.check().map_err(|problem| Refusal::rules(&problem))?;
+            rules.check().map_err(|problem| RegistryError::rules(&problem))?;
         }
         Ok(config)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Weak;
 
-use chronik_base::{BoxFuture, SchemaName, SchemaSubjects, Schemas};
+use chronik_base::{BoxFuture, SchemaLookup, SchemaName, SchemaSubjects};
 
 use crate::names::{DEFAULT_CONTEXT, Prefix};
 use crate::registry::Registry;
@@ -12,7 +12,7 @@ use crate::state::{RegistryState, SchemaVersion};
 /// validator's owner.
 pub struct RegisteredSchemas(pub Weak<Registry>);
 
-impl Schemas for RegisteredSchemas {
+impl SchemaLookup for RegisteredSchemas {
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         let found =
             self.0.upgrade().and_then(|registry| registry.try_peek(|state| is_in(state, schema, subjects)));

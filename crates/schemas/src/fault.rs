@@ -1,6 +1,6 @@
 //! Value validation errors.
 
-use crate::Misfit;
+use crate::SchemaMismatch;
 
 /// A value's error and its location.
 #[derive(Debug)]
@@ -22,13 +22,13 @@ impl ValueFault {
     }
 }
 
-impl From<ValueFault> for Misfit {
+impl From<ValueFault> for SchemaMismatch {
     fn from(fault: ValueFault) -> Self {
         let ValueFault { reason, mut path } = fault;
         if path.is_empty() {
-            return Misfit(reason);
+            return SchemaMismatch(reason);
         }
         path.reverse();
-        Misfit(format!("{}: {reason}", path.join(".")))
+        SchemaMismatch(format!("{}: {reason}", path.join(".")))
     }
 }

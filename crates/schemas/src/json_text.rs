@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Number, Value};
 
-use crate::Invalid;
+use crate::InvalidSchema;
 
 /// The maximum size of a schema text, in bytes. This is the default record size limit, and registries store schemas in
 /// records.
@@ -15,7 +15,7 @@ const MAX_TEXT: usize = 1024 * 1024;
 pub(crate) const MAX_DEPTH: usize = 127;
 
 /// Parses a schema text. Accepts C-style comments, as Avro's own parser does.
-pub(crate) fn read(text: &str) -> Result<Value, Invalid> {
+pub(crate) fn read(text: &str) -> Result<Value, InvalidSchema> {
     check_length(text)?;
     parse(text).or_else(|error| match without_comments(text) {
         Some(bare) => parse(&bare),
@@ -24,11 +24,11 @@ pub(crate) fn read(text: &str) -> Result<Value, Invalid> {
 }
 
 /// Rejects a schema text that is too long.
-pub(crate) fn check_length(text: &str) -> Result<(), Invalid> {
+pub(crate) fn check_length(text: &str) -> Result<(), InvalidSchema> {
     if text.len() <= MAX_TEXT {
         return Ok(());
     }
-    Err(Invalid(format!(
+    Err(InvalidSchema(format!(
         "the schema has {} bytes, which exceeds the limit of {MAX_TEXT}; move parts of it to referenced \
          schemas",
         text.len()
@@ -36,8 +36,9 @@ pub(crate) fn check_length(text: &str) -> Result<(), Invalid> {
 }
 
 /// Parses JSON without comments, of any length.
-pub(crate) fn parse(text: &str) -> Result<Value, Invalid> {
-    serde_json::from_str(text).map_err(|error| Invalid(format!("the schema is not valid JSON: {error}")))
+pub(crate) fn parse(text: &str) -> Result<Value, InvalidSchema> {
+    serde_json::from_str(text)
+        .map_err(|error| InvalidSchema(format!("the schema is not valid JSON: {error}")))
 }
 
 /// Replaces comments with spaces. Returns `None` if the text has no comments.

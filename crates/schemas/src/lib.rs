@@ -12,5 +12,5 @@ mod protobuf;
 pub use avro::AvroSchema;
 pub use frame::frame;
 pub use json::JsonSchema;
-pub use parsed::{Invalid, JsonForm, Misfit, ParsedSchema, Referred, SchemaType};
+pub use parsed::{InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType};
 pub use protobuf::ProtobufSchema;

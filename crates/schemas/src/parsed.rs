@@ -52,7 +52,7 @@ pub enum JsonForm {
 
 /// A referenced schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Referred {
+pub struct ReferencedSchema {
     /// The reference name: a full type name in Avro, a URL in JSON Schema, an imported file in Protobuf.
     pub name: String,
     /// The schema text.
@@ -62,12 +62,12 @@ pub struct Referred {
 /// Why a schema is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Invalid(pub String);
+pub struct InvalidSchema(pub String);
 
 /// Why a value cannot be encoded or decoded with a schema.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Misfit(pub String);
+pub struct SchemaMismatch(pub String);
 
 /// A parsed schema. Each schema type has a module with a type that provides the same functions.
 #[derive(Clone, Debug)]
@@ -85,7 +85,11 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The schema is invalid.
-    pub fn parse(kind: SchemaType, text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub fn parse(
+        kind: SchemaType,
+        text: &str,
+        references: &[ReferencedSchema],
+    ) -> Result<Self, InvalidSchema> {
         Ok(match kind {
             SchemaType::Avro => ParsedSchema::Avro(AvroSchema::parse(text, references)?),
             SchemaType::Json => ParsedSchema::Json(JsonSchema::parse(text, references)?),
@@ -98,7 +102,11 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The schema is invalid.
-    pub fn parse_stored(kind: SchemaType, text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub fn parse_stored(
+        kind: SchemaType,
+        text: &str,
+        references: &[ReferencedSchema],
+    ) -> Result<Self, InvalidSchema> {
         match kind {
             SchemaType::Avro => Ok(ParsedSchema::Avro(AvroSchema::parse_stored(text, references)?)),
             SchemaType::Protobuf => {
@@ -113,7 +121,7 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The first invalid default.
-    pub fn check_defaults(&self) -> Result<(), Invalid> {
+    pub fn check_defaults(&self) -> Result<(), InvalidSchema> {
         match self {
             ParsedSchema::Avro(schema) => schema.check_defaults(),
             ParsedSchema::Json(_) | ParsedSchema::Protobuf(_) => Ok(()),
@@ -173,7 +181,7 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The bytes do not match the schema.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Value, Misfit> {
+    pub fn decode(&self, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
         self.decode_as(JsonForm::Readable, bytes)
     }
 
@@ -181,7 +189,7 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The bytes do not match the schema.
-    pub fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, Misfit> {
+    pub fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
         match self {
             ParsedSchema::Avro(schema) => schema.decode_as(form, bytes),
             ParsedSchema::Json(schema) => schema.decode(bytes),
@@ -194,7 +202,7 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The value does not match the schema.
-    pub fn encode(&self, value: &Value) -> Result<Vec<u8>, Misfit> {
+    pub fn encode(&self, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
         self.encode_as(JsonForm::Readable, value)
     }
 
@@ -202,7 +210,7 @@ impl ParsedSchema {
     ///
     /// # Errors
     /// The value does not match the schema.
-    pub fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, Misfit> {
+    pub fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
         match self {
             ParsedSchema::Avro(schema) => schema.encode_as(form, value),
             ParsedSchema::Json(schema) => schema.encode(value),

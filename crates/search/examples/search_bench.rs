@@ -13,7 +13,7 @@ use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_schemas::ParsedSchema;
 use chronik_search::model::SearchRequest;
-use chronik_search::{Bounds, CommittedBatches, Host, HostError, Options, Search, TopicInfo};
+use chronik_search::{Bounds, CommittedBatches, HostError, Search, SearchHost, SearchOptions, TopicInfo};
 
 const BATCH: i64 = 100;
 const USERS: u64 = 100_000;
@@ -81,7 +81,7 @@ impl MadeUp {
     }
 }
 
-impl Host for MadeUp {
+impl SearchHost for MadeUp {
     fn node_id(&self) -> NodeId {
         1
     }
@@ -191,10 +191,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let log_bytes = log_bytes * total / (sample * BATCH) as u64;
 
     let dir = tempfile::tempdir()?;
-    let options = Options {
+    let options = SearchOptions {
         dir: dir.path().to_owned(),
         memory: 128 << 20,
-        answer_bytes: 32 << 20,
+        max_response_bytes: 32 << 20,
         timeout_ms: 60_000,
         max_decompressed: 64 << 20,
     };

@@ -7,20 +7,20 @@ use std::thread::JoinHandle;
 
 use crate::arena::PendingIndexBytes;
 use crate::fields::IndexFields;
-use crate::host::Host;
+use crate::host::SearchHost;
 use crate::indexer::{Indexer, ROOM_BYTES_MIN};
 use crate::shared::SharedIndexState;
 
 /// The search configuration.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct SearchOptions {
     /// The directory of the indexes, which is created with the first index.
     pub dir: PathBuf,
     /// The memory limit in bytes (setting `search.memory`).
     pub memory: usize,
     /// The maximum bytes of records in one response (setting `search.answer.max.bytes`). The first record is always
     /// complete.
-    pub answer_bytes: usize,
+    pub max_response_bytes: usize,
     /// The query timeout, in milliseconds (setting `search.timeout.ms`).
     pub timeout_ms: u64,
     /// The maximum decompressed size of one record batch (setting `max.decompressed.bytes`).
@@ -29,7 +29,7 @@ pub struct Options {
 
 /// The indexes of a node.
 pub(crate) struct Engine {
-    pub(crate) host: Arc<dyn Host>,
+    pub(crate) host: Arc<dyn SearchHost>,
     pub(crate) shared: Arc<SharedIndexState>,
     pub(crate) fields: IndexFields,
     pub(crate) memory: usize,
@@ -42,7 +42,7 @@ impl Engine {
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub(crate) fn start(options: &Options, host: Arc<dyn Host>) -> std::io::Result<Self> {
+    pub(crate) fn start(options: &SearchOptions, host: Arc<dyn SearchHost>) -> std::io::Result<Self> {
         let shared = Arc::new(SharedIndexState::default());
         let fields = IndexFields::new();
         let indexer = Indexer {

@@ -17,7 +17,7 @@ use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
 use crate::engine::Engine;
 use crate::fields::tokenizers;
 use crate::hits::HitReader;
-use crate::host::{Host, HostError};
+use crate::host::{HostError, SearchHost};
 use crate::page::{aggregation_problem, timed_out};
 use crate::prune::{OffsetQuery, OffsetSelection};
 use crate::query::{Compiler, QueryDeadline, TimeLimitedQuery};
@@ -214,7 +214,7 @@ impl Engine {
 
 /// Reads records from a local partition.
 pub(crate) fn read_records(
-    host: &dyn Host,
+    host: &dyn SearchHost,
     max_decompressed: usize,
     request: &RecordsRequest,
 ) -> Result<ShardRecordsResponse, ShardError> {

@@ -11,9 +11,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::document::Paths;
-use crate::engine::{Engine, Options};
+use crate::engine::{Engine, SearchOptions};
 use crate::execute::{RESPONSE_BYTES_MAX, read_records};
-use crate::host::{Host, TopicInfo};
+use crate::host::{SearchHost, TopicInfo};
 use crate::model::PartitionIndex;
 use crate::page::aggregations_omitted;
 use crate::shard::{
@@ -32,10 +32,10 @@ const AT_ONCE: usize = 4;
 
 /// A node's entry point for cluster-wide search.
 pub struct Search {
-    pub(crate) host: Arc<dyn Host>,
+    pub(crate) host: Arc<dyn SearchHost>,
     /// `None` if the node keeps no indexes (`search.enabled=false`).
     pub(crate) engine: Option<Arc<Engine>>,
-    pub(crate) options: Options,
+    pub(crate) options: SearchOptions,
     turns: Arc<Semaphore>,
 }
 
@@ -57,7 +57,11 @@ impl Search {
     ///
     /// # Errors
     /// The indexing thread cannot be started.
-    pub fn start(enabled: bool, options: Options, host: Arc<dyn Host>) -> std::io::Result<Arc<Self>> {
+    pub fn start(
+        enabled: bool,
+        options: SearchOptions,
+        host: Arc<dyn SearchHost>,
+    ) -> std::io::Result<Arc<Self>> {
         let engine = enabled.then(|| Engine::start(&options, host.clone())).transpose()?.map(Arc::new);
         Ok(Arc::new(Self { host, engine, options, turns: Arc::new(Semaphore::new(AT_ONCE)) }))
     }
@@ -69,8 +73,8 @@ impl Search {
         }
     }
 
-    /// Handles another node's [`Host::call`].
-    pub fn answer(self: &Arc<Self>, payload: &Bytes) -> BoxFuture<Result<Bytes, String>> {
+    /// Handles another node's [`SearchHost::call`].
+    pub fn handle_peer_call(self: &Arc<Self>, payload: &Bytes) -> BoxFuture<Result<Bytes, String>> {
         let request = match payload.split_first() {
             Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
             _ => Err("unsupported search request version".to_owned()),

@@ -6,7 +6,7 @@ use chronik_base::TopicId;
 use chronik_records::Batches;
 
 use crate::execute::raw;
-use crate::host::{Host, HostError};
+use crate::host::{HostError, SearchHost};
 use crate::schemas::TopicSchemaCache;
 use crate::shard::{HitOrder, Rank, RawRecord};
 
@@ -19,7 +19,7 @@ const SPAN_MAX: i64 = 1000;
 
 /// Reads the records of hits, in their order.
 pub(crate) struct HitReader<'a> {
-    host: &'a dyn Host,
+    host: &'a dyn SearchHost,
     topic: &'a TopicId,
     /// The maximum decompressed size of a batch.
     max_decompressed: usize,
@@ -38,7 +38,7 @@ pub(crate) struct HitReader<'a> {
 
 impl<'a> HitReader<'a> {
     pub(crate) fn new(
-        host: &'a dyn Host,
+        host: &'a dyn SearchHost,
         topic: &'a TopicId,
         max_decompressed: usize,
         order: HitOrder,

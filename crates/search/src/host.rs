@@ -76,14 +76,14 @@ pub enum HostError {
 }
 
 /// The node, as search sees it. Only reads may block on disk I/O.
-pub trait Host: Send + Sync + 'static {
+pub trait SearchHost: Send + Sync + 'static {
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;
 
     /// Returns whether the node's topic list is complete. Until then, a missing topic may still exist.
     fn is_ready(&self) -> bool;
 
-    /// Returns a value that changes whenever the result of [`Host::topics`] or [`Host::is_ready`] may have changed.
+    /// Returns a value that changes whenever the result of [`SearchHost::topics`] or [`SearchHost::is_ready`] may have changed.
     fn version(&self) -> (u64, bool);
 
     /// Returns every topic that can be searched.
@@ -130,7 +130,7 @@ pub trait Host: Send + Sync + 'static {
     /// The schema registry is unavailable.
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String>;
 
-    /// Returns whether [`Host::schema`] is limited to the topic's own subjects. All readers of a topic share its index,
+    /// Returns whether [`SearchHost::schema`] is limited to the topic's own subjects. All readers of a topic share its index,
     /// so where ACLs are enforced it must not contain the fields of other schemas.
     fn restricts_schemas(&self) -> bool {
         false

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_http::axum::extract::State;
-use chronik_http::{ApiError, Asker, Json, Operation, Path, Query, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
 use serde::Deserialize;
 
 use crate::api::bad;
@@ -77,7 +77,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 .query::<String>("histogram", "Count records by time, in intervals such as 1m")
                 .query::<String>("terms", "Count records by the values of these comma-separated fields")
                 .query::<u32>("terms_limit", "The number of values per field, up to 1000 (default 10)")
-                .answers::<SearchResponse>("The search results")
+                .responds::<SearchResponse>("The search results")
                 .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             get,
@@ -88,7 +88,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 .reads("topic")
                 .body::<SearchRequest>("The search request")
                 .body_limit(BODY_BYTES_MAX)
-                .answers::<SearchResponse>("The search results")
+                .responds::<SearchResponse>("The search results")
                 .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             post,
@@ -108,7 +108,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 "Start at the first record at or after this time, instead of an offset",
             )
             .query::<u32>("limit", "The maximum number of records, up to 10000 (default 100)")
-            .answers::<RecordsResponse>("The records")
+            .responds::<RecordsResponse>("The records")
             .refuses(404, "The topic, partition or offset does not exist"),
             records,
         )
@@ -121,7 +121,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
             .path::<String>("topic", topic)
             .reads("topic")
             .path::<String>("key", "The key, as text")
-            .answers::<KeyResponse>("The record")
+            .responds::<KeyResponse>("The record")
             .refuses(404, "The topic does not exist, or no record has the key")
             .refuses(409, off),
             key,
@@ -170,7 +170,7 @@ async fn post(
 
 async fn records(
     State(search): State<Arc<Search>>,
-    caller: Asker,
+    caller: Requester,
     Path((topic, partition)): Path<(String, u32)>,
     Query(query): Query<RecordsQuery>,
 ) -> Result<Json<RecordsResponse>, ApiError> {

@@ -15,7 +15,7 @@ use tantivy::indexer::UserOperation;
 use crate::arena::{ArenaDocument, PendingIndexBytes};
 use crate::document::DocumentBuilder;
 use crate::fields::IndexFields;
-use crate::host::{Bounds, Host, HostError, TopicInfo};
+use crate::host::{Bounds, HostError, SearchHost, TopicInfo};
 use crate::prune::{OffsetQuery, OffsetSelection, OffsetSet};
 use crate::schemas::{TopicSchemaCache, ValueInterpretation};
 use crate::shared::SharedIndexState;
@@ -60,7 +60,7 @@ const NICENESS: i32 = 10;
 
 /// The state of the indexing thread.
 pub(crate) struct Indexer {
-    pub(crate) host: Arc<dyn Host>,
+    pub(crate) host: Arc<dyn SearchHost>,
     pub(crate) shared: Arc<SharedIndexState>,
     pub(crate) dir: PathBuf,
     pub(crate) fields: IndexFields,

@@ -1,6 +1,6 @@
 //! Full-text search of records: indexes built from topic logs, and queries on them.
 //!
-//! - [`Host`] is the interface to the node: committed records, and other nodes. The broker does not depend on search.
+//! - [`SearchHost`] is the interface to the node: committed records, and other nodes. The broker does not depend on search.
 //! - One low-priority thread (`indexer.rs`) reads the logs of topics with `search.enabled=true`. Each topic has a
 //!   tantivy index (`topic_index.rs`). Every commit stores the offsets that it covers (`state.rs`), so indexing resumes
 //!   there after a crash. Files are verified when an index is opened. An index that is corrupt or has another format
@@ -41,8 +41,8 @@ mod tests;
 mod time;
 mod topic_index;
 
-pub use engine::Options;
+pub use engine::SearchOptions;
 pub use gather::Search;
-pub use host::{Bounds, CommittedBatches, Host, HostError, TopicInfo};
+pub use host::{Bounds, CommittedBatches, HostError, SearchHost, TopicInfo};
 #[doc(hidden)]
 pub use probe::Probe;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use chronik_metrics::{Family, Page};
+use chronik_metrics::{Family, MetricsPage};
 
 use crate::gather::Search;
 
@@ -47,7 +47,7 @@ static TIMED_OUT: Family = Family::counter(
 
 impl Search {
     /// Adds the metrics. There are none if the node keeps no indexes.
-    pub fn render_metrics(&self, page: &mut Page) {
+    pub fn render_metrics(&self, page: &mut MetricsPage) {
         let Some(engine) = &self.engine else { return };
         let counters = &engine.shared.counters;
         let mut lines: Vec<(String, i64, u64)> = Vec::new();

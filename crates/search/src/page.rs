@@ -38,7 +38,7 @@ impl Search {
     ) -> Result<HitPage, ShardError> {
         let began = Instant::now();
         let timeout = Duration::from_millis(request.timeout_ms);
-        let bytes_max = self.options.answer_bytes;
+        let bytes_max = self.options.max_response_bytes;
         let mut found = self.gather(topic, request).await?;
         let mut is_truncated = false;
         while let Some(upto) = found.upto

@@ -14,7 +14,7 @@ use chronik_schemas::{ParsedSchema, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::host::Host;
+use crate::host::SearchHost;
 
 /// The maximum number of cached schemas per topic.
 const KEPT_MAX: usize = 32;
@@ -64,7 +64,7 @@ impl TopicSchemaCache {
     /// Interprets the value of a record.
     pub(crate) fn read(
         &mut self,
-        host: &dyn Host,
+        host: &dyn SearchHost,
         topic: &TopicId,
         record: &Record<'_>,
     ) -> ValueInterpretation {
@@ -79,7 +79,12 @@ impl TopicSchemaCache {
     }
 
     /// Returns a record's value as JSON, if it is schema-encoded.
-    pub(crate) fn json(&mut self, host: &dyn Host, topic: &TopicId, record: &Record<'_>) -> Option<Vec<u8>> {
+    pub(crate) fn json(
+        &mut self,
+        host: &dyn SearchHost,
+        topic: &TopicId,
+        record: &Record<'_>,
+    ) -> Option<Vec<u8>> {
         let ValueInterpretation::Schema(value) = self.read(host, topic, record) else { return None };
         let written = record.written_by(RecordPart::Value)?;
         // JSON Schema payloads are already text, and a `Value` would lose the precision of long numbers.
@@ -90,7 +95,7 @@ impl TopicSchemaCache {
     /// Returns a schema. A missing schema is not looked up again before the next retry.
     pub(crate) fn get(
         &mut self,
-        host: &dyn Host,
+        host: &dyn SearchHost,
         topic: &TopicId,
         name: SchemaName,
     ) -> Option<&ParsedSchema> {

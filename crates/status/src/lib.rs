@@ -6,7 +6,7 @@
 //! | `GET /v1/cluster/lag` with `topic=NAME`, `all=true`, `limit=N` | [`LagReport`] |
 //! | `GET /v1/cluster/safe-to-stop` with `node=ID` | [`StopCheck`]; 409 if it is not safe |
 //! | `GET /v1/cluster/balance` | [`BalanceReport`] |
-//! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteAnswer`]; 409: a [`Refusal`] |
+//! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteResponse`]; 409: a [`Refusal`] |
 //!
 //! Nodes produce these types, `chronik cluster` displays them, and other programs may read them. Fields are therefore
 //! only ever added, and a missing field is read as its default. Times are in milliseconds and sizes in bytes. A missing
@@ -30,7 +30,7 @@ pub use cluster::{
 };
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use problem::{Advice, Problem, ProblemKind, Severity};
-pub use promote::{PromoteAnswer, PromoteRequest, Refusal};
+pub use promote::{PromoteRequest, PromoteResponse, Refusal};
 pub use stop::StopCheck;
 pub use storage::{DAMAGED_MAX, DamagedLog, StorageStatus};
 pub use text::{bytes, count, duration, names};

@@ -20,7 +20,7 @@ pub struct PromoteRequest {
 /// The result of a promotion or of its dry run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct PromoteAnswer {
+pub struct PromoteResponse {
     /// The node.
     pub node_id: NodeId,
     /// True if the promotion was performed.

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, Options};
+use chronik_client::{Client, ClientOptions};
 use chronik_records::{BatchBuilder, BatchOptions};
 
 struct Nodes(Vec<Child>);
@@ -49,7 +49,8 @@ async fn produce_and_check(count: u16, fsync: &str) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    let client = Client::connect(Options { bootstrap: addresses.join(","), ..Options::default() });
+    let client =
+        Client::connect(ClientOptions { bootstrap: addresses.join(","), ..ClientOptions::default() });
     let client = client.await.unwrap();
     let mut bytes = 0;
     for partition in 0..6 {

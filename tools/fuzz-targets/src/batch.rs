@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_records::{
-    Batch, BatchHeader, BatchRef, Batches, Compression, Encoding, FilterOptions, Filtered, HEADER_SIZE,
+    Batch, BatchHeader, BatchRef, Batches, Compression, Encoding, FilterOptions, FilteredBatch, HEADER_SIZE,
     ProduceBatch, ProduceRules, TimestampType, filter_batch, validate_produce,
 };
 
@@ -108,14 +108,14 @@ fn records(batch: &Batch<'_>) {
         odd
     });
     match filtered {
-        Ok(Filtered::Rewritten(bytes)) => {
+        Ok(FilteredBatch::Rewritten(bytes)) => {
             let new = Batch::parse(&bytes).expect("what the cleaner writes is whole");
             new.verify_crc().expect("its CRC is right");
             assert_eq!(new.header().last_offset(), batch.header().last_offset());
             let records = new.records(LIMIT).expect("its records can be decompressed");
             assert!(records.iter().all(|record| record.is_ok()), "its records can be read");
         }
-        Ok(Filtered::Unchanged | Filtered::Removed) => {}
+        Ok(FilteredBatch::Unchanged | FilteredBatch::Removed) => {}
         Err(_) => assert!(!whole || batch.header().delete_horizon().is_none(), "{filtered:?}"),
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use chronik_auth::Secret;
 use chronik_base::{BoxFuture, Uuid};
 use chronik_peer::{
-    ClusterSecret, HEADER_BYTES, Handler, Hello, InboundLink, MAGIC, PROTOCOL_VERSION, PeerInfo,
+    ClusterSecret, HEADER_BYTES, Hello, InboundLink, MAGIC, PROTOCOL_VERSION, PeerHandler, PeerInfo,
     PeerSettings, Peers, PeersOptions, count_frames,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 #[derive(Default)]
 struct Door(AtomicBool);
 
-impl Handler for Door {
+impl PeerHandler for Door {
     fn call(&self, _from: &PeerInfo, _kind: u8, _payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         self.0.store(true, Ordering::SeqCst);
         Box::pin(async { Err(String::new()) })

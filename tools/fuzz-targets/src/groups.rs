@@ -8,10 +8,10 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_coordinator::{
     Action, CoordinatorConfig, DeleteGroupsRequest, DescribeGroupsRequest, Event, GroupCoordinator,
-    GroupMetadataRecord, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
-    MemberIdentity, MemberRecord, Now, OffsetCommitPartition, OffsetCommitRecord, OffsetCommitRequest,
-    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, Record, Request, RequestId, Response,
-    SyncGroupRequest, TopicPartitions, WriteToken,
+    GroupMetadataRecord, GroupRecord, GroupRequest, GroupResponse, HeartbeatRequest, JoinGroupRequest,
+    LeaveGroupRequest, ListGroupsRequest, MemberIdentity, MemberRecord, Now, OffsetCommitPartition,
+    OffsetCommitRecord, OffsetCommitRequest, OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest,
+    RequestId, SyncGroupRequest, TopicPartitions, WriteToken,
 };
 
 use crate::input::Input;
@@ -46,8 +46,8 @@ struct World {
     requests: u64,
     waiting: BTreeSet<RequestId>,
     /// Writes in the order of the log, and how they ended.
-    writes: VecDeque<(WriteToken, Vec<Record>, Option<bool>)>,
-    log: Vec<Record>,
+    writes: VecDeque<(WriteToken, Vec<GroupRecord>, Option<bool>)>,
+    log: Vec<GroupRecord>,
     /// Member ids that the coordinator has given out.
     members: Vec<Arc<str>>,
     trace: bool,
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, request: Request) {
+    fn send(&mut self, request: GroupRequest) {
         self.requests += 1;
         let id = RequestId(self.requests);
         self.waiting.insert(id);
@@ -134,7 +134,7 @@ impl World {
                 }
                 Action::Reply { request, response } => {
                     assert!(self.waiting.remove(&request), "answered once, and only if asked");
-                    if let Response::JoinGroup(response) = response
+                    if let GroupResponse::JoinGroup(response) = response
                         && !self.members.contains(&response.member_id)
                     {
                         self.members.push(response.member_id);
@@ -226,10 +226,10 @@ impl World {
         }
     }
 
-    fn request(&self, input: &mut Input<'_>) -> Request {
+    fn request(&self, input: &mut Input<'_>) -> GroupRequest {
         let group_id = group(input);
         match input.below(16) {
-            0..=3 => Request::JoinGroup(JoinGroupRequest {
+            0..=3 => GroupRequest::JoinGroup(JoinGroupRequest {
                 api_version: i16::from(input.below(11)),
                 member_id: self.member(input),
                 group_instance_id: instance(input),
@@ -243,7 +243,7 @@ impl World {
                 random: u128::from(self.requests).to_be_bytes(),
                 group_id,
             }),
-            4..=6 => Request::SyncGroup(SyncGroupRequest {
+            4..=6 => GroupRequest::SyncGroup(SyncGroupRequest {
                 api_version: i16::from(input.below(6)),
                 generation: self.generation(input, &group_id),
                 member_id: self.member(input),
@@ -253,13 +253,13 @@ impl World {
                 assignments: (0..input.below(4)).map(|_| (self.member(input), payload(input))).collect(),
                 group_id,
             }),
-            7 | 8 => Request::Heartbeat(HeartbeatRequest {
+            7 | 8 => GroupRequest::Heartbeat(HeartbeatRequest {
                 generation: self.generation(input, &group_id),
                 member_id: self.member(input),
                 group_instance_id: instance(input),
                 group_id,
             }),
-            9 => Request::LeaveGroup(LeaveGroupRequest {
+            9 => GroupRequest::LeaveGroup(LeaveGroupRequest {
                 members: (0..input.below(4))
                     .map(|_| MemberIdentity {
                         member_id: self.member(input),
@@ -269,7 +269,7 @@ impl World {
                     .collect(),
                 group_id,
             }),
-            10 | 11 => Request::OffsetCommit(OffsetCommitRequest {
+            10 | 11 => GroupRequest::OffsetCommit(OffsetCommitRequest {
                 api_version: i16::from(input.below(11)),
                 generation: self.generation(input, &group_id),
                 member_id: self.member(input),
@@ -284,25 +284,25 @@ impl World {
                     .collect(),
                 group_id,
             }),
-            12 => Request::OffsetFetch(OffsetFetchRequest {
+            12 => GroupRequest::OffsetFetch(OffsetFetchRequest {
                 topics: input.flag().then(|| topics(input)),
                 require_stable: input.flag(),
                 group_id,
             }),
-            13 => Request::OffsetDelete(OffsetDeleteRequest { topics: topics(input), group_id }),
-            14 if input.flag() => Request::ListGroups(ListGroupsRequest {
+            13 => GroupRequest::OffsetDelete(OffsetDeleteRequest { topics: topics(input), group_id }),
+            14 if input.flag() => GroupRequest::ListGroups(ListGroupsRequest {
                 states_filter: if input.flag() { vec!["Stable".into(), protocol(input)] } else { Vec::new() },
                 types_filter: if input.flag() { vec!["classic".into()] } else { Vec::new() },
             }),
-            14 => Request::DescribeGroups(DescribeGroupsRequest {
+            14 => GroupRequest::DescribeGroups(DescribeGroupsRequest {
                 api_version: i16::from(input.below(7)),
                 groups: vec![group_id.clone(), group_id, group(input)],
             }),
-            _ => Request::DeleteGroups(DeleteGroupsRequest { groups: vec![group_id.clone(), group_id] }),
+            _ => GroupRequest::DeleteGroups(DeleteGroupsRequest { groups: vec![group_id.clone(), group_id] }),
         }
     }
 
-    fn record(&mut self, input: &mut Input<'_>) -> Record {
+    fn record(&mut self, input: &mut Input<'_>) -> GroupRecord {
         let group = group(input);
         if input.flag() {
             let value = (input.below(4) > 0).then(|| OffsetCommitRecord {
@@ -313,7 +313,7 @@ impl World {
                 commit_timestamp_ms: START.wall_ms - i64::from(input.byte()) * 10_000,
                 expire_timestamp_ms: input.flag().then(|| input.i64()),
             });
-            return Record::OffsetCommit { group, topic: topic(input), partition: input.i32(), value };
+            return GroupRecord::OffsetCommit { group, topic: topic(input), partition: input.i32(), value };
         }
         let value = (input.below(4) > 0).then(|| {
             let members: Vec<MemberRecord> = (0..input.below(4))
@@ -338,7 +338,7 @@ impl World {
                 members,
             }
         });
-        Record::GroupMetadata { group, value }
+        GroupRecord::GroupMetadata { group, value }
     }
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chronik_base::{Chunk, ManualClock, Uuid};
 use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{
-    DataDir, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog, PartitionOptions, Progress,
+    DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog, PartitionOptions,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, CRC_COVERS_FROM};
 use chronik_simulated_disk::SimulatedDisk;
@@ -307,7 +307,7 @@ fn bytes_of(chunk: &Chunk) -> Vec<u8> {
 struct Deaf;
 
 impl LogListener for Deaf {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
-    fn on_failed(&self, _: &[Progress], _: &str) {}
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
+    fn on_failed(&self, _: &[LogProgress], _: &str) {}
 }

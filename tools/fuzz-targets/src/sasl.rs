@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use chronik_access::{ScramCredential, ScramMechanism};
 use chronik_auth::{
-    BearerRules, Bearers, Credentials, Mechanism, SaslClient, SaslServer, Secret, Step, credential_of,
+    BearerRules, Bearers, Credentials, Mechanism, SaslClient, SaslServer, SaslStep, Secret, credential_of,
 };
 
 use crate::input::Input;
@@ -70,10 +70,10 @@ fn to_server(mechanism: Mechanism, messages: &[u8]) {
         // The token is too long to be found, and too good to be left out.
         let message = String::from_utf8_lossy(message).replace("TOKEN", &ALICE.token);
         match server.step(message.as_bytes(), &*ALICE, NOW_MS) {
-            Ok(Step::Challenge(challenge)) => {
+            Ok(SaslStep::Challenge(challenge)) => {
                 assert!(challenge.len() <= message.len() + ADDED_BYTES_MAX, "{} bytes", challenge.len());
             }
-            Ok(Step::Done(done)) => {
+            Ok(SaslStep::Done(done)) => {
                 assert_eq!(done.principal.name(), "alice");
                 let has_proof = match mechanism {
                     Mechanism::Plain => message.ends_with(&format!("\0alice\0{PASSWORD}")),
@@ -102,23 +102,23 @@ fn to_client(mechanism: Mechanism, answers: &[u8]) {
     };
     let (mut client, first) = begun.expect("the name, the password and the token can be sent");
     let nonce = String::from_utf8_lossy(&first).rsplit_once("r=").map(|(_, nonce)| nonce.to_owned());
-    for answer in answers.split(|byte| *byte == SEPARATOR) {
-        let mut answer = String::from_utf8_lossy(answer).into_owned();
+    for reply in answers.split(|byte| *byte == SEPARATOR) {
+        let mut reply = String::from_utf8_lossy(reply).into_owned();
         if let Some(nonce) = &nonce {
-            answer = answer.replace("NONCE", nonce);
+            reply = reply.replace("NONCE", nonce);
         }
         // Computing for seconds is what a client accepts from a server, but not what is tried here.
-        if answer.split(",i=").skip(1).any(|count| !count.starts_with("4096")) {
+        if reply.split(",i=").skip(1).any(|count| !count.starts_with("4096")) {
             return;
         }
-        match client.step(answer.as_bytes()) {
+        match client.step(reply.as_bytes()) {
             Ok(Some(message)) => {
-                assert!(message.len() <= answer.len() + ADDED_BYTES_MAX, "{} bytes", message.len());
+                assert!(message.len() <= reply.len() + ADDED_BYTES_MAX, "{} bytes", message.len());
                 assert!(!String::from_utf8_lossy(&message).contains(PASSWORD));
             }
             Ok(None) => {
-                assert!(!matches!(mechanism, Mechanism::Scram(_)), "{answer:?} is no proof");
-                assert!(answer.is_empty());
+                assert!(!matches!(mechanism, Mechanism::Scram(_)), "{reply:?} is no proof");
+                assert!(reply.is_empty());
             }
             Err(_) => return,
         }
@@ -148,17 +148,17 @@ fn on_the_way(mechanism: Mechanism, mut input: Input<'_>) {
     let mut number = 0;
     let agreed = loop {
         change(number, &mut message);
-        let (mut answer, principal) = match server.step(&message, &known, NOW_MS) {
-            Ok(Step::Challenge(challenge)) => (challenge, None),
-            Ok(Step::Done(done)) => (done.answer, Some(done.principal)),
+        let (mut reply, principal) = match server.step(&message, &known, NOW_MS) {
+            Ok(SaslStep::Challenge(challenge)) => (challenge, None),
+            Ok(SaslStep::Done(done)) => (done.reply, Some(done.principal)),
             Err(_) => break None,
         };
-        change(number + 1, &mut answer);
+        change(number + 1, &mut reply);
         // A client accepts more iterations than fit into the time of one input.
-        if String::from_utf8_lossy(&answer).split(",i=").nth(1).is_some_and(|count| count != "4096") {
+        if String::from_utf8_lossy(&reply).split(",i=").nth(1).is_some_and(|count| count != "4096") {
             break None;
         }
-        match client.step(&answer) {
+        match client.step(&reply) {
             Ok(Some(next)) => message = next,
             Ok(None) => break principal,
             Err(_) => break None,

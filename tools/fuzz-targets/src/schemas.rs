@@ -1,6 +1,6 @@
 //! Schemas of records in every language, and values by them.
 
-use chronik_schemas::{ParsedSchema, Referred, SchemaType};
+use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 /// Reads `data` as the number of a language and four parts, with a byte 255 between them: a schema, another
 /// version of it, a schema that both may refer to as `other`, and a value. What could be read must be the same
@@ -15,7 +15,7 @@ pub fn schemas(data: &[u8]) {
     let mut parts = rest.splitn(4, |byte| *byte == 255);
     let mut text = || String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
     let (new, old, other) = (text(), text(), text());
-    let references = [Referred { name: "other".to_owned(), text: other }];
+    let references = [ReferencedSchema { name: "other".to_owned(), text: other }];
     let references = if references[0].text.is_empty() { &[] } else { &references[..] };
     let Ok(schema) = ParsedSchema::parse(kind, &new, references) else { return };
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use chronik_protocol::{Encode, Request, RequestHeader, Writer};
 use chronik_records::{
-    BatchBuilder, BatchOptions, BuildError, Compression, FilterOptions, Filtered, filter_batch,
+    BatchBuilder, BatchOptions, BuildError, Compression, FilterOptions, FilteredBatch, filter_batch,
 };
 
 /// An input: its target, its name, its bytes.
@@ -198,7 +198,7 @@ fn batches(seeds: &mut Vec<Seed>) -> Result<(), BuildError> {
             FilterOptions { delete_horizon: Some(5), retain_empty: true, max_decompressed_bytes: 1 << 20 };
         let view = chronik_records::Batch::parse(&plain).expect("a batch just made");
         let cleaned = filter_batch(&view, &options, |record| record.key.is_some());
-        if let Ok(Filtered::Rewritten(cleaned)) = cleaned {
+        if let Ok(FilteredBatch::Rewritten(cleaned)) = cleaned {
             seeds.push(("batch", format!("{compression}-cleaned"), cleaned.to_vec()));
         }
         seeds.push(("batch", format!("{compression}-plain"), plain.to_vec()));

@@ -4,7 +4,7 @@ use crate::log::{self, EPOCH, Log};
 use crate::{Path, TIMES};
 use anyhow::{Result, ensure};
 use chronik_log::PartitionLog;
-use chronik_replica::{Answer, Append, EpochLog, Follower, FollowerAction, StreamId};
+use chronik_replica::{Append, EpochLog, Follower, FollowerAction, StreamId, SubscriptionResponse};
 
 const LEADER: i32 = 1;
 const STREAM: StreamId = StreamId { broker_epoch: 1, number: 1 };
@@ -27,8 +27,8 @@ pub fn set_up() -> Result<Path> {
     let log = Log::open()?;
     let mut follower = Follower::new(LEADER, EPOCH, 0, 0);
     follower.subscribe(STREAM, &Epochs(&log.partition), 0);
-    let answer = Answer::Stream { high_watermark: 0, log_start: 0 };
-    let action = follower.on_answer(STREAM, answer, &Epochs(&log.partition))?;
+    let answer = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
+    let action = follower.on_subscription_response(STREAM, answer, &Epochs(&log.partition))?;
     ensure!(action == FollowerAction::Stream, "no stream but {action:?}");
     let batches = (0..TIMES as i64).map(log::stored_batch).collect::<Result<Vec<_>>>()?;
     Ok(Box::new(move |turn| {

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use chronik_base::{ManualClock, Uuid};
 use chronik_log::{
-    DataDir, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog, PartitionOptions, Progress,
+    DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog, PartitionOptions,
 };
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -30,9 +30,9 @@ pub struct Log {
 struct Listener(Mutex<Sender<i64>>);
 
 impl LogListener for Listener {
-    fn on_written(&self, _: &[Progress]) {}
+    fn on_written(&self, _: &[LogProgress]) {}
 
-    fn on_flushed(&self, progress: &[Progress]) {
+    fn on_flushed(&self, progress: &[LogProgress]) {
         let Ok(sender) = self.0.lock() else { return };
         for (_, end) in progress {
             // The receiver is gone when all paths are done.
@@ -40,7 +40,7 @@ impl LogListener for Listener {
         }
     }
 
-    fn on_failed(&self, _: &[Progress], _: &str) {}
+    fn on_failed(&self, _: &[LogProgress], _: &str) {}
 }
 
 impl Log {

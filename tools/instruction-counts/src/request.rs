@@ -34,8 +34,8 @@ impl World {
         Ok(Self { node, runtime })
     }
 
-    fn ask<R: Request>(&self, version: i16, request: &R) {
-        self.runtime.block_on(self.node.ask(version, request));
+    fn send<R: Request>(&self, version: i16, request: &R) {
+        self.runtime.block_on(self.node.send(version, request));
     }
 }
 
@@ -61,7 +61,7 @@ pub fn set_up_with_acls() -> Result<Path> {
         permission_type: 3,
         ..AclCreation::default()
     };
-    world.ask(3, &CreateAclsRequest { creations: vec![write] });
+    world.send(3, &CreateAclsRequest { creations: vec![write] });
     let World { node, runtime } = world;
     runtime.block_on(node.stop());
     let world = World::start(&directory, "mixed")?;
@@ -75,7 +75,7 @@ fn make_topic(world: &World) {
         replication_factor: 1,
         ..CreatableTopic::default()
     };
-    world.ask(7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
+    world.send(7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
 }
 
 /// Produces with `acks=0`: its outcome does not depend on how far the disk is.
@@ -96,7 +96,7 @@ fn path(directory: TempDir, world: World) -> Result<Path> {
         // The whole of it belongs to the path.
         let _directory = &directory;
         match world.node.broker.handle(&connection, frame.clone()) {
-            Outcome::NoAnswer => Ok(()),
+            Outcome::NoResponse => Ok(()),
             Outcome::Close(reason) => bail!("refused: {reason}"),
             _ => bail!("a request without an answer has one"),
         }

@@ -13,7 +13,7 @@ use crate::units::{Span, rate, servers};
 use crate::window::Window;
 use crate::{hlog, interrupt, server, session, verdict};
 use anyhow::{Context, Result};
-use chronik_client::{Options, greet};
+use chronik_client::{ClientOptions, greet};
 use clap::Args;
 use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -92,7 +92,7 @@ pub fn run(args: &ConnectArgs) -> Result<bool> {
 /// State shared by the workers.
 struct Load {
     addresses: Vec<String>,
-    options: Options,
+    options: ClientOptions,
     rate: Option<f64>,
     window: Window,
     board: LoadCounters,

@@ -8,7 +8,7 @@ use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
 };
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use clap::Args;
 
 /// Arguments of `quota`.
@@ -31,7 +31,7 @@ pub struct QuotaArgs {
 /// Sets or removes the quota.
 pub fn run(args: &QuotaArgs) -> Result<bool> {
     let security = args.security.settings()?.load()?;
-    let options = Options { bootstrap: args.bootstrap_server.clone(), ..server::options(&security) };
+    let options = ClientOptions { bootstrap: args.bootstrap_server.clone(), ..server::options(&security) };
     let entity = QuotaEntity {
         entity_type: Str::from_static("client-id"),
         entity_name: Some(Str::from(&args.client_id)),

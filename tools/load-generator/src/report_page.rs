@@ -5,7 +5,7 @@ use crate::report_page_data::{LAYOUT, Layout, Results};
 use crate::report_page_text::{Block, DURABILITY, blocks};
 use crate::units::read_text;
 use anyhow::{Context, Result};
-use chronik_charts::{Page, Part};
+use chronik_charts::{ReportElement, ReportPage};
 use clap::Args;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -109,15 +109,19 @@ fn page(layout: &Layout, blocks: &[Block]) -> String {
     let parts = blocks
         .iter()
         .map(|block| match block {
-            Block::Heading(text) => Part::Heading(text.clone()),
-            Block::Text(text) | Block::Code(text) => Part::Text(text.replace('`', "").replace("**", "")),
-            Block::List(items) => Part::List(items.clone()),
-            Block::Picture { svg, .. } => Part::Picture(svg.clone()),
-            Block::Table { columns, rows } => Part::Table { columns: columns.clone(), rows: rows.clone() },
+            Block::Heading(text) => ReportElement::Heading(text.clone()),
+            Block::Text(text) | Block::Code(text) => {
+                ReportElement::Text(text.replace('`', "").replace("**", ""))
+            }
+            Block::List(items) => ReportElement::List(items.clone()),
+            Block::Picture { svg, .. } => ReportElement::Picture(svg.clone()),
+            Block::Table { columns, rows } => {
+                ReportElement::Table { columns: columns.clone(), rows: rows.clone() }
+            }
         })
         .collect();
     let series: Vec<String> = layout.sides.iter().map(|side| side.title.clone()).collect();
-    Page { title: layout.title.clone(), series, parts }.html()
+    ReportPage { title: layout.title.clone(), series, parts }.html()
 }
 
 #[cfg(test)]

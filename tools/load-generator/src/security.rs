@@ -2,7 +2,7 @@
 
 use crate::args::Target;
 use anyhow::{Context, Result, bail};
-use chronik_client::{ClientTls, Identity, Mechanism, SecurityFlags, SecuritySettings, Source};
+use chronik_client::{ClientTls, Mechanism, SecurityFlags, SecuritySettings, TlsIdentity, TlsSource};
 use clap::Args;
 use serde::Serialize;
 
@@ -124,7 +124,7 @@ fn translate_tls(tls: &ClientTls, all: &mut Vec<(&'static str, String)>) -> Resu
     translate_identity(identity, all)
 }
 
-fn translate_identity(identity: &Identity, all: &mut Vec<(&'static str, String)>) -> Result<()> {
+fn translate_identity(identity: &TlsIdentity, all: &mut Vec<(&'static str, String)>) -> Result<()> {
     let shown = &identity.certificate;
     let password = identity.key_password.as_ref().or(identity.store_password.as_ref());
     match CertificateFormat::of(shown)? {
@@ -148,10 +148,10 @@ fn translate_identity(identity: &Identity, all: &mut Vec<(&'static str, String)>
 }
 
 /// Returns the property for a PEM source: `location` for a file, `text` for inline content.
-fn pem(source: &Source, location: &'static str, text: &'static str) -> (&'static str, String) {
+fn pem(source: &TlsSource, location: &'static str, text: &'static str) -> (&'static str, String) {
     match source {
-        Source::File(path) => (location, path.display().to_string()),
-        Source::Text { pem, .. } => (text, pem.expose().to_owned()),
+        TlsSource::File(path) => (location, path.display().to_string()),
+        TlsSource::Text { pem, .. } => (text, pem.expose().to_owned()),
     }
 }
 
@@ -163,9 +163,9 @@ enum CertificateFormat {
 }
 
 impl CertificateFormat {
-    fn of(source: &Source) -> Result<Self> {
+    fn of(source: &TlsSource) -> Result<Self> {
         const BEGIN: &[u8] = b"-----BEGIN ";
-        let Source::File(path) = source else { return Ok(Self::Pem) };
+        let TlsSource::File(path) = source else { return Ok(Self::Pem) };
         let bytes = std::fs::read(path).with_context(|| format!("reading {}", path.display()))?;
         Ok(match bytes.as_slice() {
             // A DER sequence that starts with the version number 3.

@@ -5,7 +5,7 @@
 
 use crate::result::Server;
 use anyhow::{Context, Result, bail};
-use chronik_client::{Options, Security, greet};
+use chronik_client::{ClientOptions, Security, greet};
 use std::time::Duration;
 
 /// Key of the Fetch API.
@@ -58,13 +58,13 @@ pub fn probe(bootstrap: &str, security: &Security) -> Result<Server> {
 }
 
 /// Returns the options for connections that do not use librdkafka.
-pub fn options(security: &Security) -> Options {
-    Options {
+pub fn options(security: &Security) -> ClientOptions {
+    ClientOptions {
         client_id: "chronik-bench".to_owned(),
         // The first TLS handshake of a JVM on a busy machine can take longer than the default 5 s.
         connect_timeout: Duration::from_secs(15),
         security: security.clone(),
-        ..Options::default()
+        ..ClientOptions::default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What operators do, each between faults.
 
 use chronik_base::Clock;
-use chronik_quorum::{Recovery, read_metadata, recover, set_cluster_id};
+use chronik_quorum::{RecoveryOptions, read_metadata, recover, set_cluster_id};
 use chronik_simulated_disk::Crash;
 
 use crate::checker::Licence;
@@ -343,7 +343,7 @@ impl Cluster {
         let recovered = read_metadata(&data_dir).and_then(|stored| {
             let licence = Licence::Takeover(stored.image.next_producer_id() + 1);
             world.state().checker.allow_loss(licence, |topic| stored.image.topic_by_id(topic).is_some());
-            recover(&data_dir, Recovery { node, now_ms: world.wall_ms(), epoch_id: world.uuid() })
+            recover(&data_dir, RecoveryOptions { node, now_ms: world.wall_ms(), epoch_id: world.uuid() })
         });
         if let Err(error) = recovered {
             world.state().checker.fail(format!("node {node} is not recovered: {error}"));

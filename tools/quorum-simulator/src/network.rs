@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport, Uuid};
-use chronik_identity::{Conflict, ConnectionId, Decision, Gate};
-use chronik_quorum::{Mutant, PeerEvent};
+use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, PeerConnectionId};
+use chronik_quorum::{ConnectionEvent, Mutant};
 use chronik_simulated_disk::Crash;
 
 use crate::world::{MachineId, Role, State, World, sleep_ms};
@@ -19,7 +19,7 @@ const SILENCE_MS: u64 = 1500;
 
 #[derive(Clone, Copy)]
 struct Link {
-    id: ConnectionId,
+    id: PeerConnectionId,
     dialler: NodeId,
     acceptor: Uuid,
     /// The machine of the acceptor.
@@ -35,8 +35,8 @@ pub struct Network {
     /// When a dial that has to wait for a gate first arrived, by the two incarnations.
     waiting: BTreeMap<(Uuid, Uuid), u64>,
     /// The last event that each dialler was told.
-    told: BTreeMap<(Uuid, NodeId), PeerEvent>,
-    connections: ConnectionId,
+    told: BTreeMap<(Uuid, NodeId), ConnectionEvent>,
+    connections: PeerConnectionId,
     /// Packets from the first machine to the second are dropped.
     pub cuts: BTreeSet<(MachineId, MachineId)>,
     /// A firewall rejects packets at a cut, so that a live node looks dead.
@@ -48,7 +48,7 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn evict(&mut self, connections: &[ConnectionId]) {
+    pub fn evict(&mut self, connections: &[PeerConnectionId]) {
         self.links.values_mut().for_each(|link| link.is_evicted |= connections.contains(&link.id));
     }
 
@@ -64,7 +64,7 @@ impl Network {
 /// What a tick has to do once it has released the state.
 #[derive(Default)]
 struct Effects {
-    events: Vec<(MachineId, NodeId, PeerEvent)>,
+    events: Vec<(MachineId, NodeId, ConnectionEvent)>,
     exits: Vec<MachineId>,
 }
 
@@ -110,7 +110,7 @@ impl State {
             for (side, other) in [(dialler, node), (link.acceptor, link.dialler)] {
                 self.process(side)
                     .into_iter()
-                    .for_each(|(_, process)| process.gate.on_heard(other, link.id, now));
+                    .for_each(|(_, process)| process.gate.on_data_received(other, link.id, now));
             }
             return;
         }
@@ -123,11 +123,17 @@ impl State {
             self.process(side).into_iter().for_each(|(_, process)| process.gate.on_closed(other, link.id));
         }
         if let Some(machine) = from {
-            self.tell(machine, (dialler, node), PeerEvent::Disconnected, effects);
+            self.tell(machine, (dialler, node), ConnectionEvent::Disconnected, effects);
         }
     }
 
-    fn tell(&mut self, machine: MachineId, key: (Uuid, NodeId), event: PeerEvent, effects: &mut Effects) {
+    fn tell(
+        &mut self,
+        machine: MachineId,
+        key: (Uuid, NodeId),
+        event: ConnectionEvent,
+        effects: &mut Effects,
+    ) {
         if self.network.told.insert(key, event) != Some(event) {
             effects.events.push((machine, key.1, event));
         }
@@ -162,9 +168,9 @@ impl State {
             _ if is_cut && !self.network.rejects => return,
             (Some((ours, _)), Some((theirs, true))) if !is_cut => (ours, theirs),
             (_, Some((_, false))) => return,
-            _ => return self.tell(from, (dialler, node), PeerEvent::Refused, effects),
+            _ => return self.tell(from, (dialler, node), ConnectionEvent::Refused, effects),
         };
-        if Gate::check(&ours, &theirs, Some(node)).is_err() {
+        if AdmissionControl::check(&ours, &theirs, Some(node)).is_err() {
             return;
         }
         self.network.connections += 1;
@@ -175,13 +181,13 @@ impl State {
         for (side, other, peer) in [(to, from, ours), (from, to, theirs)] {
             let Some(process) = &mut self.machines[side].process else { return };
             match process.gate.admit(id, &peer, arrived) {
-                Decision::Admit { evict } => {
+                AdmissionDecision::Admit { evict } => {
                     self.network.evict(&evict);
                     continue;
                 }
-                _ if Mutant::NoIdentityGate.is_planted() => continue,
-                Decision::Wait => {}
-                Decision::Reject { conflict, .. } => {
+                _ if Mutant::NoAdmissionControl.is_planted() => continue,
+                AdmissionDecision::Wait => {}
+                AdmissionDecision::Reject { conflict, .. } => {
                     self.network.waiting.remove(&(dialler, theirs.incarnation));
                     effects.exits.extend(self.is_fatal(other, conflict).then_some(other));
                 }
@@ -206,7 +212,7 @@ impl State {
         for machine in [from, to] {
             self.machines[machine].update_addresses();
         }
-        self.tell(from, (dialler, node), PeerEvent::Connected, effects);
+        self.tell(from, (dialler, node), ConnectionEvent::Connected, effects);
     }
 
     fn is_fatal(&self, machine: MachineId, conflict: Conflict) -> bool {
@@ -245,7 +251,12 @@ impl World {
     }
 
     /// Carries a frame over the connection `id` of `key`. It never arrives if it is lost.
-    async fn carry(&self, key: (Uuid, NodeId), id: ConnectionId, is_response: bool) -> Result<(), CallError> {
+    async fn carry(
+        &self,
+        key: (Uuid, NodeId),
+        id: PeerConnectionId,
+        is_response: bool,
+    ) -> Result<(), CallError> {
         let (delay_ms, loss_percent) = {
             let network = &self.state().network;
             (network.delay_ms, network.loss_percent)

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::{NodeId, Uuid};
-use chronik_identity::{AddressBook, Configured, Gate};
+use chronik_identity::{AddressBook, AddressConfig, AdmissionControl};
 use chronik_meta::{Command, Endpoint, Image, feature_endpoints};
-use chronik_quorum::{DataDir, Mode, Quorum, QuorumOptions, Registration, Restart};
+use chronik_quorum::{Quorum, QuorumDataDir, QuorumMode, QuorumOptions, RegistrationOptions, Restart};
 use chronik_simulated_disk::Crash;
 use tokio::task::JoinSet;
 
@@ -21,7 +21,7 @@ pub struct Process {
     /// `None` while it starts.
     pub quorum: Option<Quorum>,
     pub image: Arc<Image>,
-    pub gate: Gate,
+    pub gate: AdmissionControl,
     pub book: AddressBook,
     /// The addresses that it was started with.
     pub known: Peers,
@@ -32,23 +32,23 @@ pub struct Process {
 }
 
 /// The mode of a start, as `node/src/membership.rs` chooses it, and the known addresses.
-fn mode_of(machine: &Machine) -> (Mode, Peers) {
+fn mode_of(machine: &Machine) -> (QuorumMode, Peers) {
     let saved = machine.volume.saved_peers.clone();
     match machine.volume.role {
         Role::Observer => {
             let sources = saved.iter().map(|(id, _)| *id).filter(|id| *id != machine.node).collect();
-            (Mode::Observer { sources }, saved)
+            (QuorumMode::Observer { sources }, saved)
         }
         _ if !machine.peers.is_empty() => {
-            (Mode::Raft { voters: machine.peers.clone() }, machine.peers.clone())
+            (QuorumMode::Raft { voters: machine.peers.clone() }, machine.peers.clone())
         }
-        Role::Voter => (Mode::Raft { voters: saved.clone() }, saved),
-        Role::Standalone => (Mode::Single, Vec::new()),
+        Role::Voter => (QuorumMode::Raft { voters: saved.clone() }, saved),
+        Role::Standalone => (QuorumMode::Single, Vec::new()),
     }
 }
 
-fn registrations(image: &Image) -> Vec<chronik_identity::Registration> {
-    let registration = |broker: &Arc<chronik_meta::Broker>| chronik_identity::Registration {
+fn registrations(image: &Image) -> Vec<chronik_identity::NodeRegistration> {
+    let registration = |broker: &Arc<chronik_meta::Broker>| chronik_identity::NodeRegistration {
         node_id: broker.id,
         incarnation: broker.incarnation,
         directory: broker.directory,
@@ -76,32 +76,32 @@ impl World {
         if self.with(id, |machine| machine.process.is_some()) {
             return;
         }
-        let (incarnation, DataDir { host, path, durable }) = (self.uuid(), self.data_dir(id));
+        let (incarnation, QuorumDataDir { host, path, durable }) = (self.uuid(), self.data_dir(id));
         let mut state = self.state();
         let machine = &mut state.machines[id];
         let ((mode, known), node_id, directory) = (mode_of(machine), machine.node, machine.volume.directory);
         self.log(format_args!("node {node_id} starts on machine {id} as {mode:?}"));
-        if matches!(mode, Mode::Raft { .. }) && machine.volume.role != Role::Voter {
+        if matches!(mode, QuorumMode::Raft { .. }) && machine.volume.role != Role::Voter {
             machine.volume.role = Role::Voter;
         }
         let host_name = machine.address.trim_end_matches(":9092").to_owned();
         let internal = Endpoint { listener: "INTERNAL".to_owned(), host: host_name, port: 9092 };
         let endpoints = [internal].into_iter().chain(feature_endpoints()).collect();
-        let configured = Configured {
+        let configured = AddressConfig {
             node_id,
             incarnation,
             address: machine.address.clone(),
             peers: machine.peers.iter().cloned().collect(),
             seeds: Vec::new(),
-            is_standalone: mode == Mode::Single,
+            is_standalone: mode == QuorumMode::Single,
         };
         let (on_change, on_restart) = (self.clone(), self.clone());
         let options = QuorumOptions {
             data_dir: path,
             host,
-            replicate_everything: mode == Mode::Single,
+            replicate_everything: mode == QuorumMode::Single,
             mode,
-            registration: Registration {
+            registration: RegistrationOptions {
                 node_id,
                 keeps_id: true,
                 rack: None,
@@ -118,7 +118,7 @@ impl World {
             raft: Default::default(),
             ready: true,
             rebalance_leaders: true,
-            upgrades_by_hand: false,
+            manual_feature_upgrades: false,
             on_change: Box::new(move |change| on_change.on_image(incarnation, change.after)),
             on_restart: Box::new(move |how| on_restart.on_restart(incarnation, how)),
         };
@@ -130,7 +130,7 @@ impl World {
             identity: chronik_identity::Process { cluster_id, node_id, directory, incarnation },
             quorum: None,
             image: Arc::default(),
-            gate: Gate::new(CONFIRM_MS),
+            gate: AdmissionControl::new(CONFIRM_MS),
             book: AddressBook::new(configured, machine.volume.addresses.clone()),
             known,
             replaced: BTreeSet::new(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_base::{Clock, NodeId, Timestamp, Uuid};
 use chronik_identity::AddressRecord;
-use chronik_quorum::{DataDir, Host, Quorum};
+use chronik_quorum::{Host, Quorum, QuorumDataDir};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 use tokio::time::{Instant, sleep};
 
@@ -203,7 +203,7 @@ impl World {
     }
 
     /// A machine's data directory. Work for its disk takes a random time.
-    pub fn data_dir(&self, machine: MachineId) -> DataDir {
+    pub fn data_dir(&self, machine: MachineId) -> QuorumDataDir {
         let (world, disk) = (self.clone(), self.with(machine, |machine| machine.volume.disk.clone()));
         let scheduler = move |job: Box<dyn FnOnce() + Send>| {
             let world = world.clone();
@@ -216,7 +216,7 @@ impl World {
                 });
             }
         };
-        DataDir {
+        QuorumDataDir {
             host: Host::simulated(Arc::new(disk), Arc::new(scheduler)),
             path: PathBuf::from("/data"),
             durable: true,

@@ -273,7 +273,7 @@ impl World {
             }
             (Kind::Group { committing, fetching }, Reply::Group(response)) => {
                 match response {
-                    group::Response::OffsetCommit(done) => {
+                    group::GroupResponse::OffsetCommit(done) => {
                         let mut errors = done.topics.iter().flat_map(|topic| &topic.partitions);
                         if errors.all(|(_, error)| *error == ErrorCode::None) {
                             *committing += 1;
@@ -321,11 +321,11 @@ impl World {
 }
 
 /// Commits an offset for the group of its own, or asks for it.
-fn offsets_request(number: usize, committing: i64, fetching: bool) -> group::Request {
+fn offsets_request(number: usize, committing: i64, fetching: bool) -> group::GroupRequest {
     let group_id: Arc<str> = format!("group-{number}").into();
     let topic: Arc<str> = crate::world::TOPICS[0].into();
     if fetching {
-        return group::Request::OffsetFetch(group::OffsetFetchRequest {
+        return group::GroupRequest::OffsetFetch(group::OffsetFetchRequest {
             group_id,
             topics: Some(vec![group::TopicPartitions {
                 topic,
@@ -338,7 +338,7 @@ fn offsets_request(number: usize, committing: i64, fetching: bool) -> group::Req
     let offset =
         group::OffsetCommitPartition { partition: 0, offset: committing, leader_epoch: -1, metadata: None };
     let topic = group::OffsetCommitTopic { topic, topic_id: TopicId::ZERO, partitions: vec![offset] };
-    group::Request::OffsetCommit(group::OffsetCommitRequest {
+    group::GroupRequest::OffsetCommit(group::OffsetCommitRequest {
         api_version: 8,
         group_id,
         generation: -1,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator as group;
 use chronik_coordinator::transactions::{TransactionRequest, TransactionResponse};
-use chronik_meta::{Command, Heartbeat, Image, Results};
-use chronik_replica::{Ack, Answer, Append, StreamId, Subscription};
+use chronik_meta::{BrokerHeartbeat, Command, Image, Results};
+use chronik_replica::{Ack, Append, StreamId, SubscriptionRequest, SubscriptionResponse};
 
 use crate::log::Batch;
 use crate::plan::Fault;
@@ -52,9 +52,9 @@ pub struct Connection {
 #[derive(Clone, Debug)]
 pub enum Body {
     /// A follower asks for a stream.
-    Subscribe(Subscription),
+    Subscribe(SubscriptionRequest),
     /// The leader's answer.
-    Answer(StreamId, Answer),
+    Answer(StreamId, SubscriptionResponse),
     /// Batches, and whether a request waits for their flush.
     Append(Append, Vec<Arc<Batch>>, bool),
     /// A follower has flushed.
@@ -82,7 +82,7 @@ pub enum Request {
     /// Commit offsets with a transaction.
     Offsets(Within, group::TxnOffsetCommitRequest),
     /// A request to the group's coordinator.
-    Group(group::Request),
+    Group(group::GroupRequest),
     /// A request to the transactions' coordinator.
     Transaction(TransactionRequest),
 }
@@ -90,11 +90,11 @@ pub enum Request {
 /// The answer to a client.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// To [`Request::Produce`] and [`Request::Write`].
+    /// To [`GroupRequest::Produce`] and [`GroupRequest::Write`].
     Produced(Result<(), ErrorCode>),
-    /// To [`Request::Group`].
-    Group(group::Response),
-    /// To [`Request::Transaction`].
+    /// To [`GroupRequest::Group`].
+    Group(group::GroupResponse),
+    /// To [`GroupRequest::Transaction`].
     Transaction(TransactionResponse),
     /// From the quorum: the first of the producer ids asked for.
     ProducerId(Option<i64>),
@@ -159,7 +159,7 @@ pub enum Event {
     /// Commands arrived at the quorum.
     Submit(Origin, Vec<Command>),
     /// A heartbeat arrived at the quorum.
-    Heartbeat(Process, Heartbeat),
+    Heartbeat(Process, BrokerHeartbeat),
     /// The quorum's leader of this term has made its commands durable.
     Committed(u64),
     /// Time for the quorum's leader to look at sessions.

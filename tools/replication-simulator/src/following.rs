@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use chronik_base::NodeId;
 use chronik_replica::{
-    Ack, Answer, Append, EpochLog, Follower, FollowerAction, FollowerError, FollowerState, StreamId,
+    Ack, Append, EpochLog, Follower, FollowerAction, FollowerError, FollowerState, StreamId,
+    SubscriptionResponse,
 };
 
 use crate::event::{Body, Connection, Tp};
@@ -54,12 +55,18 @@ impl World {
             Body::Subscribe(asked) => self.on_subscribe(id, from, on, tp, asked),
             Body::Ack(ack) => self.on_ack(id, from, tp, ack),
             Body::Unable(stream) => self.on_unable(id, from, tp, stream),
-            Body::Answer(stream, answer) => self.on_answer(id, tp, stream, answer),
+            Body::Answer(stream, answer) => self.on_subscription_response(id, tp, stream, answer),
             Body::Append(append, batches, flush) => self.on_append(id, from, tp, append, batches, flush),
         }
     }
 
-    fn on_answer(&mut self, id: NodeId, tp: Tp, stream: StreamId, answer: Answer) {
+    fn on_subscription_response(
+        &mut self,
+        id: NodeId,
+        tp: Tp,
+        stream: StreamId,
+        answer: SubscriptionResponse,
+    ) {
         let now = self.now;
         let node = self.node_mut(id);
         let (Some(ReplicaRole::Follower(following)), Some(log)) =
@@ -68,7 +75,7 @@ impl World {
             return;
         };
         let before = following.machine.high_watermark();
-        let Ok(action) = following.machine.on_answer(stream, answer, log) else { return };
+        let Ok(action) = following.machine.on_subscription_response(stream, answer, log) else { return };
         match action {
             FollowerAction::TruncateTo(end) => log.truncate(end),
             FollowerAction::ResetTo(start) => log.reset(start),
@@ -269,7 +276,7 @@ impl World {
                     let before = leading.machine.high_watermark();
                     let mut settled = Vec::new();
                     leading.machine.on_flushed(flushed, |who| {
-                        settled.push((who, chronik_replica::Settled::Acknowledged))
+                        settled.push((who, chronik_replica::AckOutcome::Acknowledged))
                     });
                     self.after_progress(id, tp, before);
                     self.settle(id, tp, settled);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::{
-    Action, Event, InTransaction, OffsetFetchResponse, Record, Request, RequestId, Response, WriteToken,
+    Action, Event, GroupRecord, GroupRequest, GroupResponse, OffsetFetchResponse, RequestId,
+    TransactionalWrite, WriteToken,
 };
 use chronik_log::VerificationGuard;
 use chronik_replica::EpochLog;
@@ -60,7 +61,7 @@ impl World {
         self.run_group_actions(id, actions);
     }
 
-    pub(crate) fn on_group_request(&mut self, id: NodeId, asker: Asker, request: Request) {
+    pub(crate) fn on_group_request(&mut self, id: NodeId, asker: Asker, request: GroupRequest) {
         let now = self.now_at(id);
         let Some(groups) = self.node_mut(id).groups.as_mut() else {
             return self.answer(id, asker, Reply::Produced(Err(ErrorCode::NotCoordinator)));
@@ -132,8 +133,8 @@ impl World {
         &mut self,
         id: NodeId,
         token: WriteToken,
-        records: Vec<Record>,
-        of: Option<InTransaction>,
+        records: Vec<GroupRecord>,
+        of: Option<TransactionalWrite>,
     ) {
         self.batch_ids += 1;
         let guard = of.and_then(|of| of.guard).map(VerificationGuard::from_number);
@@ -156,7 +157,7 @@ impl World {
         }
     }
 
-    fn reply_from_group(&mut self, id: NodeId, request: u64, response: Response) {
+    fn reply_from_group(&mut self, id: NodeId, request: u64, response: GroupResponse) {
         let Some(groups) = self.node_mut(id).groups.as_mut() else { return };
         let Some((asker, offset)) = groups.askers.remove(&request) else { return };
         let epoch = groups.epoch;
@@ -164,14 +165,14 @@ impl World {
         let group = self.clients[asker.client].group();
         self.trace.line(self.now, || format!("n{id} answers client {} {response:?}", asker.client));
         match &response {
-            Response::OffsetCommit(committed) => {
+            GroupResponse::OffsetCommit(committed) => {
                 let errors = committed.topics.iter().flat_map(|topic| &topic.partitions);
                 if errors.clone().all(|(_, error)| *error == ErrorCode::None) {
                     self.checker.on_offset_committed(group, offset);
                 }
             }
             // A coordinator that was replaced without knowing may show old offsets. The current one must not.
-            Response::OffsetFetch(fetched) if current && fetched.error == ErrorCode::None => {
+            GroupResponse::OffsetFetch(fetched) if current && fetched.error == ErrorCode::None => {
                 let offsets = fetched.topics.iter().flat_map(|topic| &topic.partitions);
                 let shown = offsets.filter_map(|(_, found)| found.as_ref()).map(|found| found.offset).next();
                 self.checker.on_offset_fetched(group, shown.unwrap_or(-1));
@@ -179,9 +180,9 @@ impl World {
             _ => {}
         }
         // Kafka has the same gap: a client that goes on from an old offset processes its inputs twice.
-        let is_old = !current && matches!(response, Response::OffsetFetch(_));
+        let is_old = !current && matches!(response, GroupResponse::OffsetFetch(_));
         let response = match is_old && self.clients[asker.client].writer.is_some() {
-            true => Response::OffsetFetch(OffsetFetchResponse {
+            true => GroupResponse::OffsetFetch(OffsetFetchResponse {
                 error: ErrorCode::NotCoordinator,
                 topics: Vec::new(),
             }),
@@ -192,16 +193,16 @@ impl World {
 }
 
 /// Which transaction of its epoch a client has noted beside an offset.
-fn transaction_of_epoch(record: &Record) -> Option<u64> {
+fn transaction_of_epoch(record: &GroupRecord) -> Option<u64> {
     match record {
-        Record::OffsetCommit { value: Some(value), .. } => value.metadata.parse().ok(),
+        GroupRecord::OffsetCommit { value: Some(value), .. } => value.metadata.parse().ok(),
         _ => None,
     }
 }
 
 /// The offset in a commit request.
-fn committing(request: &Request) -> i64 {
-    let Request::OffsetCommit(request) = request else { return -1 };
+fn committing(request: &GroupRequest) -> i64 {
+    let GroupRequest::OffsetCommit(request) = request else { return -1 };
     let offsets = request.topics.iter().flat_map(|topic| &topic.partitions);
     offsets.map(|partition| partition.offset).max().unwrap_or(-1)
 }

@@ -6,8 +6,8 @@ use chronik_base::{ErrorCode, NodeId};
 use chronik_log::VerificationGuard;
 use chronik_meta::{AlterPartition, Command};
 use chronik_replica::{
-    Ack, Answer, Append, EpochLog, LeaderError, LeaderLog, ProposalFailure, Settled, StreamId, StreamStart,
-    Subscription, SubscriptionRefusal, answer_subscription,
+    Ack, AckOutcome, Append, EpochLog, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
+    SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, respond_to_subscription,
 };
 
 use crate::event::{Asker, Body, Connection, Reply, Request, Tp};
@@ -98,9 +98,9 @@ impl World {
             false => leading.machine.wait_for_write(end, now_ms, deadline, waiter),
         };
         settled.extend(at_once);
-        leading.machine.on_written(log.log_end(), |who| settled.push(who));
+        leading.machine.on_written(log.log_end(), |requester| settled.push(requester));
         node.wants_flush |= all;
-        let settled = settled.into_iter().map(|who| (who, Settled::Acknowledged)).collect();
+        let settled = settled.into_iter().map(|requester| (requester, AckOutcome::Acknowledged)).collect();
         self.settle(id, tp, settled);
         self.pump(id, tp);
         self.begin_flush(id);
@@ -108,8 +108,8 @@ impl World {
     }
 
     /// Tells a waiting client how its request ended, and checks that it did not wait too long.
-    pub(crate) fn answer_waiter(&mut self, id: NodeId, who: Waiter, result: Result<(), ErrorCode>) {
-        match who {
+    pub(crate) fn answer_waiter(&mut self, id: NodeId, requester: Waiter, result: Result<(), ErrorCode>) {
+        match requester {
             Waiter::Produce { asker, arrived_us, all, .. } => {
                 if all {
                     self.check_wait(id, arrived_us, result);
@@ -143,7 +143,7 @@ impl World {
         from: NodeId,
         on: Connection,
         tp: Tp,
-        asked: Subscription,
+        asked: SubscriptionRequest,
     ) {
         let now_ms = self.now / 1000;
         let mutant = self.mutant;
@@ -152,7 +152,7 @@ impl World {
         let is_eligible = node.partition(tp).is_some_and(|known| known.eligible_leaders.contains(&from));
         let (Some(ReplicaRole::Leader(leading)), Some(log)) = (node.roles.get_mut(&tp), node.logs.get(&tp))
         else {
-            let refusal = Answer::Refused(SubscriptionRefusal::NotLeader);
+            let refusal = SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             return self.send(id, on, tp, Body::Answer(asked.stream, refusal));
         };
         let machine = &mut leading.machine;
@@ -162,31 +162,31 @@ impl World {
             asked.epoch = machine.epoch();
         }
         let high_watermark = machine.high_watermark();
-        let anew_below = match is_compacted && !is_eligible && mutant != Some(Mutant::KeepStaleCopy) {
-            true => machine.begins_anew_below(from, asked.log_end, log.forgotten_to()),
+        let reset_below = match is_compacted && !is_eligible && mutant != Some(Mutant::KeepStaleCopy) {
+            true => machine.compute_reset_below(from, asked.log_end, log.forgotten_to()),
             false => i64::MIN,
         };
         let (epoch_of_leader, first_offset) = (machine.epoch(), log.log_start());
-        let leader_log = LeaderLog { epoch: epoch_of_leader, high_watermark, anew_below, first_offset, log };
-        let mut answer = answer_subscription(&asked, leader_log);
-        if mutant == Some(Mutant::NoTruncation) && matches!(answer, Answer::Diverged { .. }) {
-            answer = Answer::Stream { high_watermark, log_start: log.log_start() };
+        let leader_log = LeaderLog { epoch: epoch_of_leader, high_watermark, reset_below, first_offset, log };
+        let mut answer = respond_to_subscription(&asked, leader_log);
+        if mutant == Some(Mutant::NoTruncation) && matches!(answer, SubscriptionResponse::Diverged { .. }) {
+            answer = SubscriptionResponse::Stream { high_watermark, log_start: log.log_start() };
         }
         let before = high_watermark;
         let mut settled = Vec::new();
-        if matches!(answer, Answer::Stream { .. }) {
+        if matches!(answer, SubscriptionResponse::Stream { .. }) {
             let (stream, flushed_end) = (asked.stream, asked.flushed_end);
             let start = StreamStart { node: from, epoch: asked.epoch, stream, flushed_end };
-            match machine
-                .on_follower_subscribed(start, now_ms, |who| settled.push((who, Settled::Acknowledged)))
-            {
+            match machine.on_follower_subscribed(start, now_ms, |requester| {
+                settled.push((requester, AckOutcome::Acknowledged))
+            }) {
                 Ok(_) => {
                     let next = asked.log_end;
                     let outgoing = Outgoing { stream, on, next, told_high_watermark: high_watermark, epoch };
                     leading.streams.insert(from, outgoing);
                 }
                 Err(LeaderError::NotReplica(node)) => {
-                    answer = Answer::Refused(SubscriptionRefusal::NotReplica(node));
+                    answer = SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(node));
                 }
                 Err(_) => return,
             }
@@ -229,7 +229,7 @@ impl World {
                         stream,
                         ack.flushed_end,
                         now_ms,
-                        |who| settled.push((who, Settled::Acknowledged)),
+                        |requester| settled.push((requester, AckOutcome::Acknowledged)),
                     );
                 }
             }
@@ -241,7 +241,7 @@ impl World {
             ack.stream,
             ack.flushed_end,
             now_ms,
-            |who| settled.push((who, Settled::Acknowledged)),
+            |requester| settled.push((requester, AckOutcome::Acknowledged)),
         );
         self.trace.line(self.now, || format!("n{id} hears from n{from} {tp} {ack:?}: {taken:?}"));
         self.after_progress(id, tp, before);
@@ -362,14 +362,14 @@ impl World {
         let due = leading.machine.next_tick_ms();
         let was_proposing = leading.machine.is_proposing();
         let mut settled = Vec::new();
-        leading.machine.tick(now_ms, |who, how| settled.push((who, how)));
+        leading.machine.tick(now_ms, |requester, how| settled.push((requester, how)));
         let mut late = Vec::new();
-        leading.machine.expire(now_ms, |timeout| late.push(timeout.who));
-        let failed = settled.iter().any(|(_, how)| *how == Settled::NotEnoughReplicas);
+        leading.machine.expire(now_ms, |timeout| late.push(timeout.requester));
+        let failed = settled.iter().any(|(_, how)| *how == AckOutcome::NotEnoughReplicas);
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
-        for who in late {
-            self.answer_waiter(id, who, Err(ErrorCode::RequestTimedOut));
+        for requester in late {
+            self.answer_waiter(id, requester, Err(ErrorCode::RequestTimedOut));
         }
         self.propose(id, tp);
         let proposes = self.leading(id, tp).is_some_and(|leading| leading.machine.is_proposing());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_coordinator::Record;
+use chronik_coordinator::GroupRecord;
 use chronik_coordinator::transactions::TransactionRecord;
 use chronik_log::ProducerState;
 use chronik_replica::EpochLog;
@@ -24,7 +24,7 @@ pub enum Records {
     #[default]
     Others,
     /// Of groups.
-    Groups(Arc<Vec<Record>>),
+    Groups(Arc<Vec<GroupRecord>>),
     /// Of transactional ids.
     Transactions(Arc<Vec<TransactionRecord>>),
 }

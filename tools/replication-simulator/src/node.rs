@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_coordinator::{GroupCoordinator, WriteToken};
-use chronik_meta::{Command, Heartbeat, Image, Partition, Reply as MetaReply, Results};
+use chronik_meta::{BrokerHeartbeat, Command, Image, Partition, Reply as MetaReply, Results};
 use chronik_replica::{Follower, Leader, ProposalFailure, StreamId};
 
 use crate::event::{Asker, Connection, Event, NodeEvent, Origin, Process, Tp};
@@ -313,7 +313,7 @@ impl World {
             if self.now >= self.node(id).heartbeat_us + 200_000 {
                 self.node_mut(id).heartbeat_us = self.now;
                 let offset = self.node(id).image.offset();
-                self.heartbeat(process, Heartbeat { node: id, epoch, offset, ready: true });
+                self.heartbeat(process, BrokerHeartbeat { node: id, epoch, offset, ready: true });
             }
         } else if !node.asked.values().any(|(asked, _)| matches!(asked, Asked::Register)) {
             let mut incarnation = [id as u8; 16];

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::NodeId;
-use chronik_meta::{Command, Heartbeat, Image, MetaError, Reply as MetaReply, Results, Sessions};
+use chronik_meta::{BrokerHeartbeat, BrokerSessions, Command, Image, MetaError, Reply as MetaReply, Results};
 
 use crate::event::{Asker, Event, NodeEvent, Origin, Process, Reply};
 use crate::mutant::Mutant;
@@ -24,7 +24,7 @@ pub(crate) struct Quorum {
     durable: Arc<Image>,
     pub(crate) term: u64,
     pub(crate) up: bool,
-    sessions: Sessions,
+    sessions: BrokerSessions,
     pending: Vec<(Origin, Vec<Command>)>,
     committing: bool,
     /// The nodes that can't exchange messages with the quorum.
@@ -47,7 +47,7 @@ impl Quorum {
             durable: Arc::default(),
             term: 1,
             up: true,
-            sessions: Sessions::new(SESSION_MS, 0),
+            sessions: BrokerSessions::new(SESSION_MS, 0),
             pending: Vec::new(),
             committing: false,
             unheard: BTreeSet::new(),
@@ -187,14 +187,14 @@ impl World {
         }
     }
 
-    pub(crate) fn heartbeat(&mut self, process: Process, beat: Heartbeat) {
+    pub(crate) fn heartbeat(&mut self, process: Process, beat: BrokerHeartbeat) {
         if !self.quorum.unheard.contains(&process.node) && !self.quorum.rng.chance(10) {
             let at = self.now + self.quorum.rng.about(2_000);
             self.schedule.at(at, Event::Heartbeat(process, beat));
         }
     }
 
-    pub(crate) fn on_heartbeat(&mut self, process: Process, beat: Heartbeat) {
+    pub(crate) fn on_heartbeat(&mut self, process: Process, beat: BrokerHeartbeat) {
         if !self.quorum.up {
             return;
         }
@@ -257,7 +257,7 @@ impl World {
         self.quorum.term += 1;
         self.quorum.committing = false;
         self.quorum.disturbed_us = self.now;
-        self.quorum.sessions = Sessions::new(SESSION_MS, self.now / 1000);
+        self.quorum.sessions = BrokerSessions::new(SESSION_MS, self.now / 1000);
         if self.mutant == Some(Mutant::AnswerBeforeDurable) {
             self.quorum.image = self.quorum.durable.clone();
         }
@@ -278,7 +278,7 @@ impl World {
             self.quorum_failover();
         } else if up && !self.quorum.up {
             self.quorum.up = true;
-            self.quorum.sessions = Sessions::new(SESSION_MS, self.now / 1000);
+            self.quorum.sessions = BrokerSessions::new(SESSION_MS, self.now / 1000);
         }
     }
 }

@@ -3,7 +3,7 @@
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::GroupCoordinator;
 use chronik_meta::Partition;
-use chronik_replica::{EpochLog, Follower, Leader, LeaderStart, PartitionUpdate, Settled};
+use chronik_replica::{AckOutcome, EpochLog, Follower, Leader, LeaderStart, PartitionUpdate};
 
 use crate::event::Tp;
 use crate::mutant::Mutant;
@@ -166,15 +166,15 @@ impl World {
     }
 
     /// Answers clients that waited at a leader.
-    pub(crate) fn settle(&mut self, id: NodeId, tp: Tp, settled: Vec<(Waiter, Settled)>) {
+    pub(crate) fn settle(&mut self, id: NodeId, tp: Tp, settled: Vec<(Waiter, AckOutcome)>) {
         let epoch = match self.node(id).roles.get(&tp) {
             Some(ReplicaRole::Leader(leading)) => leading.machine.epoch(),
             _ => return,
         };
         for (who, how) in settled {
             let result = match how {
-                Settled::Acknowledged => Ok(()),
-                Settled::NotEnoughReplicas => Err(ErrorCode::NotEnoughReplicasAfterAppend),
+                AckOutcome::Acknowledged => Ok(()),
+                AckOutcome::NotEnoughReplicas => Err(ErrorCode::NotEnoughReplicasAfterAppend),
             };
             if result.is_ok() {
                 let (Waiter::Produce { base, end, .. }

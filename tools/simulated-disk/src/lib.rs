@@ -95,7 +95,7 @@ struct Contents {
     time_ms: i64,
     meanwhile: Option<Meanwhile>,
     /// The same before one is opened.
-    before_opening: Option<Meanwhile>,
+    before_open: Option<Meanwhile>,
 }
 
 /// See the module's description. Clones share the disk.
@@ -378,19 +378,19 @@ impl SimulatedDisk {
     }
 
     /// The same just before a file with `part` in its path is next opened.
-    pub fn before_opening(&self, part: &str, what: impl FnOnce() + Send + 'static) {
-        hold(&self.contents).before_opening = Some((part.to_owned(), Box::new(what)));
+    pub fn before_open(&self, part: &str, what: impl FnOnce() + Send + 'static) {
+        hold(&self.contents).before_open = Some((part.to_owned(), Box::new(what)));
     }
 
     /// After so many more files and folders, none can be opened, as where a process has too many. `None` lifts
     /// the limit.
-    pub fn limit_openings(&self, more: Option<u64>) {
+    pub fn limit_open_files(&self, more: Option<u64>) {
         hold(&self.contents).openings = more;
     }
 
     /// After `before` more files and folders, `count` can't be opened, as where a process has too many for a
     /// moment.
-    pub fn refuse_openings(&self, before: u64, count: u64) {
+    pub fn fail_opens(&self, before: u64, count: u64) {
         hold(&self.contents).refused_openings = (before, count);
     }
 
@@ -429,7 +429,7 @@ impl SimulatedDisk {
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let is_it = |(part, _): &mut Meanwhile| path.to_string_lossy().contains(part.as_str());
-        let due = hold(&self.contents).before_opening.take_if(is_it);
+        let due = hold(&self.contents).before_open.take_if(is_it);
         if let Some((_, what)) = due {
             what();
         }

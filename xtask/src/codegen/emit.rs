@@ -39,7 +39,7 @@ pub fn index(schemas: &[Schema]) -> String {
          pub(crate) const fn throttle_time_place(key: ApiKey) -> Option<(i16, usize)> {\n    Some(match key {\n",
     );
     for schema in schemas {
-        if let (Some((_, name)), Some((from, place))) = (&schema.api, throttle_time_place(schema)) {
+        if let (Some((_, name)), Some((from, place))) = (&schema.api, throttle_time_position(schema)) {
             let _ = writeln!(out, "ApiKey::{name} => ({from}, {place}),");
         }
     }
@@ -57,7 +57,7 @@ pub fn index(schemas: &[Schema]) -> String {
     out
 }
 
-fn throttle_time_place(schema: &Schema) -> Option<(i16, usize)> {
+fn throttle_time_position(schema: &Schema) -> Option<(i16, usize)> {
     let response = schema.blocks.iter().find(|block| block.role == Role::Response)?;
     let mut place = 0;
     for field in &response.body.fields {

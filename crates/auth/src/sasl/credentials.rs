@@ -9,8 +9,8 @@ use crate::bearer::Bearers;
 use crate::password::DEFAULT_ITERATIONS;
 use crate::random::{random_bytes, text_of};
 
-static OF_THIS_PROCESS: LazyLock<Strangers> =
-    LazyLock::new(|| Strangers::new(&random_bytes(), DEFAULT_ITERATIONS));
+static OF_THIS_PROCESS: LazyLock<MockCredentials> =
+    LazyLock::new(|| MockCredentials::new(&random_bytes(), DEFAULT_ITERATIONS));
 
 /// The credential store that a server authenticates clients against.
 pub trait Credentials {
@@ -28,7 +28,7 @@ pub trait Credentials {
     }
 
     /// Returns the source of mock credentials for unknown users.
-    fn strangers(&self) -> &Strangers {
+    fn mock_credentials(&self) -> &MockCredentials {
         &OF_THIS_PROCESS
     }
 }
@@ -49,12 +49,12 @@ pub struct DelegationToken {
 /// A real user has the same salt on every node. The nodes of a cluster should therefore share the secret; otherwise
 /// differing salts would reveal that a user does not exist.
 #[derive(Clone)]
-pub struct Strangers {
+pub struct MockCredentials {
     key: hmac::Key,
     iterations: u32,
 }
 
-impl Strangers {
+impl MockCredentials {
     /// Creates a generator. `iterations` should be the count that most users have, because it determines the response
     /// time.
     pub fn new(secret: &[u8], iterations: u32) -> Self {
@@ -82,7 +82,7 @@ impl Strangers {
     }
 }
 
-impl Default for Strangers {
+impl Default for MockCredentials {
     /// Uses a secret that lasts for the lifetime of the process.
     fn default() -> Self {
         OF_THIS_PROCESS.clone()

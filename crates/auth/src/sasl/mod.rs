@@ -13,11 +13,11 @@ mod server;
 
 pub use binding::Binding;
 pub use client::{SaslClient, SaslClientError};
-pub use credentials::{Credentials, DelegationToken, Strangers};
+pub use credentials::{Credentials, DelegationToken, MockCredentials};
 pub use error::AuthError;
 pub use mechanism::{Mechanism, UnknownMechanism};
 pub use plain::check_password;
-pub use server::{Done, SaslServer, Step};
+pub use server::{SaslServer, SaslStep, SaslSuccess};
 
 /// Longer messages are rejected without being parsed; Kafka's `sasl.server.max.receive.size`.
 const MAX_MESSAGE_BYTES: usize = 512 * 1024;

@@ -73,7 +73,7 @@ pub(super) fn check(
         return Err(malformed());
     }
     let expires_ms = Some(bearer.expires_ms);
-    Ok(Ok(VerifiedIdentity { answer: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
+    Ok(Ok(VerifiedIdentity { reply: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
 }
 
 /// A rejection that the client has not acknowledged yet.

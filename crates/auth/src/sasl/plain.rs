@@ -55,7 +55,7 @@ fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Res
     // Every rejection hashes for both mechanisms, so timing reveals neither whether the user exists nor which
     // credentials the user has.
     for (mechanism, found) in ScramMechanism::ALL.into_iter().zip(&found) {
-        let mock = credentials.strangers().credential(user, mechanism);
+        let mock = credentials.mock_credentials().credential(user, mechanism);
         let fits = is_password_of(password, found.as_ref().unwrap_or(&mock), mechanism);
         if let Some(credential) = found.as_ref().filter(|_| fits) {
             CREDENTIAL_CACHE.remember(password, credential);

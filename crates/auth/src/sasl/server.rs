@@ -8,7 +8,7 @@ use super::oauthbearer::{self, PendingRejection};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
 
-/// The server side of one SASL exchange. It ends with [`Step::Done`] or an error, and cannot be reused.
+/// The server side of one SASL exchange. It ends with [`SaslStep::SaslSuccess`] or an error, and cannot be reused.
 #[derive(Debug)]
 pub struct SaslServer {
     mechanism: Mechanism,
@@ -28,18 +28,18 @@ enum SaslServerState {
 
 /// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SaslStep {
     /// Send this challenge, and expect another message.
     Challenge(Vec<u8>),
     /// The client is authenticated.
-    Done(Done),
+    Done(SaslSuccess),
 }
 
 /// The result of a successful exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
+pub struct SaslSuccess {
     /// The final message to send to the client.
-    pub answer: Vec<u8>,
+    pub reply: Vec<u8>,
     /// The authenticated principal.
     pub principal: Principal,
     /// The re-authentication deadline, in milliseconds since the Unix epoch (KIP-368). After it, the connection accepts
@@ -49,7 +49,7 @@ pub struct Done {
     pub by_token: bool,
 }
 
-impl Done {
+impl SaslSuccess {
     /// Returns `session_lifetime_ms` for the client; 0 means unlimited.
     pub fn lifetime_ms(&self, now_ms: Timestamp) -> i64 {
         self.expires_ms.map_or(0, |expires| expires.saturating_sub(now_ms).max(0))
@@ -58,7 +58,7 @@ impl Done {
 
 /// The authenticated identity, before session rules are applied.
 pub(super) struct VerifiedIdentity {
-    pub(super) answer: Vec<u8>,
+    pub(super) reply: Vec<u8>,
     pub(super) principal: Principal,
     pub(super) expires_ms: Option<Timestamp>,
     pub(super) by_token: bool,
@@ -113,7 +113,7 @@ impl SaslServer {
         message: &[u8],
         credentials: &impl Credentials,
         now_ms: Timestamp,
-    ) -> Result<Step, AuthError> {
+    ) -> Result<SaslStep, AuthError> {
         let state = std::mem::replace(&mut self.state, SaslServerState::Over);
         let step = self.next(state, message, credentials, now_ms);
         step.map_err(|refusal| refusal.into_error(self.mechanism, self.before.is_some()))
@@ -125,7 +125,7 @@ impl SaslServer {
         message: &[u8],
         credentials: &impl Credentials,
         now_ms: Timestamp,
-    ) -> Result<Step, SaslRejection> {
+    ) -> Result<SaslStep, SaslRejection> {
         if let Some((mechanism, _)) = self.before.as_ref().filter(|(before, _)| *before != self.mechanism) {
             return Err(SaslRejection::open(format!(
                 "SASL mechanism '{}' requested by client is not supported for re-authentication of mechanism '{mechanism}'",
@@ -142,7 +142,7 @@ impl SaslServer {
             str::from_utf8(message).map_err(|_| SaslRejection::silent("the SASL message is not UTF-8"))?;
         let proof = match (state, self.mechanism) {
             (SaslServerState::Begins, Mechanism::Plain) => VerifiedIdentity {
-                answer: Vec::new(),
+                reply: Vec::new(),
                 principal: plain::check(text, credentials)?,
                 expires_ms: None,
                 by_token: false,
@@ -150,7 +150,7 @@ impl SaslServer {
             (SaslServerState::Begins, Mechanism::Scram(mechanism)) => {
                 let (server, challenge) = ScramServer::begin(mechanism, text, credentials, self.binding)?;
                 self.state = SaslServerState::Scram(Box::new(server));
-                return Ok(Step::Challenge(challenge));
+                return Ok(SaslStep::Challenge(challenge));
             }
             (SaslServerState::Scram(server), _) => server.finish(text, now_ms)?,
             (SaslServerState::Begins, Mechanism::OauthBearer) => {
@@ -159,7 +159,7 @@ impl SaslServer {
                     Err(refused) => {
                         let challenge = refused.to_client.clone().into_bytes();
                         self.state = SaslServerState::Refused(refused);
-                        return Ok(Step::Challenge(challenge));
+                        return Ok(SaslStep::Challenge(challenge));
                     }
                 }
             }
@@ -170,11 +170,11 @@ impl SaslServer {
                 return Err(SaslRejection::silent("unexpected SASL message after the exchange completed"));
             }
         };
-        self.done(proof, now_ms).map(Step::Done)
+        self.done(proof, now_ms).map(SaslStep::Done)
     }
 
-    fn done(&self, proof: VerifiedIdentity, now_ms: Timestamp) -> Result<Done, SaslRejection> {
-        let VerifiedIdentity { answer, principal, expires_ms, by_token } = proof;
+    fn done(&self, proof: VerifiedIdentity, now_ms: Timestamp) -> Result<SaslSuccess, SaslRejection> {
+        let VerifiedIdentity { reply, principal, expires_ms, by_token } = proof;
         if let Some((_, before)) = self.before.as_ref().filter(|(_, before)| *before != principal) {
             return Err(SaslRejection::open(format!(
                 "Cannot change principals during re-authentication from {}.{}: {}.{}",
@@ -186,6 +186,6 @@ impl SaslServer {
         }
         let session = self.session_max_ms.map(|ms| now_ms.saturating_add(ms));
         let expires_ms = [session, expires_ms].into_iter().flatten().min();
-        Ok(Done { answer, principal, expires_ms, by_token })
+        Ok(SaslSuccess { reply, principal, expires_ms, by_token })
     }
 }

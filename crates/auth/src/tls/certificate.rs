@@ -8,7 +8,7 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
 use super::names::distinguished_name;
-use super::{Source, TlsError};
+use super::{TlsError, TlsSource};
 
 /// The remedy for a key of an unsupported type, which can't be converted.
 pub(super) const NEW_KEY: &str = "Use RSA with 2048 to 4096 bits, ECDSA with P-256, P-384 or P-521, or Ed25519. \
@@ -32,7 +32,7 @@ pub struct CertificateDates {
 }
 
 impl CertificateDates {
-    pub(super) fn read(source: &Source, certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
+    pub(super) fn read(source: &TlsSource, certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         let parsed = parse(certificate)
             .map_err(|problem| TlsError::new(source, format!("contains a corrupt certificate: {problem}")))?;
         let validity = parsed.validity();

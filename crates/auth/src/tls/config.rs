@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocol
 use super::certificate::NO_HOST_NAME;
 use super::verifier::{ClientVerifier, ServerVerifier};
 use super::{
-    ClientAuth, ClientTls, LoadedTls, Protocols, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
+    ClientAuth, ClientTls, LoadedTls, Protocols, ServerConfigs, ServerTls, TlsError, TlsSettings, TlsSource,
 };
 use super::{algorithms, groups, identity, trust};
 
@@ -57,7 +57,7 @@ impl TlsSettings for ServerTls {
         })
     }
 
-    fn sources(&self) -> Vec<&Source> {
+    fn sources(&self) -> Vec<&TlsSource> {
         sources(Some(&self.identity), self.trust.as_ref())
     }
 }
@@ -91,15 +91,15 @@ impl TlsSettings for ClientTls {
         Ok(LoadedTls { config, certificates: shown.certificates, warnings, invalid: None })
     }
 
-    fn sources(&self) -> Vec<&Source> {
+    fn sources(&self) -> Vec<&TlsSource> {
         sources(self.identity.as_ref(), self.trust.as_ref())
     }
 }
 
 fn sources<'a>(
-    identity: Option<&'a super::Identity>,
+    identity: Option<&'a super::TlsIdentity>,
     trust: Option<&'a super::TrustStore>,
-) -> Vec<&'a Source> {
+) -> Vec<&'a TlsSource> {
     let own = identity.map(|identity| [Some(&identity.certificate), identity.key.as_ref()]);
     own.into_iter().flatten().flatten().chain(trust.map(|store| &store.source)).collect()
 }

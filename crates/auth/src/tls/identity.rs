@@ -8,7 +8,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::certificate::{NEW_KEY, is_for, is_self_signed, is_x509_v1, unsupported_key};
 use super::store::{Purpose, open};
-use super::{CertificateDates, Identity, TlsError, algorithms, ec_key};
+use super::{CertificateDates, TlsError, TlsIdentity, algorithms, ec_key};
 
 /// The largest RSA key that ring signs with.
 const MAX_RSA_BITS: usize = 4096;
@@ -25,7 +25,7 @@ pub(super) struct LoadedIdentity {
 }
 
 pub(super) fn load(
-    identity: &Identity,
+    identity: &TlsIdentity,
     provider: &CryptoProvider,
     now_ms: Timestamp,
 ) -> Result<LoadedIdentity, TlsError> {

@@ -22,7 +22,8 @@ use super::config::provider;
 use super::dev::new_key;
 use super::verifier::{ClientVerifier, verify_tls13_signature};
 use super::{
-    Identity, LoadedTls, PrincipalRules, Source, TlsError, TlsSettings, TrustStore, groups, identity, trust,
+    LoadedTls, PrincipalRules, TlsError, TlsIdentity, TlsSettings, TlsSource, TrustStore, groups, identity,
+    trust,
 };
 
 /// TLS 1.3 for both ends of a connection.
@@ -48,9 +49,9 @@ struct PeerTrust {
 
 /// Settings for peers that authenticate with certificates (mTLS).
 #[derive(Clone, Debug)]
-pub struct LinkSettings {
+pub struct LinkTlsSettings {
     /// The identity presented to the peer, as client or server.
-    pub identity: Identity,
+    pub identity: TlsIdentity,
     /// The trusted certificates.
     pub trust: TrustStore,
     /// Maps certificates to principals.
@@ -115,7 +116,7 @@ impl LinkTls {
     }
 }
 
-impl TlsSettings for LinkSettings {
+impl TlsSettings for LinkTlsSettings {
     type Config = LinkTls;
 
     fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<LinkTls>, TlsError> {
@@ -130,7 +131,7 @@ impl TlsSettings for LinkSettings {
         Ok(LoadedTls { config, certificates: shown.certificates, warnings, invalid: shown.invalid })
     }
 
-    fn sources(&self) -> Vec<&Source> {
+    fn sources(&self) -> Vec<&TlsSource> {
         let own = [Some(&self.identity.certificate), self.identity.key.as_ref()];
         own.into_iter().flatten().chain([&self.trust.source]).collect()
     }

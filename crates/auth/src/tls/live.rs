@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use chronik_base::Timestamp;
 use ring::digest;
 
-use super::{CertificateDates, Source, TlsError};
+use super::{CertificateDates, TlsError, TlsSource};
 
 /// Settings that yield a rustls configuration: [`ServerTls`](super::ServerTls) and [`ClientTls`](super::ClientTls).
 pub trait TlsSettings {
@@ -17,7 +17,7 @@ pub trait TlsSettings {
     fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<Self::Config>, TlsError>;
 
     /// Returns the sources of all certificates and keys.
-    fn sources(&self) -> Vec<&Source>;
+    fn sources(&self) -> Vec<&TlsSource>;
 }
 
 /// A loaded configuration, with diagnostics.
@@ -33,8 +33,8 @@ pub struct LoadedTls<C> {
     pub invalid: Option<TlsError>,
 }
 
-/// A reloadable configuration. New connections use [`Live::current`]; existing connections are unaffected.
-pub struct Live<S: TlsSettings> {
+/// A reloadable configuration. New connections use [`ReloadableTls::current`]; existing connections are unaffected.
+pub struct ReloadableTls<S: TlsSettings> {
     settings: S,
     state: Mutex<ReloadState<S::Config>>,
 }
@@ -47,7 +47,7 @@ struct ReloadState<C> {
     problem: Option<TlsError>,
 }
 
-impl<S: TlsSettings> Live<S> {
+impl<S: TlsSettings> ReloadableTls<S> {
     /// Performs the initial load. An invalid certificate is accepted here: see [`LoadedTls::invalid`].
     pub fn new(settings: S, now_ms: Timestamp) -> Result<Self, TlsError> {
         // Computed before loading, so that the next refresh detects a concurrent change.
@@ -98,7 +98,7 @@ impl<S: TlsSettings> Live<S> {
     }
 }
 
-impl<S: TlsSettings + fmt::Debug> fmt::Debug for Live<S> {
+impl<S: TlsSettings + fmt::Debug> fmt::Debug for ReloadableTls<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Live").field("settings", &self.settings).finish_non_exhaustive()
     }

@@ -2,14 +2,14 @@
 
 use std::str::FromStr;
 
-use super::Source;
+use super::TlsSource;
 use crate::Secret;
 
 /// The TLS settings of a listener.
 #[derive(Clone, Debug)]
 pub struct ServerTls {
     /// The identity presented to clients.
-    pub identity: Identity,
+    pub identity: TlsIdentity,
     /// The trust store for client certificates.
     pub trust: Option<TrustStore>,
     /// Whether clients must present a certificate.
@@ -22,7 +22,7 @@ pub struct ServerTls {
 #[derive(Clone, Debug, Default)]
 pub struct ClientTls {
     /// The identity presented to a server that requests one.
-    pub identity: Option<Identity>,
+    pub identity: Option<TlsIdentity>,
     /// The trust store for server certificates. Defaults to that of the operating system.
     pub trust: Option<TrustStore>,
     /// Disables hostname verification, like an empty `ssl.endpoint.identification.algorithm`. The certificate must
@@ -34,23 +34,23 @@ pub struct ClientTls {
 
 /// A certificate chain and its private key.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct TlsIdentity {
     /// The certificate: a PEM file, or a key store that also contains the key.
-    pub certificate: Source,
+    pub certificate: TlsSource,
     /// The key, if it is in a separate file.
-    pub key: Option<Source>,
+    pub key: Option<TlsSource>,
     /// The key store password (`ssl.keystore.password`).
     pub store_password: Option<Secret>,
     /// The key password, if it differs from the store's (`ssl.key.password`).
     pub key_password: Option<Secret>,
 }
 
-impl Identity {
+impl TlsIdentity {
     /// Creates an identity from PEM files. The certificate file may also contain the key.
     pub fn files(certificate: impl Into<std::path::PathBuf>, key: Option<std::path::PathBuf>) -> Self {
         Self {
-            certificate: Source::File(certificate.into()),
-            key: key.map(Source::File),
+            certificate: TlsSource::File(certificate.into()),
+            key: key.map(TlsSource::File),
             store_password: None,
             key_password: None,
         }
@@ -61,7 +61,7 @@ impl Identity {
 #[derive(Clone, Debug)]
 pub struct TrustStore {
     /// A PEM file or a store.
-    pub source: Source,
+    pub source: TlsSource,
     /// The trust store password (`ssl.truststore.password`).
     pub password: Option<Secret>,
 }

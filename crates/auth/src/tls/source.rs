@@ -12,7 +12,7 @@ use crate::Secret;
 
 /// The location of a certificate, key or store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum TlsSource {
     /// A PEM, PKCS#12 or JKS file. The format is detected from the content, not the name.
     File(PathBuf),
     /// Inline PEM in a setting, such as `ssl.keystore.key`.
@@ -24,13 +24,13 @@ pub enum Source {
     },
 }
 
-impl Source {
+impl TlsSource {
     /// Reads the current content. Empty and oversized files are rejected.
     pub(super) fn read(&self) -> Result<Zeroizing<Vec<u8>>, TlsError> {
         /// An operating system's entire trust store is about a quarter of a megabyte.
         const MAX_BYTES: u64 = 16 << 20;
         let bytes = match self {
-            Source::File(path) => {
+            TlsSource::File(path) => {
                 let unreadable = |error| TlsError::new(self, format!("cannot be read: {error}"));
                 let file = File::open(path).map_err(unreadable)?;
                 let mut bytes = Zeroizing::new(Vec::new());
@@ -42,7 +42,7 @@ impl Source {
                 }
                 bytes
             }
-            Source::Text { pem, .. } => Zeroizing::new(pem.expose().as_bytes().to_vec()),
+            TlsSource::Text { pem, .. } => Zeroizing::new(pem.expose().as_bytes().to_vec()),
         };
         if bytes.trim_ascii().is_empty() {
             return Err(TlsError::new(self, "is empty. Write the certificate or key into it again"));
@@ -51,11 +51,11 @@ impl Source {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for TlsSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Source::File(path) => path.display().fmt(f),
-            Source::Text { setting, .. } => f.write_str(setting),
+            TlsSource::File(path) => path.display().fmt(f),
+            TlsSource::Text { setting, .. } => f.write_str(setting),
         }
     }
 }

@@ -3,7 +3,7 @@
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{Source, TlsError, jks, pem, pkcs12};
+use super::{TlsError, TlsSource, jks, pem, pkcs12};
 use crate::Secret;
 
 /// The certificates and key in a file.
@@ -49,7 +49,7 @@ fn is_der_key(bytes: &[u8]) -> bool {
 }
 
 /// Reads a file, and detects its format from the content.
-pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, TlsError> {
+pub(super) fn open(source: &TlsSource, purpose: Purpose<'_>) -> Result<Contents, TlsError> {
     let bytes = source.read()?;
     let contents = if pem::is_pem(&bytes) {
         pem::open(&bytes, purpose)

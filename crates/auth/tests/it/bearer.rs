@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    BearerRules, Bearers, Credentials, Mechanism, SaslClient, SaslClientError, SaslServer, Secret, Step,
+    BearerRules, Bearers, Credentials, Mechanism, SaslClient, SaslClientError, SaslServer, SaslStep, Secret,
 };
 use proptest::prelude::*;
 use ring::rand::SystemRandom;
@@ -190,11 +190,12 @@ fn a_client_authenticates_with_its_token() {
     let token = Secret::from(provider.token("r", &claims()));
     let (mut client, message) = SaslClient::with_bearer_token(&token).unwrap();
     let server = || SaslServer::new(Mechanism::OauthBearer);
-    let Step::Done(done) = server().session_max_ms(3_600_000).step(&message, &users, NOW_MS).unwrap() else {
+    let SaslStep::Done(done) = server().session_max_ms(3_600_000).step(&message, &users, NOW_MS).unwrap()
+    else {
         panic!()
     };
     assert_eq!((done.principal.to_string().as_str(), done.lifetime_ms(NOW_MS)), ("User:alice", 600_000));
-    assert_eq!(client.step(&done.answer), Ok(None));
+    assert_eq!(client.step(&done.reply), Ok(None));
 
     let with = |authorization: &str| {
         let message =
@@ -221,7 +222,7 @@ fn a_rejection_follows_rfc_7628() {
         let token = provider.token("e", &claims);
         let (mut client, message) = SaslClient::with_bearer_token(&Secret::from(&*token)).unwrap();
         let mut server = SaslServer::new(Mechanism::OauthBearer);
-        let Step::Challenge(challenge) = server.step(&message, &users, NOW_MS).unwrap() else { panic!() };
+        let SaslStep::Challenge(challenge) = server.step(&message, &users, NOW_MS).unwrap() else { panic!() };
         assert_eq!(str::from_utf8(&challenge).unwrap(), expected);
         let end = client.step(&challenge).unwrap().unwrap();
         assert_eq!(end, [1]);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    AuthError, Binding, Credentials, DelegationToken, Done, LinkTls, Mechanism, SaslClient, SaslClientError,
-    SaslServer, Secret, Step, check_password, credential_of, random_salt,
+    AuthError, Binding, Credentials, DelegationToken, LinkTls, Mechanism, SaslClient, SaslClientError,
+    SaslServer, SaslStep, SaslSuccess, Secret, check_password, credential_of, random_salt,
 };
 use proptest::prelude::*;
 
@@ -45,15 +45,15 @@ fn talk(
     mut server: SaslServer,
     (mut client, mut message): (SaslClient, Vec<u8>),
     users: &Users,
-) -> Result<Done, AuthError> {
+) -> Result<SaslSuccess, AuthError> {
     loop {
         let step = server.step(&message, users, NOW_MS);
         let shown = format!("{server:?} {client:?} {step:?}");
         assert!(!shown.contains(MARK), "{shown}");
         match step? {
-            Step::Challenge(challenge) => message = client.step(&challenge).unwrap().unwrap(),
-            Step::Done(done) => {
-                assert_eq!(client.step(&done.answer), Ok(None));
+            SaslStep::Challenge(challenge) => message = client.step(&challenge).unwrap().unwrap(),
+            SaslStep::Done(done) => {
+                assert_eq!(client.step(&done.reply), Ok(None));
                 assert_eq!(client.step(b""), Err(SaslClientError::Over));
                 assert!(server.step(b"", users, NOW_MS).is_err());
                 return Ok(done);
@@ -67,7 +67,7 @@ fn authenticate_user(
     user: &str,
     password: &str,
     users: &Users,
-) -> Result<Done, AuthError> {
+) -> Result<SaslSuccess, AuthError> {
     let client = SaslClient::with_password(mechanism, user, &Secret::from(password)).unwrap();
     talk(SaslServer::new(mechanism), client, users)
 }
@@ -143,7 +143,7 @@ fn an_unknown_user_gets_a_consistent_mock_challenge() {
     let users = Users::with(&[("alice", ScramMechanism::Sha256)]);
     let salt = |user: &str| {
         let mut server = SaslServer::new(Mechanism::Scram(ScramMechanism::Sha256));
-        let Step::Challenge(challenge) =
+        let SaslStep::Challenge(challenge) =
             server.step(format!("n,,n={user},r=x").as_bytes(), &users, NOW_MS).unwrap()
         else {
             panic!("no challenge");
@@ -235,8 +235,8 @@ fn a_client_detects_a_server_without_the_credential() {
         [("1", SaslClientError::Iterations(1)), ("4000000000", SaslClientError::Iterations(4_000_000_000))]
     {
         let (mut client, first) = start();
-        let answer = format!("r={}x,s=c2FsdA==,i={iterations}", nonce(&first));
-        assert_eq!(client.step(answer.as_bytes()), Err(problem));
+        let reply = format!("r={}x,s=c2FsdA==,i={iterations}", nonce(&first));
+        assert_eq!(client.step(reply.as_bytes()), Err(problem));
     }
     let (mut client, _) = start();
     let foreign = client.step(b"r=foreign,s=c2FsdA==,i=4096").unwrap_err();
@@ -266,12 +266,12 @@ proptest! {
         }.unwrap().0;
         for message in &messages {
             match server.step(message, &users, NOW_MS) {
-                Ok(Step::Challenge(challenge)) => prop_assert!(challenge.len() < message.len() + 200),
-                Ok(Step::Done(done)) => panic!("{done:?}"),
+                Ok(SaslStep::Challenge(challenge)) => prop_assert!(challenge.len() < message.len() + 200),
+                Ok(SaslStep::Done(done)) => panic!("{done:?}"),
                 Err(error) => prop_assert!(error.to_string().len() < 1_000),
             }
-            if let Ok(Some(answer)) = client.step(message) {
-                prop_assert!(answer.len() < message.len() + 300);
+            if let Ok(Some(reply)) = client.step(message) {
+                prop_assert!(reply.len() < message.len() + 300);
             }
         }
     }

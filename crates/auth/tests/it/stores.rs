@@ -3,8 +3,8 @@
 use std::fs;
 
 use chronik_auth::{
-    ClientAuth, ClientTls, Identity, LinkSettings, PrincipalRules, Protocols, ServerTls, Source, TlsSettings,
-    TrustStore,
+    ClientAuth, ClientTls, LinkTlsSettings, PrincipalRules, Protocols, ServerTls, TlsIdentity, TlsSettings,
+    TlsSource, TrustStore,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -14,7 +14,7 @@ use crate::tls::{client, identity, loaded, now_ms, problem, server, shake_hands,
 const ROOTS: &str = "variants/roots.pem";
 const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 
-fn variant(certificate: &str, key: &str) -> Identity {
+fn variant(certificate: &str, key: &str) -> TlsIdentity {
     identity(&format!("variants/{certificate}"), Some(key), "")
 }
 
@@ -23,7 +23,7 @@ fn only(version: &str) -> Protocols {
 }
 
 /// Returns the principal of a client with this identity, or why the server rejects it.
-fn authenticate(own: Identity, roots: &str, version: &str) -> Result<String, String> {
+fn authenticate(own: TlsIdentity, roots: &str, version: &str) -> Result<String, String> {
     let server = ServerTls {
         trust: Some(trust(roots)),
         client_auth: ClientAuth::Required,
@@ -37,7 +37,7 @@ fn authenticate(own: Identity, roots: &str, version: &str) -> Result<String, Str
 }
 
 /// Checks whether a client accepts a server with this identity.
-fn serve(own: Identity, client: &ClientTls, version: &str) -> Result<(), String> {
+fn serve(own: TlsIdentity, client: &ClientTls, version: &str) -> Result<(), String> {
     let server = ServerTls { protocols: only(version), ..server(own) };
     shake_hands(loaded(client), loaded(&server), "localhost").map(|_| ()).map_err(|error| error.to_string())
 }
@@ -59,7 +59,7 @@ fn clients_authenticate_with_v1_certificates() {
 
 #[test]
 fn v1_certificates_get_full_path_validation() {
-    let settings = LinkSettings {
+    let settings = LinkTlsSettings {
         identity: variant("v1.pem", "ec.key"),
         trust: trust(ROOTS),
         rules: PrincipalRules::default(),
@@ -127,7 +127,7 @@ fn p521_and_sha512_work_for_servers_clients_and_cas() {
     assert_eq!(authenticate(java, "variants/p521.jks", "TLSv1.3").unwrap(), "User:CN=java");
     assert!(problem(&server(variant("v1.pem", "variants/p521.key"))).contains("the key does not match"));
 
-    let link = LinkSettings {
+    let link = LinkTlsSettings {
         identity: variant("v1.pem", "ec.key"),
         trust: trust(ROOTS),
         rules: PrincipalRules::default(),
@@ -163,8 +163,8 @@ fn lengths_in_a_jks_store_are_bounded_by_its_size() {
     let whole = fs::read(stored("java.jks")).unwrap();
     let load = |bytes: &[u8]| {
         fs::write(file.path(), bytes).unwrap();
-        let store = TrustStore { source: Source::File(file.path().to_owned()), password: None };
-        let key_store = server(Identity::files(file.path(), None));
+        let store = TrustStore { source: TlsSource::File(file.path().to_owned()), password: None };
+        let key_store = server(TlsIdentity::files(file.path(), None));
         assert!(key_store.load(now_ms()).is_err());
         client(store).load(now_ms()).map(|_| ()).map_err(|error| error.problem)
     };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_auth::{
-    ClientAuth, ClientTls, Identity, Live, PrincipalRules, Protocols, ServerConfigs, ServerTls, Source,
-    TlsSettings, TrustStore, make_dev_certificates,
+    ClientAuth, ClientTls, PrincipalRules, Protocols, ReloadableTls, ServerConfigs, ServerTls, TlsIdentity,
+    TlsSettings, TlsSource, TrustStore, make_dev_certificates,
 };
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -26,16 +26,16 @@ pub(crate) fn stored(name: &str) -> PathBuf {
 }
 
 /// Returns a certificate or store with the fixture passwords.
-pub(crate) fn identity(certificate: &str, key: Option<&str>, password: &str) -> Identity {
+pub(crate) fn identity(certificate: &str, key: Option<&str>, password: &str) -> TlsIdentity {
     let password = Some(password.into()).filter(|_| !password.is_empty());
-    Identity { store_password: password, ..Identity::files(stored(certificate), key.map(stored)) }
+    TlsIdentity { store_password: password, ..TlsIdentity::files(stored(certificate), key.map(stored)) }
 }
 
 pub(crate) fn trust(name: &str) -> TrustStore {
-    TrustStore { source: Source::File(stored(name)), password: Some("changeit".into()) }
+    TrustStore { source: TlsSource::File(stored(name)), password: Some("changeit".into()) }
 }
 
-pub(crate) fn server(identity: Identity) -> ServerTls {
+pub(crate) fn server(identity: TlsIdentity) -> ServerTls {
     ServerTls { identity, trust: None, client_auth: ClientAuth::None, protocols: Protocols::default() }
 }
 
@@ -138,8 +138,8 @@ fn a_private_key_may_omit_its_public_key() {
     let trusting = loaded(&client(trust("ca.pem")));
     for (kind, key) in [("PRIVATE KEY", pkcs8), ("EC PRIVATE KEY", sec1)] {
         let pem = pem::encode(&pem::Pem::new(kind, key));
-        let key = Source::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.into() };
-        let server = loaded(&server(Identity { key: Some(key), ..identity("ec.pem", None, "") }));
+        let key = TlsSource::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.into() };
+        let server = loaded(&server(TlsIdentity { key: Some(key), ..identity("ec.pem", None, "") }));
         shake_hands(trusting.clone(), server, "localhost").unwrap();
     }
 }
@@ -168,16 +168,17 @@ fn the_password_of_a_jks_store_may_have_any_characters() {
     store.store(&mut bytes, password).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), bytes).unwrap();
-    let own = Identity { store_password: Some("pässwörd".into()), ..Identity::files(file.path(), None) };
+    let own =
+        TlsIdentity { store_password: Some("pässwörd".into()), ..TlsIdentity::files(file.path(), None) };
     shake_hands(loaded(&client(trust("ca.pem"))), loaded(&server(own)), "localhost").unwrap();
 }
 
 #[test]
 fn a_setting_may_hold_the_pem_itself() {
     let text = |name: &str| fs::read_to_string(stored(name)).unwrap();
-    let source = |pem: String| Source::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.into() };
+    let source = |pem: String| TlsSource::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.into() };
     let both = format!("{}{}", text("ec.pem"), text("ec.key"));
-    let identity = Identity { certificate: source(both), ..identity("", None, "") };
+    let identity = TlsIdentity { certificate: source(both), ..identity("", None, "") };
     let store = TrustStore { source: source(text("ca.pem")), password: None };
     shake_hands(loaded(&client(store)), loaded(&server(identity)), "localhost").unwrap();
 }
@@ -195,20 +196,21 @@ fn each_problem_is_one_line_with_file_and_remedy() {
         bytes[middle] ^= 0x55;
         written(name, &bytes)
     };
-    let of =
-        |identity: Identity| problem(&server(identity)).replace(&format!("{}/", folder.path().display()), "");
+    let of = |identity: TlsIdentity| {
+        problem(&server(identity)).replace(&format!("{}/", folder.path().display()), "")
+    };
     let cases = [
         (identity("none.pem", None, ""), "none.pem: cannot be read: No such file or directory (os error 2)"),
         (
-            Identity::files(written("empty.pem", b" \n"), None),
+            TlsIdentity::files(written("empty.pem", b" \n"), None),
             "empty.pem: is empty. Write the certificate or key into it again",
         ),
         (
-            Identity::files(written("notes.txt", b"hello"), None),
+            TlsIdentity::files(written("notes.txt", b"hello"), None),
             "notes.txt: is not PEM, PKCS#12 or JKS. Check the file name",
         ),
         (
-            Identity::files(written("zeros", &[0x30, 0x82, 0, 0, 0]), None),
+            TlsIdentity::files(written("zeros", &[0x30, 0x82, 0, 0, 0]), None),
             "zeros: is not PEM, PKCS#12 or JKS, or is corrupt. Check the file name",
         ),
         (
@@ -252,9 +254,9 @@ fn each_problem_is_one_line_with_file_and_remedy() {
             "java.jks: is a JKS store, and the password is incorrect or the file is corrupt",
         ),
         (
-            Identity {
+            TlsIdentity {
                 store_password: Some("changeit".into()),
-                ..Identity::files(damaged("java.jks"), None)
+                ..TlsIdentity::files(damaged("java.jks"), None)
             },
             "java.jks: is a JKS store, and the password is incorrect or the file is corrupt",
         ),
@@ -364,14 +366,14 @@ fn development_certificates_work_for_a_year() {
     let files =
         make_dev_certificates(folder.path(), &["10.1.2.3".to_owned(), "kafka.example".to_owned()], now_ms())
             .unwrap();
-    let store = TrustStore { source: Source::File(files.authority.clone()), password: None };
+    let store = TrustStore { source: TlsSource::File(files.authority.clone()), password: None };
     let server = ServerTls {
         trust: Some(store.clone()),
         client_auth: ClientAuth::Required,
-        ..server(Identity::files(&files.node, Some(files.node_key.clone())))
+        ..server(TlsIdentity::files(&files.node, Some(files.node_key.clone())))
     };
     let client = ClientTls {
-        identity: Some(Identity::files(&files.client, Some(files.client_key.clone()))),
+        identity: Some(TlsIdentity::files(&files.client, Some(files.client_key.clone()))),
         ..client(store)
     };
     for name in ["10.1.2.3", "kafka.example"] {
@@ -413,7 +415,8 @@ fn changed_files_are_reloaded_if_valid() {
     put("ec.pem", "node.pem");
     put("ec.key", "node.key");
     let live =
-        Live::new(server(Identity::files(path("node.pem"), Some(path("node.key")))), now_ms()).unwrap();
+        ReloadableTls::new(server(TlsIdentity::files(path("node.pem"), Some(path("node.key")))), now_ms())
+            .unwrap();
     let subject = || live.current().certificates[0].subject.clone();
     assert_eq!(live.refresh(now_ms()), Ok(false));
 
@@ -440,19 +443,19 @@ fn changed_files_are_reloaded_if_valid() {
 fn the_trust_store_reloads_even_if_the_node_certificate_has_expired() {
     let folder = tempfile::tempdir().unwrap();
     let files = make_dev_certificates(folder.path(), &[], now_ms()).unwrap();
-    let store = |path: &Path| TrustStore { source: Source::File(path.to_owned()), password: None };
+    let store = |path: &Path| TrustStore { source: TlsSource::File(path.to_owned()), password: None };
     let trusted = folder.path().join("trusted.pem");
     fs::copy(&files.authority, &trusted).unwrap();
     let server = ServerTls {
         trust: Some(store(&trusted)),
         client_auth: ClientAuth::Required,
-        ..server(Identity::files(&files.node, Some(files.node_key.clone())))
+        ..server(TlsIdentity::files(&files.node, Some(files.node_key.clone())))
     };
     let client = ClientTls {
-        identity: Some(Identity::files(&files.client, Some(files.client_key.clone()))),
+        identity: Some(TlsIdentity::files(&files.client, Some(files.client_key.clone()))),
         ..client(store(&files.authority))
     };
-    let live = Live::new(server, now_ms()).unwrap();
+    let live = ReloadableTls::new(server, now_ms()).unwrap();
     let is_served = || shake_hands(loaded(&client), live.current().config.clone(), "localhost").is_ok();
     assert!(is_served());
     let late = now_ms() + 366 * DAY_MS;
@@ -472,12 +475,12 @@ fn no_secret_is_shown() {
     const MARK: &str = "marked-secret";
     let pem = fs::read_to_string(stored("ec.key")).unwrap();
     let line = pem.lines().nth(1).unwrap();
-    let key = Source::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.as_str().into() };
+    let key = TlsSource::Text { setting: "ssl.keystore.key".to_owned(), pem: pem.as_str().into() };
     let mut settings = server(identity("ec.pem", None, MARK));
     settings.identity.key_password = Some(MARK.into());
     settings.identity.key = Some(key);
     let mut shown = format!("{settings:?} {:?}", loaded(&settings));
-    let live = Live::new(settings, now_ms()).unwrap();
+    let live = ReloadableTls::new(settings, now_ms()).unwrap();
     shown += &format!("{live:?}");
     for name in ["java.jks", "openssl.p12", "ec-encrypted.key", "rsa-old-encryption.key"] {
         let error = server(identity(name, None, MARK)).load(now_ms()).err().unwrap();
@@ -508,7 +511,8 @@ fn corrupt_files_never_cause_a_panic() {
             }
             fs::write(&path, bytes).unwrap();
             let password = Some("changeit".into());
-            let settings = server(Identity { store_password: password, ..Identity::files(&path, None) });
+            let settings =
+                server(TlsIdentity { store_password: password, ..TlsIdentity::files(&path, None) });
             if let Err(error) = settings.load(now_ms()) {
                 assert!(!error.to_string().contains('\n'), "{error}");
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_meta::Security;
+use chronik_meta::SecurityMetadata;
 
 /// Cache entries per connection. A client that uses more resources has its ACLs evaluated more often.
 const KEPT: usize = 32;
@@ -14,7 +14,7 @@ const NAME_BYTES_MAX: usize = 255;
 #[derive(Debug, Default)]
 pub(super) struct AuthorizationCache {
     /// The security state that the entries were decided under. A change invalidates all of them.
-    by: Option<Arc<Security>>,
+    by: Option<Arc<SecurityMetadata>>,
     resources: Vec<(Operation, ResourceKind, Box<str>)>,
     /// The slot to evict next when the cache is full.
     next: usize,
@@ -23,7 +23,7 @@ pub(super) struct AuthorizationCache {
 impl AuthorizationCache {
     pub(super) fn knows(
         &self,
-        by: &Arc<Security>,
+        by: &Arc<SecurityMetadata>,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
@@ -32,7 +32,13 @@ impl AuthorizationCache {
             && self.resources.iter().any(|one| one.0 == operation && one.1 == kind && *one.2 == *name)
     }
 
-    pub(super) fn keep(&mut self, by: &Arc<Security>, operation: Operation, kind: ResourceKind, name: &str) {
+    pub(super) fn keep(
+        &mut self,
+        by: &Arc<SecurityMetadata>,
+        operation: Operation,
+        kind: ResourceKind,
+        name: &str,
+    ) {
         if name.len() > NAME_BYTES_MAX {
             return;
         }
@@ -56,7 +62,7 @@ mod tests {
 
     #[test]
     fn long_names_are_not_cached() {
-        let (by, mut allowed) = (Arc::new(Security::default()), AuthorizationCache::default());
+        let (by, mut allowed) = (Arc::new(SecurityMetadata::default()), AuthorizationCache::default());
         for (length, is_cached) in [(255, true), (256, false)] {
             let name = "a".repeat(length);
             allowed.keep(&by, Operation::Read, ResourceKind::Topic, &name);
@@ -66,7 +72,7 @@ mod tests {
 
     #[test]
     fn cached_authorizations_are_valid_until_the_acls_change() {
-        let (first, second) = (Arc::new(Security::default()), Arc::new(Security::default()));
+        let (first, second) = (Arc::new(SecurityMetadata::default()), Arc::new(SecurityMetadata::default()));
         let mut allowed = AuthorizationCache::default();
         let knows = |allowed: &AuthorizationCache, by, name: &str| {
             allowed.knows(by, Operation::Read, ResourceKind::Topic, name)

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    AuthError, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, PasswordProblem,
-    SaslServer, Secret, Step, Strangers, check_password, credential_of,
+    AuthError, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, MockCredentials,
+    PasswordProblem, SaslServer, SaslStep, Secret, check_password, credential_of,
 };
 use chronik_base::ErrorCode;
-use chronik_config::{NodeConfig, Security};
+use chronik_config::{NodeConfig, SecurityMode};
 use chronik_meta::Image;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::{ClusterSecret, Peers};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 
-use super::Listener;
+use super::ClientListener;
 use super::connection::{ConnectionContext, Exchange};
 use crate::metadata::Metadata;
 use crate::metric_families as families;
@@ -44,12 +44,12 @@ const REFUSED_LINES: u64 = 20;
 /// Returns the mock credentials for users that do not exist. All nodes must produce the same ones, or comparing two
 /// nodes would reveal which users exist. They are therefore derived from a shared secret: the cluster secret, else the
 /// delegation token secret.
-pub fn strangers(secret: &ClusterSecret, config: &NodeConfig) -> Strangers {
+pub fn mock_credentials(secret: &ClusterSecret, config: &NodeConfig) -> MockCredentials {
     let purpose = "users who do not exist";
     let of_tokens =
         || Some(Secret::from(config.delegation_token_secret_key.as_ref()?.expose()).key_for(purpose));
     let key = secret.key_for(purpose).or_else(of_tokens);
-    key.map_or_else(Strangers::default, |key| Strangers::new(&key, DEFAULT_ITERATIONS))
+    key.map_or_else(MockCredentials::default, |key| MockCredentials::new(&key, DEFAULT_ITERATIONS))
 }
 
 /// The built-in super user, which exists as long as the node's settings define it.
@@ -67,9 +67,12 @@ impl Administrator {
     ///
     /// # Errors
     /// The password is invalid.
-    pub fn with_password(password: &Secret, strangers: &Strangers) -> Result<Self, PasswordProblem> {
+    pub fn with_password(
+        password: &Secret,
+        mock_credentials: &MockCredentials,
+    ) -> Result<Self, PasswordProblem> {
         let of = |mechanism| {
-            let salt = strangers.salt(Self::NAME, mechanism);
+            let salt = mock_credentials.salt(Self::NAME, mechanism);
             let made = credential_of(password.expose(), mechanism, DEFAULT_ITERATIONS, &salt);
             made.map(|credential| (mechanism, credential))
         };
@@ -138,7 +141,7 @@ struct CredentialView {
     administrator: Option<Arc<Administrator>>,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
-    strangers: Strangers,
+    mock_credentials: MockCredentials,
 }
 
 impl Credentials for CredentialView {
@@ -155,15 +158,15 @@ impl Credentials for CredentialView {
         if self.reserved.as_ref() == Some(&token.owner) && token.requester != token.owner {
             return None;
         }
-        self.tokens.credential_for(&self.image, &self.strangers, id, mechanism)
+        self.tokens.credential_for(&self.image, &self.mock_credentials, id, mechanism)
     }
 
     fn bearers(&self) -> Option<&Bearers> {
         self.bearers.as_deref()
     }
 
-    fn strangers(&self) -> &Strangers {
-        &self.strangers
+    fn mock_credentials(&self) -> &MockCredentials {
+        &self.mock_credentials
     }
 }
 
@@ -180,8 +183,8 @@ impl Credentials for EnabledUsers<'_> {
         self.users.credential(user, mechanism).filter(|_| is_enabled)
     }
 
-    fn strangers(&self) -> &Strangers {
-        self.users.strangers()
+    fn mock_credentials(&self) -> &MockCredentials {
+        self.users.mock_credentials()
     }
 }
 
@@ -199,7 +202,7 @@ impl Authenticator {
             node,
             metadata,
             started: Instant::now(),
-            is_offered: config.security != Security::Open,
+            is_offered: config.security != SecurityMode::Open,
             mechanisms: mechanisms.collect(),
             session_max_ms: config.connections_max_reauth_ms,
             refusal_delay: Duration::from_millis(config.connection_failed_authentication_delay_ms),
@@ -219,14 +222,14 @@ impl Authenticator {
     /// Returns the SASL mechanisms offered to a client.
     pub(crate) fn mechanisms<'a>(&'a self, connection: &'a ConnectionContext) -> &'a [Mechanism] {
         let listener = connection.listener();
-        match listener.and_then(|listener| listener.signs_in).unwrap_or(self.is_offered) {
+        match listener.and_then(|listener| listener.uses_sasl).unwrap_or(self.is_offered) {
             true => self.enabled(listener),
             false => &[],
         }
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`.
-    pub(crate) fn enabled<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
+    pub(crate) fn enabled<'a>(&'a self, listener: Option<&'a ClientListener>) -> &'a [Mechanism] {
         listener.map_or(&self.mechanisms, |listener| &listener.mechanisms)
     }
 
@@ -269,11 +272,11 @@ impl Authenticator {
         let now_ms = self.node.wall_ms();
         let (server, step) = self.check(exchange.server, message, now_ms).await?;
         match step {
-            Ok(Step::Challenge(bytes)) => {
+            Ok(SaslStep::Challenge(bytes)) => {
                 connection.begin(Exchange { server, mechanism, is_bare });
                 Ok(SaslChallenge { bytes, session_ms: 0 })
             }
-            Ok(Step::Done(done)) => {
+            Ok(SaslStep::Done(done)) => {
                 if mechanism == Mechanism::OauthBearer
                     && let Err(reason) = self.check_subject(&done.principal)
                 {
@@ -283,7 +286,7 @@ impl Authenticator {
                 self.accepted.inc();
                 let session_ms = done.lifetime_ms(now_ms);
                 tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
-                let bytes = done.answer.clone();
+                let bytes = done.reply.clone();
                 connection.set_authenticated(mechanism, done);
                 Ok(SaslChallenge { bytes, session_ms })
             }
@@ -300,7 +303,7 @@ impl Authenticator {
         mut server: SaslServer,
         message: Bytes,
         now_ms: i64,
-    ) -> Result<(SaslServer, Result<Step, AuthError>), String> {
+    ) -> Result<(SaslServer, Result<SaslStep, AuthError>), String> {
         let mechanism = server.mechanism();
         let step = move |users: &CredentialView| {
             let step = server.step(&message, users, now_ms);
@@ -325,11 +328,11 @@ impl Authenticator {
         peer: IpAddr,
         server: SaslServer,
         message: Bytes,
-    ) -> Result<(SaslServer, Step), String> {
+    ) -> Result<(SaslServer, SaslStep), String> {
         let (server, step) = self.check(server, message, self.node.wall_ms()).await?;
         match step {
             Ok(step) => {
-                self.accepted.inc_by(u64::from(matches!(step, Step::Done(_))));
+                self.accepted.inc_by(u64::from(matches!(step, SaslStep::Done(_))));
                 Ok((server, step))
             }
             Err(error) => {
@@ -343,7 +346,7 @@ impl Authenticator {
     pub(super) async fn check_password(
         &self,
         peer: IpAddr,
-        listener: Option<&Listener>,
+        listener: Option<&ClientListener>,
         user: String,
         password: Secret,
     ) -> Result<Principal, String> {
@@ -466,7 +469,7 @@ impl Authenticator {
             administrator: self.administrator.clone(),
             bearers: self.bearers.clone(),
             tokens: self.tokens.clone(),
-            strangers: strangers(&self.peers.secret(), &self.settings.fixed),
+            mock_credentials: mock_credentials(&self.peers.secret(), &self.settings.fixed),
         }
     }
 
@@ -484,7 +487,7 @@ impl Authenticator {
         self.administrator.as_ref().map(|_| Principal::user(Administrator::NAME))
     }
 
-    pub(super) fn write_metrics(&self, page: &mut Page) {
+    pub(super) fn write_metrics(&self, page: &mut MetricsPage) {
         let outcomes = [("accepted", &self.accepted), ("refused", &self.refused)];
         let lines = outcomes.map(|(outcome, counter)| ([outcome], counter.get() as f64));
         page.lines(&families::AUTHENTICATIONS, lines);

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use chronik_access::Principal;
-use chronik_auth::{Done, Mechanism, SaslServer};
+use chronik_auth::{Mechanism, SaslServer, SaslSuccess};
 use chronik_base::Timestamp;
 
 use super::allowed::AuthorizationCache;
-use super::listener::Listener;
+use super::listener::ClientListener;
 use crate::util::sync::Hold;
 
 /// One client connection, shared by its requests.
@@ -23,7 +23,7 @@ pub struct ConnectionContext {
     /// The address that the client connected to. Metadata responses use it if no address is advertised.
     pub local: SocketAddr,
     /// The named listener that accepted the connection, if any.
-    listener: Option<Arc<Listener>>,
+    listener: Option<Arc<ClientListener>>,
     /// Whether the connection is encrypted.
     is_over_tls: bool,
     /// The principal of the client certificate.
@@ -99,12 +99,12 @@ impl ConnectionContext {
 
     /// Sets the listener that accepted the connection.
     #[must_use]
-    pub fn by(self, listener: Option<Arc<Listener>>) -> Self {
+    pub fn by(self, listener: Option<Arc<ClientListener>>) -> Self {
         Self { listener, ..self }
     }
 
     /// Returns the named listener that accepted the connection, if any.
-    pub(crate) fn listener(&self) -> Option<&Listener> {
+    pub(crate) fn listener(&self) -> Option<&ClientListener> {
         self.listener.as_deref()
     }
 
@@ -153,7 +153,7 @@ impl ConnectionContext {
     /// Returns whether the client certificate determines the principal. As in Kafka, a `SASL_SSL` listener also
     /// requires SASL, and there a certificate only permits the connection.
     pub fn is_named_by_certificate(&self) -> bool {
-        self.listener().and_then(|listener| listener.signs_in) != Some(true)
+        self.listener().and_then(|listener| listener.uses_sasl) != Some(true)
     }
 
     fn by_certificate(&self) -> Option<&Arc<Principal>> {
@@ -177,7 +177,7 @@ impl ConnectionContext {
 
     /// Records a successful authentication. A connection's principal never changes: re-authentication (KIP-368) only
     /// updates the session expiry and whether a token was used.
-    pub(crate) fn set_authenticated(&self, mechanism: Mechanism, done: Done) {
+    pub(crate) fn set_authenticated(&self, mechanism: Mechanism, done: SaslSuccess) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
         let sasl_session = self.sasl_session.get_or_init(|| SaslSession {
             principal: Arc::new(done.principal),

@@ -3,29 +3,29 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{CLUSTER_NAME, Operation, Principal, ResourceKind, Wanted};
+use chronik_access::{CLUSTER_NAME, Operation, Principal, RequiredPermission, ResourceKind};
 use chronik_auth::Secret;
-use chronik_config::Security;
+use chronik_config::SecurityMode;
 
-use super::{Access, Listener, Passwords};
+use super::{Access, ClientListener, Passwords};
 use crate::audit::AuditOrigin;
 
 /// The origin and credentials of an HTTP request.
-pub struct HttpAsker {
+pub struct HttpRequester {
     /// The requested route.
     pub path: &'static str,
     /// The client's address.
     pub peer: IpAddr,
     /// The named listener that accepted the request, if any.
-    pub listener: Option<Arc<Listener>>,
+    pub listener: Option<Arc<ClientListener>>,
     /// The principal of the client certificate.
     pub certified: Option<Arc<Principal>>,
     /// The credentials sent with the request.
-    pub proof: Option<HttpProof>,
+    pub proof: Option<HttpCredentials>,
 }
 
 /// The credentials of an HTTP request.
-pub enum HttpProof {
+pub enum HttpCredentials {
     /// A user name and password.
     Password(String, Secret),
     /// A bearer token from an identity provider.
@@ -47,7 +47,7 @@ pub struct AdmittedClient {
 
 /// The reason for rejecting an HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unwelcome {
+pub enum HttpRejection {
     /// The client is not authenticated.
     Unknown(String),
     /// The client is not authorized.
@@ -73,32 +73,32 @@ impl Access {
     /// Authenticates and authorizes an HTTP request.
     pub(crate) async fn admit_http(
         &self,
-        requester: HttpAsker,
-        required: Wanted,
-    ) -> Result<AdmittedClient, Unwelcome> {
+        requester: HttpRequester,
+        required: RequiredPermission,
+    ) -> Result<AdmittedClient, HttpRejection> {
         let anonymous = || Arc::new(Principal::anonymous());
-        let HttpAsker { path, peer, listener, certified, proof } = requester;
+        let HttpRequester { path, peer, listener, certified, proof } = requester;
         let listener = listener.as_deref();
         let requires_authentication = self.requires_authentication(listener);
-        if self.security == Security::Open && !self.is_for_all && !requires_authentication {
+        if self.security == SecurityMode::Open && !self.is_for_all && !requires_authentication {
             let principal = certified.unwrap_or_else(anonymous);
             return Ok(AdmittedClient { principal, peer, path, is_checked: false });
         }
         let authenticated = match proof {
-            Some(HttpProof::Password(user, password)) => {
+            Some(HttpCredentials::Password(user, password)) => {
                 Some(self.authenticator.check_password(peer, listener, user, password).await)
             }
-            Some(HttpProof::Token(token)) => Some(self.authenticator.check_token(peer, &token).await),
+            Some(HttpCredentials::Token(token)) => Some(self.authenticator.check_token(peer, &token).await),
             None => None,
         };
-        let authenticated = authenticated.transpose().map_err(Unwelcome::Unknown)?;
+        let authenticated = authenticated.transpose().map_err(HttpRejection::Unknown)?;
         let principal = authenticated.map(Arc::new).or(certified);
         if principal.is_none() && requires_authentication {
-            let reason = match listener.filter(|listener| listener.signs_in.is_some()) {
+            let reason = match listener.filter(|listener| listener.uses_sasl.is_some()) {
                 Some(listener) => format!("listener {} requires authentication", listener.name),
                 None => "this node requires authentication (security = required)".to_owned(),
             };
-            return Err(Unwelcome::Unknown(reason));
+            return Err(HttpRejection::Unknown(reason));
         }
         if !self.checks(listener, principal.is_some()) {
             self.log_unauthenticated(peer, "HTTP");
@@ -114,19 +114,19 @@ impl Access {
             }
             self.audit.deny(&AuditOrigin::new(&principal, peer, None, path), operation, kind, name);
             // Quote the resource name and the principal: the client controls both.
-            Err(Unwelcome::Forbidden(format!(
+            Err(HttpRejection::Forbidden(format!(
                 "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
                 principal.to_string()
             )))
         };
         match required {
-            Wanted::Entry => Ok(()),
-            Wanted::SeeCluster => may(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME),
-            Wanted::ChangeCluster => may(Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME),
-            Wanted::ReadTopics(names) => {
+            RequiredPermission::Entry => Ok(()),
+            RequiredPermission::SeeCluster => may(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME),
+            RequiredPermission::ChangeCluster => may(Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME),
+            RequiredPermission::ReadTopics(names) => {
                 names.iter().try_for_each(|name| may(Operation::Read, ResourceKind::Topic, name))
             }
-            Wanted::ReadAllTopics => {
+            RequiredPermission::ReadAllTopics => {
                 let mut topics = image.topics();
                 let all = topics.try_for_each(|topic| may(Operation::Read, ResourceKind::Topic, &topic.name));
                 // The client did not name the denied topic and may not be allowed to know that it exists.
@@ -136,7 +136,7 @@ impl Access {
                         principal.to_string()
                     )
                 };
-                all.map_err(|_| Unwelcome::Forbidden(reason()))
+                all.map_err(|_| HttpRejection::Forbidden(reason()))
             }
         }
         .map(|()| AdmittedClient { principal: principal.clone(), peer, path, is_checked: true })

@@ -1,7 +1,7 @@
 //! A named listener as clients see it: its authentication settings and advertised addresses.
 
 use chronik_auth::Mechanism;
-use chronik_config::{Listener as ListenerSettings, NodeConfig, Protocol};
+use chronik_config::{ListenerConfig as ListenerSettings, NodeConfig, Protocol};
 use chronik_meta::{Broker as RegisteredBroker, Endpoint};
 
 use crate::metadata::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
@@ -9,7 +9,7 @@ use crate::metadata::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
 /// The settings shared by the connections of a named listener. Connections to `listen` have no such state and use the
 /// node's settings.
 #[derive(Debug)]
-pub struct Listener {
+pub struct ClientListener {
     pub(super) name: String,
     /// The endpoint name in broker registrations.
     endpoint: String,
@@ -17,12 +17,12 @@ pub struct Listener {
     /// The advertised host and port, if different from the address that the client connected to.
     pub(crate) advertised: Option<(String, u16)>,
     /// Whether clients must authenticate, if the listener overrides the node's setting.
-    pub(super) signs_in: Option<bool>,
+    pub(super) uses_sasl: Option<bool>,
     pub(super) mechanisms: Vec<Mechanism>,
     pub(super) session_max_ms: u64,
 }
 
-impl Listener {
+impl ClientListener {
     /// Creates a listener. `config` is the node's configuration with the listener's overrides applied. Clients of the
     /// main listener are directed to the main endpoint of nodes without named listeners.
     pub fn new(
@@ -37,7 +37,7 @@ impl Listener {
             name,
             is_main,
             advertised,
-            signs_in: listener.protocol.map(Protocol::signs_in),
+            uses_sasl: listener.protocol.map(Protocol::uses_sasl),
             mechanisms: config.sasl_enabled_mechanisms.iter().filter_map(|name| name.parse().ok()).collect(),
             session_max_ms: config.connections_max_reauth_ms,
         }
@@ -58,7 +58,7 @@ fn main_endpoint(broker: &RegisteredBroker) -> Option<&Endpoint> {
 
 /// Returns a broker's endpoint for clients of `listener`.
 pub(crate) fn endpoint_by<'a>(
-    listener: Option<&Listener>,
+    listener: Option<&ClientListener>,
     broker: &'a RegisteredBroker,
 ) -> Option<&'a Endpoint> {
     match listener {
@@ -68,7 +68,7 @@ pub(crate) fn endpoint_by<'a>(
 }
 
 /// Returns whether clients of `listener` can reach a broker. Brokers without that listener are hidden from them.
-pub(crate) fn is_reached_by(listener: Option<&Listener>, broker: &RegisteredBroker) -> bool {
+pub(crate) fn is_reached_by(listener: Option<&ClientListener>, broker: &RegisteredBroker) -> bool {
     listener.is_none_or(|listener| listener.endpoint_of(broker).is_some())
 }
 
@@ -102,9 +102,11 @@ mod tests {
         let settings = Settings::from_pairs(&[("listeners", "INTERNAL://a:1,OUTER://a:2")]).unwrap();
         let config = NodeConfig::from_settings(&settings);
         let [main, outer] = settings.listeners() else { panic!() };
-        let (main, outer) =
-            (Listener::new(main, &config, None, true), Listener::new(outer, &config, None, false));
-        let host = |listener: Option<&Listener>, broker: &RegisteredBroker| {
+        let (main, outer) = (
+            ClientListener::new(main, &config, None, true),
+            ClientListener::new(outer, &config, None, false),
+        );
+        let host = |listener: Option<&ClientListener>, broker: &RegisteredBroker| {
             assert_eq!(is_reached_by(listener, broker), endpoint_by(listener, broker).is_some());
             endpoint_by(listener, broker).map(|endpoint| endpoint.host.clone()).unwrap_or_default()
         };

@@ -12,9 +12,9 @@ mod listener;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{CLUSTER_NAME, Operation, Principal, ResourceKind, Rules};
-use chronik_config::{Protocol, Security};
-use chronik_metrics::Page;
+use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind};
+use chronik_config::{Protocol, SecurityMode};
+use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
 
 use crate::audit::{Audit, AuditEntry, AuditOrigin};
@@ -25,11 +25,11 @@ use crate::settings::NodeSettings;
 use crate::util::rate_limit::BurstLimit;
 use crate::util::sync::Hold;
 
-pub use authenticator::{Administrator, Passwords, strangers};
+pub use authenticator::{Administrator, Passwords, mock_credentials};
 pub(crate) use authenticator::{Authenticator, CredentialSources};
 pub use connection::{ClientSoftware, ConnectionContext};
-pub use http::{AdmittedClient, HttpAsker, HttpProof, Unwelcome};
-pub use listener::Listener;
+pub use http::{AdmittedClient, HttpCredentials, HttpRejection, HttpRequester};
+pub use listener::ClientListener;
 pub(crate) use listener::{endpoint_by, is_reached_by};
 
 /// Burst limit for log lines about unauthenticated clients.
@@ -41,12 +41,12 @@ const NOT_REQUESTED: i32 = i32::MIN;
 pub(crate) struct Access {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
-    security: Security,
+    security: SecurityMode,
     /// Whether any listener supports authentication, which enables users and ACLs.
     has_users: bool,
     /// Whether ACLs also apply to unauthenticated clients.
     is_for_all: bool,
-    rules: Rules,
+    rules: AuthorizerRules,
     authenticator: Authenticator,
     audit: Arc<Audit>,
     unknown: BurstLimit,
@@ -80,17 +80,17 @@ impl Access {
     ) -> Arc<Self> {
         let config = &settings.fixed;
         let authenticator = Authenticator::new(node.clone(), metadata.clone(), settings, proofs);
-        let signs_in =
-            |listener: &chronik_config::Listener| listener.protocol.is_some_and(Protocol::signs_in);
-        let any_requires_sasl = settings.now().settings.listeners().iter().any(signs_in);
+        let uses_sasl =
+            |listener: &chronik_config::ListenerConfig| listener.protocol.is_some_and(Protocol::uses_sasl);
+        let any_requires_sasl = settings.now().settings.listeners().iter().any(uses_sasl);
         let super_users = config.super_users.0.iter().cloned().chain(authenticator.administrator());
         Arc::new(Self {
             node,
             metadata,
             security: config.security,
-            has_users: config.security != Security::Open || any_requires_sasl,
-            is_for_all: config.authorizer_class_name.is_some() || config.security == Security::Required,
-            rules: Rules {
+            has_users: config.security != SecurityMode::Open || any_requires_sasl,
+            is_for_all: config.authorizer_class_name.is_some() || config.security == SecurityMode::Required,
+            rules: AuthorizerRules {
                 super_users: super_users.collect(),
                 allow_without_acl: config.allow_everyone_if_no_acl_found,
             },
@@ -125,12 +125,13 @@ impl Access {
                     "the client did not re-authenticate in time (connections.max.reauth.ms)".to_owned();
                 return Err(CloseReason { kind: "SASL session expired", detail });
             }
-            if self.security == Security::Mixed && connection.is_first_without_user() {
+            if self.security == SecurityMode::Mixed && connection.is_first_without_user() {
                 let software = connection.software().map(|software| software.name.as_str());
                 self.log_unauthenticated(connection.peer.ip(), software.unwrap_or("Kafka protocol"));
             }
             if !self.serves(connection) {
-                let requirement = match connection.listener().filter(|listener| listener.signs_in.is_some()) {
+                let requirement = match connection.listener().filter(|listener| listener.uses_sasl.is_some())
+                {
                     Some(listener) => format!("listener {} requires authentication", listener.name),
                     None => "the setting `security` is `required`".to_owned(),
                 };
@@ -153,15 +154,15 @@ impl Access {
     }
 
     /// Returns whether clients of `listener` must authenticate.
-    fn requires_authentication(&self, listener: Option<&Listener>) -> bool {
-        let own = listener.and_then(|listener| listener.signs_in);
-        own.unwrap_or(self.security == Security::Required)
+    fn requires_authentication(&self, listener: Option<&ClientListener>) -> bool {
+        let own = listener.and_then(|listener| listener.uses_sasl);
+        own.unwrap_or(self.security == SecurityMode::Required)
     }
 
     /// Returns whether ACLs apply to a client of `listener`.
-    fn checks(&self, listener: Option<&Listener>, is_known: bool) -> bool {
+    fn checks(&self, listener: Option<&ClientListener>, is_known: bool) -> bool {
         self.is_for_all
-            || is_known && (self.security == Security::Mixed || self.requires_authentication(listener))
+            || is_known && (self.security == SecurityMode::Mixed || self.requires_authentication(listener))
     }
 
     /// Logs an unauthenticated client, so that operators can find those that remain during a migration to
@@ -174,7 +175,7 @@ impl Access {
     }
 
     /// Writes the authentication metrics.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         self.authenticator.write_metrics(page);
     }
 }

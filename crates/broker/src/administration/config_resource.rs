@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, TopicId};
-use chronik_config::{ConfigChange, ConfigError, Scope, changed, kept, validate_dynamic, validate_topic};
+use chronik_config::{
+    AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_topic,
+};
 use chronik_meta::{Command, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
@@ -67,11 +69,11 @@ impl ConfigTarget {
         }
     }
 
-    pub(crate) fn scope(self) -> Scope {
+    pub(crate) fn scope(self) -> AlterScope {
         match self {
-            ConfigTarget::Topic(_) => Scope::Topic,
-            ConfigTarget::Node(_) | ConfigTarget::AllNodes => Scope::Node,
-            ConfigTarget::Group | ConfigTarget::ClientMetrics => Scope::Other,
+            ConfigTarget::Topic(_) => AlterScope::Topic,
+            ConfigTarget::Node(_) | ConfigTarget::AllNodes => AlterScope::Node,
+            ConfigTarget::Group | ConfigTarget::ClientMetrics => AlterScope::Other,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_base::ErrorCode;
-use chronik_meta::{Command, Feature, Image, Level, METADATA_LEVEL};
+use chronik_meta::{Command, Feature, FeatureLevel, Image, METADATA_LEVEL};
 
 use crate::refusal::RequestError;
 
@@ -42,7 +42,7 @@ pub(crate) fn plan(updates: &[FeatureLevelUpdate], image: &Image) -> Result<Opti
             return Err(invalid(update, &reason));
         }
     }
-    let is_new = |(name, level): &(&str, Level)| *level != image.feature(name);
+    let is_new = |(name, level): &(&str, FeatureLevel)| *level != image.feature(name);
     let levels: Vec<_> =
         requested.into_iter().filter(is_new).map(|(name, level)| (name.to_owned(), level)).collect();
     if levels.is_empty() {
@@ -53,9 +53,10 @@ pub(crate) fn plan(updates: &[FeatureLevelUpdate], image: &Image) -> Result<Opti
     Ok(Some(command))
 }
 
-fn checked(update: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Feature, Level), String> {
+fn checked(update: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Feature, FeatureLevel), String> {
     let direction = update.direction.ok_or("The controller does not support the given upgrade type.")?;
-    let level = Level::try_from(update.level).map_err(|_| "A feature version cannot be less than 0.")?;
+    let level =
+        FeatureLevel::try_from(update.level).map_err(|_| "A feature version cannot be less than 0.")?;
     let feature = Feature::find(&update.feature).ok_or("This cluster does not support this feature.")?;
     if !feature.levels.contains(&level) {
         let (lowest, highest) = (feature.levels.start(), feature.levels.end());
@@ -79,7 +80,11 @@ fn checked(update: &FeatureLevelUpdate, image: &Image) -> Result<(&'static Featu
 
 /// Validates a metadata level update. Records written at a level stay in the metadata, so downgrades are impossible.
 /// The command that raises the level also requires a minimum level itself.
-fn check_metadata_level(level: Level, current: Level, direction: Direction) -> Result<(), String> {
+fn check_metadata_level(
+    level: FeatureLevel,
+    current: FeatureLevel,
+    direction: Direction,
+) -> Result<(), String> {
     if level < current {
         return Err(match direction {
             Direction::Down => "Unsafe metadata downgrade is not supported in this version.",

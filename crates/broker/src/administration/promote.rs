@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_base::NodeId;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_quorum::QuorumRole;
-use chronik_status::{PromoteAnswer, PromoteRequest, Refusal};
+use chronik_status::{PromoteRequest, PromoteResponse, Refusal};
 
 use super::Administration;
 
@@ -35,7 +35,7 @@ impl Administration {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub(crate) async fn promote(&self, request: PromoteRequest) -> Result<PromoteAnswer, Refusal> {
+    pub(crate) async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Refusal> {
         let former = self.former_voters()?;
         let before = self.metadata.image();
         let outlook = if request.voters_are_gone {
@@ -44,7 +44,7 @@ impl Administration {
         } else {
             foresee(&before, self.node.id, &former, request.unclean)
         };
-        Ok(PromoteAnswer {
+        Ok(PromoteResponse {
             node_id: self.node.id,
             done: request.voters_are_gone,
             former_voters: former,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
-use chronik_config::{HIDDEN, Kind, topic_setting};
+use chronik_config::{HIDDEN, ValueType, topic_setting};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
 
@@ -167,7 +167,7 @@ pub(super) fn changes(
 /// means a reset to the default.
 pub(super) fn format_setting(name: &str, sign: &str, value: Option<&str>) -> String {
     let is_public = topic_setting(name).is_some()
-        || chronik_config::setting(name).is_some_and(|setting| setting.kind != Kind::Secret);
+        || chronik_config::setting(name).is_some_and(|setting| setting.kind != ValueType::Secret);
     match value {
         None => format!("{name} to its default"),
         Some(value) if is_public => format!("{name}{sign}{value}"),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_coordinator::{Request, Response};
+use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_protocol::{Encode, Str};
 
 use crate::access::ConnectionContext;
@@ -17,8 +17,8 @@ use crate::util::text::arc;
 pub(super) fn forward<B: Encode + Send + 'static>(
     call: &Call<'_>,
     groups: &Arc<Groups>,
-    requests: Vec<(Arc<str>, Request)>,
-    into: impl FnOnce(Vec<Response>) -> B + Send + 'static,
+    requests: Vec<(Arc<str>, GroupRequest)>,
+    into: impl FnOnce(Vec<GroupResponse>) -> B + Send + 'static,
 ) -> Outcome {
     respond(call, groups.submit(requests), into)
 }

@@ -29,7 +29,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_log::Appended;
+use chronik_log::LogAppendInfo;
 use chronik_protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceRequest,
     ProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -292,7 +292,7 @@ fn without_response(response: &ProduceResponse) -> Outcome {
                 ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError)
             ),
         }),
-        None => Outcome::NoAnswer,
+        None => Outcome::NoResponse,
     }
 }
 
@@ -440,7 +440,7 @@ fn append(
 
 fn partition_response(
     index: i32,
-    appended: Result<Appended, PartitionAppendError>,
+    appended: Result<LogAppendInfo, PartitionAppendError>,
 ) -> PartitionProduceResponse {
     match appended {
         Ok(appended) => PartitionProduceResponse {
@@ -534,7 +534,7 @@ fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut Pr
     if !all.any(|partition| is_shortage(partition.error_code)) || !cluster.can_be_outvoted() {
         return;
     }
-    let (is_cut_off, now_ms) = (cluster.is_cut_off(), cluster.now_ms());
+    let (is_isolated, now_ms) = (cluster.is_isolated(), cluster.now_ms());
     for topic in &mut response.responses {
         let known = match version >= BY_ID_FROM {
             true => replicas.topics.by_id(topic.topic_id),
@@ -542,7 +542,7 @@ fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut Pr
         };
         for failed in topic.partition_responses.iter_mut().filter(|one| is_shortage(one.error_code)) {
             let hosted = known.as_ref().and_then(|topic| topic.hosted(failed.index));
-            if is_cut_off || hosted.is_none_or(|partition| partition.has_rival(now_ms)) {
+            if is_isolated || hosted.is_none_or(|partition| partition.has_rival(now_ms)) {
                 *failed = refused(failed.index, ErrorCode::NotLeaderOrFollower, None);
             }
         }
@@ -562,7 +562,7 @@ fn name_leaders(
     if !all.any(misled) {
         return;
     }
-    if cluster.is_cut_off() {
+    if cluster.is_isolated() {
         connection.note_refused();
         return;
     }

@@ -38,7 +38,7 @@ use chronik_protocol::messages::metadata::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use crate::access::{Listener, OwnedRequestContext, RequestContext};
+use crate::access::{ClientListener, OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::Cluster;
@@ -199,7 +199,7 @@ struct TopicDescriber<'a> {
     gone: &'a [NodeId],
     version: i16,
     /// The client's named listener, if any.
-    listener: Option<&'a Listener>,
+    listener: Option<&'a ClientListener>,
     /// `None` skips authorization.
     query: Option<&'a MetadataQuery>,
 }

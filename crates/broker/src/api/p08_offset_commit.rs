@@ -83,9 +83,9 @@ pub(crate) fn handle(
         retention_time_ms: request.retention_time_ms,
         topics,
     };
-    let requests = vec![(group, coordinator::Request::OffsetCommit(request))];
+    let requests = vec![(group, coordinator::GroupRequest::OffsetCommit(request))];
     forward(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::OffsetCommit(response)) => build_response(result, response.topics),
+        Some(coordinator::GroupResponse::OffsetCommit(response)) => build_response(result, response.topics),
         _ => build_response(result, Vec::new()),
     })
 }

@@ -69,7 +69,7 @@ pub(crate) fn handle(
             .as_ref()
             .map(|topics| topics.iter().map(|topic| requested(replicas, topic, version)).collect());
         let request = coordinator::OffsetFetchRequest { group_id: group_id.clone(), topics, require_stable };
-        (group_id, coordinator::Request::OffsetFetch(request))
+        (group_id, coordinator::GroupRequest::OffsetFetch(request))
     });
     let requests = requests.collect();
     let own = requested_groups.iter().map(|group| group.group_id.clone());
@@ -147,8 +147,8 @@ fn whole(groups: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResp
     }
 }
 
-fn refuse(error: ErrorCode) -> coordinator::Response {
-    coordinator::Response::OffsetFetch(coordinator::OffsetFetchResponse { error, topics: Vec::new() })
+fn refuse(error: ErrorCode) -> coordinator::GroupResponse {
+    coordinator::GroupResponse::OffsetFetch(coordinator::OffsetFetchResponse { error, topics: Vec::new() })
 }
 
 /// Returns the single group of a request before version 8.
@@ -187,11 +187,11 @@ fn build_response(
     requester: RequestContext<'_>,
     replicas: &Replicas,
     group: OffsetFetchRequestGroup,
-    response: coordinator::Response,
+    response: coordinator::GroupResponse,
     version: i16,
 ) -> OffsetFetchResponseGroup {
     let (error, topics) = match response {
-        coordinator::Response::OffsetFetch(response) => (response.error, response.topics),
+        coordinator::GroupResponse::OffsetFetch(response) => (response.error, response.topics),
         _ => (ErrorCode::UnknownServerError, Vec::new()),
     };
     let by_id = version >= BY_ID_FROM;

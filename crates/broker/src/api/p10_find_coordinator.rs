@@ -91,14 +91,14 @@ fn build_response(
     let is_missing = |found: &Coordinator| found.error_code == ErrorCode::CoordinatorNotAvailable.code();
     if version >= KEYS_FROM {
         let coordinators: Vec<Coordinator> = request.coordinator_keys.into_iter().map(one).collect();
-        let last = coordinators.iter().any(is_missing) && lookup.cluster.is_cut_off();
+        let last = coordinators.iter().any(is_missing) && lookup.cluster.is_isolated();
         return MaybeLastResponse {
             body: FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() },
             last,
         };
     }
     let found = one(request.key);
-    let last = is_missing(&found) && lookup.cluster.is_cut_off();
+    let last = is_missing(&found) && lookup.cluster.is_isolated();
     let body = FindCoordinatorResponse {
         error_code: found.error_code,
         error_message: found.error_message,

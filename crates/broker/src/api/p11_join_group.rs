@@ -42,9 +42,9 @@ pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Gr
         protocols: protocols.map(|protocol| (arc(&protocol.name), protocol.metadata)).collect(),
         random: random::uuid().0,
     };
-    let requests = vec![(group_id, coordinator::Request::JoinGroup(request))];
+    let requests = vec![(group_id, coordinator::GroupRequest::JoinGroup(request))];
     forward(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::JoinGroup(response)) => build_response(response),
+        Some(coordinator::GroupResponse::JoinGroup(response)) => build_response(response),
         _ => JoinGroupResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..JoinGroupResponse::default()

@@ -26,10 +26,10 @@ pub(crate) fn handle(call: &Call<'_>, request: HeartbeatRequest, groups: &Arc<Gr
         member_id: arc(&request.member_id),
         group_instance_id: request.group_instance_id.as_deref().map(arc),
     };
-    let requests = vec![(group_id, coordinator::Request::Heartbeat(request))];
+    let requests = vec![(group_id, coordinator::GroupRequest::Heartbeat(request))];
     forward(call, groups, requests, |responses| {
         let error = match responses.into_iter().next() {
-            Some(coordinator::Response::Heartbeat(response)) => response.error,
+            Some(coordinator::GroupResponse::Heartbeat(response)) => response.error,
             _ => ErrorCode::UnknownServerError,
         };
         HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() }

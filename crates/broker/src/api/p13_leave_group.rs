@@ -38,9 +38,9 @@ pub(crate) fn handle(call: &Call<'_>, request: LeaveGroupRequest, groups: &Arc<G
         reason: member.reason.as_deref().filter(|reason| !reason.is_empty()).map(shortened),
     });
     let request = coordinator::LeaveGroupRequest { group_id: group_id.clone(), members: members.collect() };
-    let requests = vec![(group_id, coordinator::Request::LeaveGroup(request))];
+    let requests = vec![(group_id, coordinator::GroupRequest::LeaveGroup(request))];
     forward(call, groups, requests, move |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::LeaveGroup(response)) => build_response(response, several),
+        Some(coordinator::GroupResponse::LeaveGroup(response)) => build_response(response, several),
         _ => LeaveGroupResponse {
             error_code: ErrorCode::UnknownServerError.code(),
             ..LeaveGroupResponse::default()

@@ -33,9 +33,9 @@ pub(crate) fn handle(call: &Call<'_>, request: SyncGroupRequest, groups: &Arc<Gr
         protocol_name: request.protocol_name.as_deref().map(arc),
         assignments: assignments.map(|member| (arc(&member.member_id), member.assignment)).collect(),
     };
-    let requests = vec![(group_id, coordinator::Request::SyncGroup(request))];
+    let requests = vec![(group_id, coordinator::GroupRequest::SyncGroup(request))];
     forward(call, groups, requests, |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::SyncGroup(response)) => SyncGroupResponse {
+        Some(coordinator::GroupResponse::SyncGroup(response)) => SyncGroupResponse {
             error_code: response.error.code(),
             protocol_type: response.protocol_type.as_deref().map(text),
             protocol_name: response.protocol_name.as_deref().map(text),

@@ -33,11 +33,11 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &A
         let group: Arc<str> = arc(group);
         let request =
             coordinator::DescribeGroupsRequest { api_version: call.version, groups: vec![group.clone()] };
-        (group, coordinator::Request::DescribeGroups(request))
+        (group, coordinator::GroupRequest::DescribeGroups(request))
     });
     forward(call, groups, requests.collect(), move |responses| {
         let groups = responses.into_iter().flat_map(|response| match response {
-            coordinator::Response::DescribeGroups(response) => response.groups,
+            coordinator::GroupResponse::DescribeGroups(response) => response.groups,
             _ => Vec::new(),
         });
         let groups = groups.map(|group| {

@@ -35,7 +35,7 @@ fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
 
 pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<Groups>) -> Outcome {
     let requester = call.requester.later();
-    let request = coordinator::Request::ListGroups(coordinator::ListGroupsRequest {
+    let request = coordinator::GroupRequest::ListGroups(coordinator::ListGroupsRequest {
         states_filter: reduced(
             &request.states_filter,
             &coordinator::GroupState::ALL.map(|state| state.name()),
@@ -53,10 +53,10 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
     })
 }
 
-fn build_response(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
+fn build_response(responses: Vec<coordinator::GroupResponse>) -> ListGroupsResponse {
     let mut body = ListGroupsResponse::default();
     for response in responses {
-        let coordinator::Response::ListGroups(response) = response else { continue };
+        let coordinator::GroupResponse::ListGroups(response) = response else { continue };
         // A partition that another node coordinates is not an error. That node lists its groups.
         if !matches!(response.error, ErrorCode::None | ErrorCode::NotCoordinator) {
             body.error_code = response.error.code();

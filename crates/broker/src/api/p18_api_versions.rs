@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_meta::{FEATURES, Level};
+use chronik_meta::{FEATURES, FeatureLevel};
 use chronik_protocol::Str;
 use chronik_protocol::messages::api_versions::{
     ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -73,7 +73,7 @@ pub(crate) fn handle(
     })
 }
 
-fn wire(level: Level) -> i16 {
+fn wire(level: FeatureLevel) -> i16 {
     i16::try_from(level).unwrap_or(i16::MAX)
 }
 

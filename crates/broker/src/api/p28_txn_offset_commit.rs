@@ -109,15 +109,17 @@ async fn commit_offsets(
             error => error,
         })?;
     }
-    let transaction = coordinator::InTransaction {
+    let transaction = coordinator::TransactionalWrite {
         producer_id: producer.id,
         producer_epoch: producer.epoch,
         guard: guard.map(|guard| guard.number()),
     };
-    let request =
-        coordinator::Request::TxnOffsetCommit(coordinator::TxnOffsetCommitRequest { commit, transaction });
+    let request = coordinator::GroupRequest::TxnOffsetCommit(coordinator::TxnOffsetCommitRequest {
+        commit,
+        transaction,
+    });
     match groups.submit_one(group, request).await {
-        Some(coordinator::Response::OffsetCommit(response)) => Ok(response.topics),
+        Some(coordinator::GroupResponse::OffsetCommit(response)) => Ok(response.topics),
         _ => Err(ErrorCode::CoordinatorNotAvailable),
     }
 }

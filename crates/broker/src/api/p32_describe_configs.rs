@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
-use chronik_config::{Described, describe_cluster_defaults, describe_node, describe_topic};
+use chronik_config::{DescribedSetting, describe_cluster_defaults, describe_node, describe_topic};
 use chronik_meta::Image;
 use chronik_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -89,7 +89,7 @@ fn describe(
     administration: &Administration,
     image: &Image,
     requested: &DescribeConfigsResource,
-) -> Result<Vec<Described>, RequestError> {
+) -> Result<Vec<DescribedSetting>, RequestError> {
     may_configure(requester, Operation::DescribeConfigs, requested.resource_type, &requested.resource_name)?;
     let resource =
         ConfigTarget::find(administration, image, requested.resource_type, &requested.resource_name)?;
@@ -116,7 +116,7 @@ fn describe(
     })
 }
 
-fn entry(described: Described, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn entry(described: DescribedSetting, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let synonyms = described.synonyms.into_iter().filter(|_| request.include_synonyms);
     DescribeConfigsResourceResult {
         name: Str::from_static(described.name),

@@ -42,11 +42,11 @@ pub(crate) fn handle(call: &Call<'_>, request: DeleteGroupsRequest, groups: &Arc
     let requests = allowed.iter().map(|group| {
         let group: Arc<str> = arc(group);
         let request = coordinator::DeleteGroupsRequest { groups: vec![group.clone()] };
-        (group, coordinator::Request::DeleteGroups(request))
+        (group, coordinator::GroupRequest::DeleteGroups(request))
     });
     forward(call, groups, requests.collect(), move |responses| {
         let groups = responses.into_iter().flat_map(|response| match response {
-            coordinator::Response::DeleteGroups(response) => response.groups,
+            coordinator::GroupResponse::DeleteGroups(response) => response.groups,
             _ => Vec::new(),
         });
         let results = groups.map(|(group, error)| DeletableGroupResult {

@@ -68,9 +68,9 @@ pub(crate) fn handle(
         }
     });
     let delete = coordinator::OffsetDeleteRequest { group_id: group_id.clone(), topics: topics.collect() };
-    let requests = vec![(group_id, coordinator::Request::OffsetDelete(delete))];
+    let requests = vec![(group_id, coordinator::GroupRequest::OffsetDelete(delete))];
     forward(call, groups, requests, move |responses| match responses.into_iter().next() {
-        Some(coordinator::Response::OffsetDelete(response)) => {
+        Some(coordinator::GroupResponse::OffsetDelete(response)) => {
             build_response(request.topics, response, &denied)
         }
         _ => OffsetDeleteResponse {

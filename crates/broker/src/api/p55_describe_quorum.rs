@@ -199,10 +199,15 @@ fn voter_node(id: NodeId, address: &str, image: &Image) -> VoterNode {
 mod tests {
     use super::*;
     use crate::metadata::tests::image;
-    use chronik_quorum::{ObserverStatus, QuorumRole, RaftNumbers, VoterStatus};
+    use chronik_quorum::{ObserverFetchStatus, QuorumRole, RaftNumbers, VoterReplicationStatus};
 
-    fn voter(node: NodeId, lag: Option<u64>) -> VoterStatus {
-        VoterStatus { node, address: format!("[::{node}]:9092"), lag, acknowledged_ms: lag.map(|_| 100) }
+    fn voter(node: NodeId, lag: Option<u64>) -> VoterReplicationStatus {
+        VoterReplicationStatus {
+            node,
+            address: format!("[::{node}]:9092"),
+            lag,
+            acknowledged_ms: lag.map(|_| 100),
+        }
     }
 
     fn status() -> QuorumStatus {
@@ -215,7 +220,7 @@ mod tests {
             generation: 0,
             leaderless_ms: None,
             voters: vec![voter(1, None), voter(2, Some(0)), voter(3, Some(4))],
-            observers: vec![ObserverStatus { node: 4, offset: 7, lag: 2, fetched_ms: 300 }],
+            observers: vec![ObserverFetchStatus { node: 4, offset: 7, lag: 2, fetched_ms: 300 }],
             offset: 9,
             sessions: Vec::new(),
             raft: Some(RaftNumbers {

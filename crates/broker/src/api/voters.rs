@@ -1,13 +1,13 @@
 //! Logic shared by the Raft voter APIs.
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
-use chronik_quorum::VoterStatus;
+use chronik_quorum::VoterReplicationStatus;
 
 use crate::metadata::Metadata;
 use crate::refusal::RequestError;
 
 /// Returns the voters known to this node.
-pub(crate) fn all(metadata: &Metadata) -> Vec<VoterStatus> {
+pub(crate) fn all(metadata: &Metadata) -> Vec<VoterReplicationStatus> {
     metadata.quorum().status().voters
 }
 

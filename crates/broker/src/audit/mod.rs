@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 
 use crate::metric_families as families;
 use crate::node::Node;
@@ -151,7 +151,7 @@ impl Audit {
     }
 
     /// Writes the counts of written and dropped audit records.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let (written, dropped) = self.outbox.as_ref().map_or((0, 0), Outbox::counts);
         let outcomes = [("written", written), ("dropped", dropped)];
         page.lines(&families::AUDIT_RECORDS, outcomes.map(|(outcome, count)| ([outcome], count as f64)));

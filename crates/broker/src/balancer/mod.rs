@@ -19,7 +19,7 @@ use chronik_base::NodeId;
 use chronik_config::BalancerMode;
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{BalanceKind, BalanceReport};
 use serde::{Deserialize, Serialize};
@@ -222,7 +222,7 @@ impl Balancer {
     }
 
     /// Writes the balancer's metrics.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let changes = BalanceKind::ALL.iter().zip(&self.changes);
         let changes = changes.map(|(kind, count)| ([kind.name()], count.load(Ordering::Relaxed) as f64));
         page.lines(&families::BALANCER_CHANGES, changes);

@@ -10,7 +10,7 @@ use chronik_access::Operation;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_config::BalancerMode;
 use chronik_meta::{Command, Image, MetaError};
-use chronik_placement::balance::{self, NodeState, Plan, Step};
+use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
 use chronik_status::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -214,8 +214,8 @@ impl Balancer {
     }
 }
 
-fn shown_move(step: &Step) -> BalanceMove {
-    let Step { change, kind, bytes, reason, .. } = step.clone();
+fn shown_move(step: &PlannedMove) -> BalanceMove {
+    let PlannedMove { change, kind, bytes, reason, .. } = step.clone();
     BalanceMove {
         topic: change.topic,
         partition: change.partition,
@@ -227,7 +227,7 @@ fn shown_move(step: &Step) -> BalanceMove {
     }
 }
 
-fn shown_node(node: &NodeState, plan: &Plan) -> BalanceNode {
+fn shown_node(node: &NodeState, plan: &BalancePlan) -> BalanceNode {
     let usage = plan.usage.get(&node.id).copied().unwrap_or_default();
     let states = [
         (node.down_ms.is_some(), "down"),

@@ -6,7 +6,7 @@ use chronik_base::{NodeId, Uuid};
 use chronik_config::NodeConfig;
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
-use chronik_placement::balance::{NodeState, PartitionState, Policy, Snapshot};
+use chronik_placement::balance::{BalanceSnapshot, NodeState, PartitionSnapshot, Policy};
 use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::usage::NodeUsage;
@@ -45,7 +45,7 @@ pub(super) fn policy(config: &NodeConfig) -> Policy {
     }
 }
 
-pub(super) fn snapshot(image: &Image, observed: &Observed) -> Snapshot {
+pub(super) fn snapshot(image: &Image, observed: &Observed) -> BalanceSnapshot {
     let mut totals: HashMap<PartitionKey, PartitionUsage> = HashMap::new();
     for (topic_id, replicas) in observed.usages.values().flat_map(|usage| &usage.topics) {
         for &(partition, bytes, rates) in replicas {
@@ -75,7 +75,7 @@ pub(super) fn snapshot(image: &Image, observed: &Observed) -> Snapshot {
         for (index, partition) in topic.partitions.iter() {
             let key = PartitionKey { topic_id: topic.id, partition: index };
             let totals = totals.get(&key).copied().unwrap_or_default();
-            partitions.push(PartitionState {
+            partitions.push(PartitionSnapshot {
                 topic: topic.name.to_string(),
                 partition: index,
                 replicas: partition.target().collect(),
@@ -91,7 +91,7 @@ pub(super) fn snapshot(image: &Image, observed: &Observed) -> Snapshot {
             });
         }
     }
-    Snapshot { nodes: nodes.collect(), partitions }
+    BalanceSnapshot { nodes: nodes.collect(), partitions }
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
         };
         let usages = [(1, usage(700, Some((10, 40)))), (2, usage(900, Some((500, 2)))), (3, usage(0, None))];
         let observed = Observed { usages: usages.into(), down_ms: [(4, 7)].into(), ..Observed::default() };
-        let Snapshot { nodes, partitions } = snapshot(&image, &observed);
+        let BalanceSnapshot { nodes, partitions } = snapshot(&image, &observed);
         let states: Vec<_> =
             nodes.iter().map(|node| (node.is_cordoned, node.in_maintenance, node.down_ms)).collect();
         assert_eq!(

@@ -12,10 +12,10 @@ use std::time::Duration;
 use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
-use chronik_peer::{Peers, Registration};
+use chronik_peer::{NodeRegistration, Peers};
 use chronik_protocol::Str;
 
-use crate::access::{ConnectionContext, Listener, endpoint_by, is_reached_by};
+use crate::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
 use crate::metadata::{INTERNAL_LISTENER, Metadata};
 use crate::node::Node;
 use deleted::RecentDeletions;
@@ -99,7 +99,7 @@ impl Cluster {
 
     /// Passes the registrations to the peer connections, which admit and dial nodes by them.
     fn dial(&self, image: &Image) {
-        let registrations = image.brokers().map(|broker| Registration {
+        let registrations = image.brokers().map(|broker| NodeRegistration {
             node_id: broker.id,
             incarnation: broker.incarnation,
             directory: broker.directory,
@@ -158,7 +158,7 @@ impl Cluster {
     /// Returns whether the client must learn the leader from another node. That is so if this node still considers
     /// itself the leader, but rejected the client's records because it may have been replaced.
     pub(crate) fn sends_away(&self, connection: &ConnectionContext) -> bool {
-        connection.was_refused() && self.is_cut_off()
+        connection.was_refused() && self.is_isolated()
     }
 
     /// Returns the partitions that this node still leads in the given epochs. Fetches the latest metadata first if
@@ -210,22 +210,22 @@ impl Cluster {
 
     /// Returns whether this node has had no contact with another voter for so long that the others may have continued
     /// without it.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.metadata.quorum().is_cut_off(self.node.now_ms())
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.metadata.quorum().is_isolated(self.node.now_ms())
     }
 
     /// Returns whether the other voters could elect partition leaders without this node, so that losing contact with
     /// them isolates it.
     pub(crate) fn can_be_outvoted(&self) -> bool {
-        self.metadata.quorum().is_cut_off(u64::MAX)
+        self.metadata.quorum().is_isolated(u64::MAX)
     }
 
     /// Returns the controller id for clients of `listener`: the metadata leader if it is known, alive and has the
     /// listener, else this node, else any such broker, else -1. Every node forwards requests to the metadata leader, so
     /// any will do. An isolated node cannot forward, and names another one.
-    pub(crate) fn controller_id(&self, image: &Image, listener: Option<&Listener>) -> NodeId {
+    pub(crate) fn controller_id(&self, image: &Image, listener: Option<&ClientListener>) -> NodeId {
         let (own, leader) = (self.node.id, self.metadata.controller());
-        let first = if self.is_cut_off() { leader } else { own };
+        let first = if self.is_isolated() { leader } else { own };
         let others = image.brokers().map(|other| other.id).filter(|id| *id != own);
         let former = self.at_former_addresses();
         [leader, first]

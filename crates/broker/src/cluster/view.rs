@@ -6,7 +6,7 @@ use chronik_base::NodeId;
 use chronik_meta::{Image, Partition, Topic};
 
 use super::Cluster;
-use crate::access::{ConnectionContext, Listener, is_reached_by};
+use crate::access::{ClientListener, ConnectionContext, is_reached_by};
 
 /// Returns whether a broker is registered and not fenced.
 pub(crate) fn is_alive(image: &Image, id: NodeId) -> bool {
@@ -14,7 +14,7 @@ pub(crate) fn is_alive(image: &Image, id: NodeId) -> bool {
 }
 
 /// Returns whether a broker is alive and has `listener`.
-pub(crate) fn is_shown(image: &Image, id: NodeId, listener: Option<&Listener>) -> bool {
+pub(crate) fn is_shown(image: &Image, id: NodeId, listener: Option<&ClientListener>) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced && is_reached_by(listener, broker))
 }
 
@@ -22,7 +22,7 @@ pub(crate) fn is_shown(image: &Image, id: NodeId, listener: Option<&Listener>) -
 pub(crate) fn offline_replicas(
     image: &Image,
     partition: &Partition,
-    listener: Option<&Listener>,
+    listener: Option<&ClientListener>,
 ) -> Vec<NodeId> {
     partition.replicas.iter().copied().filter(|id| !is_shown(image, *id, listener)).collect()
 }

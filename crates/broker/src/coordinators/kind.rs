@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_config::NodeConfig;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
-use chronik_coordinator::{InTransaction, Now, RequestId, WriteToken};
+use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_protocol::DecodeError;
 
 use super::{Coordinators, Shard};
@@ -29,7 +29,7 @@ pub(crate) enum ShardAction<K: CoordinatorKind> {
         token: WriteToken,
         records: Vec<K::Record>,
         is_awaited: bool,
-        transaction: Option<InTransaction>,
+        transaction: Option<TransactionalWrite>,
     },
     /// An action specific to this coordinator type.
     Other(K::Other),

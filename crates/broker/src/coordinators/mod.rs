@@ -229,13 +229,13 @@ impl<K: CoordinatorKind> Coordinators<K> {
 
     /// Returns whether this node has reason to suspect that another node now coordinates this key.
     pub(crate) fn may_be_elsewhere(&self, name: &str) -> bool {
-        self.is_cut_off()
+        self.is_isolated()
             && self.shard_of(name).is_ok_and(|shard| shard.partition.is_stalled(self.node.now_ms()))
     }
 
     /// Returns whether this node has lost contact with the metadata quorum.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.metadata.quorum().is_cut_off(self.node.now_ms())
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.metadata.quorum().is_isolated(self.node.now_ms())
     }
 
     /// Returns whether this node coordinates these keys according to the latest metadata.

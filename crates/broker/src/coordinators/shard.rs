@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_base::{Capacity, ErrorCode};
-use chronik_coordinator::{InTransaction, Now, RequestId, WriteToken};
+use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
 use tokio::sync::oneshot;
@@ -288,7 +288,7 @@ impl<K: CoordinatorKind> Shard<K> {
         coordinators: &Arc<Coordinators<K>>,
         token: WriteToken,
         records: &[K::Record],
-        transaction: Option<InTransaction>,
+        transaction: Option<TransactionalWrite>,
     ) -> WriteStart {
         let time = coordinators.replicas.append_time(WRITE_TIMEOUT_MS);
         let batches = match batches::<K>(records, transaction, time.wall_ms) {
@@ -367,7 +367,7 @@ fn outcome(wait: &ProduceWait, count: usize) -> Result<(), ErrorCode> {
 /// Encodes the records as batches, each with its record count.
 fn batches<K: CoordinatorKind>(
     records: &[K::Record],
-    transaction: Option<InTransaction>,
+    transaction: Option<TransactionalWrite>,
     wall_ms: i64,
 ) -> Result<Vec<(usize, bytes::Bytes)>, UnfitRecords> {
     let mut batches = Vec::with_capacity(1);

@@ -38,11 +38,11 @@ impl<K: CoordinatorKind> Coordinators<K> {
         self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
-            let is_cut_off = self.is_cut_off();
+            let is_isolated = self.is_isolated();
             let pending = shards.iter().zip(requests).map(|(shard, (name, request))| {
                 // Heartbeats would succeed, and a transaction would be "still ending", for as long as the network
                 // partition lasts: the client would never look for the new coordinator.
-                if is_cut_off && !K::is_query(&request) && self.may_be_elsewhere(&name) {
+                if is_isolated && !K::is_query(&request) && self.may_be_elsewhere(&name) {
                     return CoordinatorReply::Ready(K::refusal(ErrorCode::NotCoordinator, &request));
                 }
                 CoordinatorReply::new(shard.submit_in_turn(self, request))

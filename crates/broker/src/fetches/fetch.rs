@@ -14,11 +14,11 @@ use chronik_protocol::messages::fetch::{
     NodeEndpoint, PartitionData,
 };
 use chronik_protocol::{ApiKey, Str};
-use chronik_replica::{FollowerLag, MemberState};
+use chronik_replica::{FollowerLagReport, MemberState};
 
 use super::Fetches;
 use super::session::{FetchParams, FetchSession, PartitionRef, SentPartitionState, TopicRef};
-use crate::access::{Listener, OwnedRequestContext};
+use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
 use crate::replicas::{FetchWait, Partition};
@@ -189,7 +189,7 @@ impl Fetch {
         if !finally && !failed && !more && bytes < self.limits.min_bytes && !parts.is_empty() {
             return None;
         }
-        if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_cut_off() {
+        if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_isolated() {
             self.disclaim_leadership(&mut parts);
         }
         session.record_sent(
@@ -269,7 +269,7 @@ impl Fetch {
         if misled.peek().is_none() {
             return Vec::new();
         }
-        if self.shared.cluster.is_cut_off() {
+        if self.shared.cluster.is_isolated() {
             self.consumer.requester.now().connection().note_refused();
             return Vec::new();
         }
@@ -453,7 +453,7 @@ fn topic_of<'a>(image: &'a Image, reference: &PartitionRef) -> Option<&'a Topic>
 }
 
 /// Returns the in-sync followers in `rack` that are available to clients of `listener`.
-fn near(image: &Image, partition: &Partition, rack: &str, listener: Option<&Listener>) -> Vec<NodeId> {
+fn near(image: &Image, partition: &Partition, rack: &str, listener: Option<&ClientListener>) -> Vec<NodeId> {
     let state = image.topic_by_id(&partition.key().topic_id);
     let Some(state) = state.and_then(|topic| topic.partitions.get(partition.index)) else {
         return Vec::new();
@@ -464,8 +464,9 @@ fn near(image: &Image, partition: &Partition, rack: &str, listener: Option<&List
 }
 
 /// Returns the follower in `near` with the highest durable offset, if it is connected and has reached `fetch_offset`.
-fn furthest(lag: &[FollowerLag], near: &[NodeId], fetch_offset: i64) -> Option<NodeId> {
-    let is_up = |one: &FollowerLag| matches!(one.state, MemberState::CatchingUp | MemberState::CaughtUp);
+fn furthest(lag: &[FollowerLagReport], near: &[NodeId], fetch_offset: i64) -> Option<NodeId> {
+    let is_up =
+        |one: &FollowerLagReport| matches!(one.state, MemberState::CatchingUp | MemberState::CaughtUp);
     let able =
         lag.iter().filter(|one| near.contains(&one.node) && is_up(one) && one.flushed_end >= fetch_offset);
     able.max_by_key(|one| (one.flushed_end, std::cmp::Reverse(one.behind_ms))).map(|one| one.node)
@@ -518,7 +519,7 @@ mod tests {
 
     #[test]
     fn the_near_replica_that_has_most_is_preferred() {
-        let lag = |node, flushed_end, behind_ms| FollowerLag {
+        let lag = |node, flushed_end, behind_ms| FollowerLagReport {
             node,
             in_isr: true,
             state: MemberState::CaughtUp,
@@ -533,7 +534,7 @@ mod tests {
         assert_eq!(furthest(&all, &[3, 4], 91), None);
         assert_eq!(furthest(&all, &[2, 3], 91), Some(2));
         assert_eq!(furthest(&all, &[], 0), None);
-        let gone = [FollowerLag { state: MemberState::Disconnected, ..lag(2, 100, 0) }];
+        let gone = [FollowerLagReport { state: MemberState::Disconnected, ..lag(2, 100, 0) }];
         assert_eq!(furthest(&gone, &[2], 0), None);
     }
 }

@@ -5,7 +5,7 @@ mod session;
 
 use std::sync::Arc;
 
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 
 use crate::cluster::Cluster;
 use crate::metric_families as families;
@@ -41,7 +41,7 @@ impl Fetches {
         Self { node, settings, sessions, cluster, replicas, failures: RateLimit::default() }
     }
 
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         page.value(&families::FETCH_SESSIONS, self.sessions.len());
     }
 }

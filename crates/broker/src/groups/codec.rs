@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_base::TopicId;
-use chronik_coordinator::{GroupMetadataRecord, MemberRecord, OffsetCommitRecord, Record};
+use chronik_coordinator::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 use chronik_protocol::messages::group_records::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue,
 };
@@ -19,13 +19,13 @@ const OFFSET_VALUE_VERSION: i16 = 3;
 const GROUP_VALUE_VERSION: i16 = 3;
 
 /// Encodes the key and value. A missing value is a tombstone.
-pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
+pub(super) fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {
     match record {
-        Record::OffsetCommit { group, topic, partition, value } => {
+        GroupRecord::OffsetCommit { group, topic, partition, value } => {
             let key = OffsetCommitKey { group: text(group), topic: text(topic), partition: *partition };
             (encode_payload(&key, OFFSET_KEY_VERSION), value.as_ref().map(encode_offset))
         }
-        Record::GroupMetadata { group, value } => {
+        GroupRecord::GroupMetadata { group, value } => {
             let key = GroupMetadataKey { group: text(group) };
             (encode_payload(&key, GROUP_KEY_VERSION), value.as_ref().map(encode_group))
         }
@@ -33,12 +33,12 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
 }
 
 /// Decodes a record. Returns `None` for key types of protocols that are not supported yet.
-pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
+pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
     match payload_version(&key)? {
         0 | OFFSET_KEY_VERSION => {
             let (_, key) = decode_payload::<OffsetCommitKey>(key)?;
             let value = value.map(decode_offset).transpose()?;
-            Ok(Some(Record::OffsetCommit {
+            Ok(Some(GroupRecord::OffsetCommit {
                 group: arc(&key.group),
                 topic: arc(&key.topic),
                 partition: key.partition,
@@ -48,7 +48,7 @@ pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>,
         GROUP_KEY_VERSION => {
             let (_, key) = decode_payload::<GroupMetadataKey>(key)?;
             let value = value.map(decode_group).transpose()?;
-            Ok(Some(Record::GroupMetadata { group: arc(&key.group), value }))
+            Ok(Some(GroupRecord::GroupMetadata { group: arc(&key.group), value }))
         }
         _ => Ok(None),
     }
@@ -142,7 +142,7 @@ mod tests {
         }
     }
 
-    fn there_and_back(record: &Record) -> Record {
+    fn there_and_back(record: &GroupRecord) -> GroupRecord {
         let (key, value) = encode(record);
         decode(key, value).unwrap().unwrap()
     }
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn offsets_round_trip() {
         let record =
-            |value| Record::OffsetCommit { group: "g".into(), topic: "t".into(), partition: 7, value };
+            |value| GroupRecord::OffsetCommit { group: "g".into(), topic: "t".into(), partition: 7, value };
         let with_id = OffsetCommitRecord { topic_id: TopicId::from_random([1; 16]), ..offset() };
         for value in [None, Some(offset()), Some(with_id)] {
             assert_eq!(there_and_back(&record(value.clone())), record(value));
@@ -188,14 +188,14 @@ mod tests {
             ..stable.clone()
         };
         for value in [None, Some(stable), Some(empty)] {
-            let record = Record::GroupMetadata { group: "g".into(), value };
+            let record = GroupRecord::GroupMetadata { group: "g".into(), value };
             assert_eq!(there_and_back(&record), record);
         }
     }
 
     #[test]
     fn unknown_key_types_are_skipped() {
-        let (key, _) = encode(&Record::GroupMetadata { group: "g".into(), value: None });
+        let (key, _) = encode(&GroupRecord::GroupMetadata { group: "g".into(), value: None });
         let mut key = key.to_vec();
         key[1] = 3;
         assert_eq!(decode(Bytes::from(key), None), Ok(None));

@@ -1,7 +1,7 @@
 //! Logs and counts members that leave their groups.
 
-use chronik_coordinator::{Departure, DepartureReason};
-use chronik_metrics::Page;
+use chronik_coordinator::{DepartureReason, MemberDeparture};
+use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
 use super::Groups;
@@ -25,7 +25,7 @@ impl Default for Departures {
 
 impl Departures {
     /// Logs and counts one departure.
-    pub(super) fn record(&self, groups: &Groups, gone: &Departure) {
+    pub(super) fn record(&self, groups: &Groups, gone: &MemberDeparture) {
         if let Some(count) = self.counts.get(gone.why.kind()) {
             count.inc();
         }
@@ -35,7 +35,7 @@ impl Departures {
         }
     }
 
-    pub(super) fn write_metrics(&self, page: &mut Page) {
+    pub(super) fn write_metrics(&self, page: &mut MetricsPage) {
         let counts = DepartureReason::KINDS.iter().zip(&self.counts);
         page.lines(&families::GROUP_MEMBERS_LEFT, counts.map(|(kind, count)| ([*kind], count.get() as f64)));
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
 use chronik_coordinator::GroupState;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -33,7 +33,7 @@ type ByPartition<T> = BTreeMap<(Arc<str>, i32), T>;
 
 impl Groups {
     /// Writes the metrics. It blocks while waiting for other nodes, so do not call it from an async task.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let most = self.settings.now().config.metrics_groups_max;
         let shards = self.shards();
         let mut states = GroupState::ALL.map(|state| (state, 0usize));

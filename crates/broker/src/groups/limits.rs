@@ -1,8 +1,8 @@
 //! The limits that the group and transaction coordinators of a node share: settings, metrics and log line.
 
 use chronik_config::NodeConfig;
-use chronik_coordinator::{LimitExceeded, Limits, Resource};
-use chronik_metrics::Page;
+use chronik_coordinator::{CoordinatorResource, LimitExceeded, ResourceLimits};
+use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::metric_families as families;
@@ -16,21 +16,21 @@ struct ResourceLabels {
     remedy: &'static str,
 }
 
-fn names(resource: Resource) -> ResourceLabels {
+fn names(resource: CoordinatorResource) -> ResourceLabels {
     let unused_groups = "delete unused groups, or lower offsets.retention.minutes";
     let (label, setting, remedy) = match resource {
-        Resource::Groups => ("groups", "max.groups.per.node", unused_groups),
-        Resource::Offsets => ("offsets", "max.offsets.per.node", unused_groups),
-        Resource::Members => ("members", "max.group.members.per.node", "stop unused consumers"),
-        Resource::GroupBytes => (
+        CoordinatorResource::Groups => ("groups", "max.groups.per.node", unused_groups),
+        CoordinatorResource::Offsets => ("offsets", "max.offsets.per.node", unused_groups),
+        CoordinatorResource::Members => ("members", "max.group.members.per.node", "stop unused consumers"),
+        CoordinatorResource::GroupBytes => (
             "group_bytes",
             "max.group.bytes.per.node",
             "stop consumers with large metadata, or delete unused groups",
         ),
-        Resource::TransactionalIds => {
+        CoordinatorResource::TransactionalIds => {
             ("transactional_ids", "max.transactional.ids.per.node", "lower transactional.id.expiration.ms")
         }
-        Resource::TransactionPartitions => (
+        CoordinatorResource::TransactionPartitions => (
             "transaction_partitions",
             "max.transaction.partitions.per.node",
             "abort long-running transactions",
@@ -42,21 +42,21 @@ fn names(resource: Resource) -> ResourceLabels {
 /// The limits of this node, and the requests that they rejected.
 #[derive(Default)]
 pub(crate) struct CoordinatorLimits {
-    pub(crate) shared: Limits,
-    rejections: [(Counter, RateLimit); Resource::ALL.len()],
+    pub(crate) shared: ResourceLimits,
+    rejections: [(Counter, RateLimit); CoordinatorResource::ALL.len()],
 }
 
 impl CoordinatorLimits {
     /// Applies the limits from the settings.
     pub(crate) fn configure(&self, config: &NodeConfig) {
-        for resource in Resource::ALL {
+        for resource in CoordinatorResource::ALL {
             let max = match resource {
-                Resource::Groups => config.max_groups_per_node,
-                Resource::Offsets => config.max_offsets_per_node,
-                Resource::Members => config.max_group_members_per_node,
-                Resource::GroupBytes => config.max_group_bytes_per_node,
-                Resource::TransactionalIds => config.max_transactional_ids_per_node,
-                Resource::TransactionPartitions => config.max_transaction_partitions_per_node,
+                CoordinatorResource::Groups => config.max_groups_per_node,
+                CoordinatorResource::Offsets => config.max_offsets_per_node,
+                CoordinatorResource::Members => config.max_group_members_per_node,
+                CoordinatorResource::GroupBytes => config.max_group_bytes_per_node,
+                CoordinatorResource::TransactionalIds => config.max_transactional_ids_per_node,
+                CoordinatorResource::TransactionPartitions => config.max_transaction_partitions_per_node,
             };
             self.shared.set_max(resource, max);
         }
@@ -83,13 +83,14 @@ impl CoordinatorLimits {
         }
     }
 
-    pub(super) fn write_metrics(&self, page: &mut Page) {
-        let lines = |value: fn(&Limits, Resource) -> usize| {
-            Resource::ALL.map(|resource| ([names(resource).label], value(&self.shared, resource) as f64))
+    pub(super) fn write_metrics(&self, page: &mut MetricsPage) {
+        let lines = |value: fn(&ResourceLimits, CoordinatorResource) -> usize| {
+            CoordinatorResource::ALL
+                .map(|resource| ([names(resource).label], value(&self.shared, resource) as f64))
         };
-        page.lines(&families::COORDINATOR_USAGE, lines(Limits::used));
-        page.lines(&families::COORDINATOR_LIMIT, lines(Limits::max));
-        let counts = Resource::ALL.into_iter().zip(&self.rejections);
+        page.lines(&families::COORDINATOR_USAGE, lines(ResourceLimits::used));
+        page.lines(&families::COORDINATOR_LIMIT, lines(ResourceLimits::max));
+        let counts = CoordinatorResource::ALL.into_iter().zip(&self.rejections);
         let counts = counts.map(|(resource, (count, _))| ([names(resource).label], count.get() as f64));
         page.lines(&families::COORDINATOR_REJECTIONS, counts);
     }

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_config::NodeConfig;
 use chronik_coordinator::{
-    Action, CoordinatorConfig, Event, GroupCoordinator, Limits, Now, Record, Request, RequestId, Response,
-    WriteToken,
+    Action, CoordinatorConfig, Event, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, Now,
+    RequestId, ResourceLimits, WriteToken,
 };
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
@@ -56,9 +56,9 @@ impl CoordinatorKind for ConsumerGroups {
     type Machine = GroupCoordinator;
     type Event = Event;
     type Action = Action;
-    type Request = Request;
-    type Response = Response;
-    type Record = Record;
+    type Request = GroupRequest;
+    type Response = GroupResponse;
+    type Record = GroupRecord;
     type Other = Action;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
@@ -83,7 +83,7 @@ impl CoordinatorKind for ConsumerGroups {
         self.limits.configure(config);
     }
 
-    fn requested(id: RequestId, request: Request) -> Event {
+    fn requested(id: RequestId, request: GroupRequest) -> Event {
         Event::Request { id, request }
     }
 
@@ -112,7 +112,7 @@ impl CoordinatorKind for ConsumerGroups {
         }
     }
 
-    fn load(machine: &mut GroupCoordinator, writer: RecordOrigin, record: Record) {
+    fn load(machine: &mut GroupCoordinator, writer: RecordOrigin, record: GroupRecord) {
         match writer {
             RecordOrigin::Plain => machine.load_record(record),
             RecordOrigin::Transaction(producer) => machine.load_record_in_transaction(producer, record),
@@ -143,24 +143,27 @@ impl CoordinatorKind for ConsumerGroups {
         machine.next_deadline()
     }
 
-    fn refusal(error: ErrorCode, request: &Request) -> Response {
-        Response::refusal(error, request)
+    fn refusal(error: ErrorCode, request: &GroupRequest) -> GroupResponse {
+        GroupResponse::refusal(error, request)
     }
 
-    fn is_query(request: &Request) -> bool {
-        matches!(request, Request::OffsetFetch(_) | Request::DescribeGroups(_) | Request::ListGroups(_))
+    fn is_query(request: &GroupRequest) -> bool {
+        matches!(
+            request,
+            GroupRequest::OffsetFetch(_) | GroupRequest::DescribeGroups(_) | GroupRequest::ListGroups(_)
+        )
     }
 
     /// Heartbeats are handled during loading, because a member whose heartbeat is delayed may abandon its session.
-    fn is_for_loading(request: &Request) -> bool {
-        matches!(request, Request::Heartbeat(_))
+    fn is_for_loading(request: &GroupRequest) -> bool {
+        matches!(request, GroupRequest::Heartbeat(_))
     }
 
-    fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
+    fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {
         codec::encode(record)
     }
 
-    fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
+    fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
         codec::decode(key, value)
     }
 
@@ -205,7 +208,7 @@ impl Groups {
     }
 }
 
-fn coordinator_config(config: &NodeConfig, limits: Limits) -> CoordinatorConfig {
+fn coordinator_config(config: &NodeConfig, limits: ResourceLimits) -> CoordinatorConfig {
     CoordinatorConfig {
         min_session_timeout_ms: config.group_min_session_timeout_ms,
         max_session_timeout_ms: config.group_max_session_timeout_ms,

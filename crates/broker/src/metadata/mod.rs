@@ -8,7 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Clock, NodeId, Transport, Uuid};
 use chronik_meta::{Command, Image, Results};
-use chronik_quorum::{Mode, OnRestart, PeerEvent, Quorum, QuorumError, QuorumOptions, Registration, Timing};
+use chronik_quorum::{
+    ConnectionEvent, OnRestart, Quorum, QuorumError, QuorumMode, QuorumOptions, QuorumTiming,
+    RegistrationOptions,
+};
 
 use crate::util::random;
 use crate::util::sync::Hold;
@@ -31,13 +34,13 @@ pub fn endpoint_name(listener: &str) -> String {
 }
 
 /// A node's role in the metadata quorum.
-pub struct Membership {
+pub struct QuorumMembership {
     /// Standalone, one of several voters, or an observer.
-    pub mode: Mode,
+    pub mode: QuorumMode,
     /// The cluster that the data directory belongs to, unless it is new.
     pub cluster_id: Option<Uuid>,
     /// The node's broker registration.
-    pub registration: Registration,
+    pub registration: RegistrationOptions,
     /// In standalone mode, replicates every partition to every follower.
     pub replicate_everything: bool,
     /// Whether the node has or expects peers, so that it ignores invitations from another cluster.
@@ -80,15 +83,15 @@ impl AppliedImage {
 /// The inputs of the metadata other than the node's membership.
 pub(crate) struct MetadataOptions {
     pub(crate) data_path: PathBuf,
-    pub(crate) membership: Membership,
+    pub(crate) membership: QuorumMembership,
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Whether the metadata is persisted.
     pub(crate) durable: bool,
-    pub(crate) timing: Timing,
+    pub(crate) timing: QuorumTiming,
     pub(crate) raft: chronik_quorum::RaftTiming,
     pub(crate) rebalance_leaders: bool,
-    pub(crate) upgrades_by_hand: bool,
+    pub(crate) manual_feature_upgrades: bool,
 }
 
 impl Metadata {
@@ -111,7 +114,7 @@ impl Metadata {
             ready: false,
             replicate_everything: options.membership.replicate_everything,
             rebalance_leaders: options.rebalance_leaders,
-            upgrades_by_hand: options.upgrades_by_hand,
+            manual_feature_upgrades: options.manual_feature_upgrades,
             // A change without commands is another node's image, which may be older. A deposed voter installs one.
             on_change: Box::new(move |change| {
                 follower.bring_to(|| change.after.clone(), change.commands.is_empty());
@@ -155,9 +158,9 @@ impl Metadata {
     pub(crate) async fn is_up_to_date(&self, now_ms: impl Fn() -> u64) -> bool {
         let catch_up = self.quorum.catch_up();
         tokio::pin!(catch_up);
-        while !self.quorum.is_cut_off(now_ms()) {
+        while !self.quorum.is_isolated(now_ms()) {
             tokio::select! {
-                caught_up = &mut catch_up => return caught_up.is_ok() || !self.quorum.is_cut_off(now_ms()),
+                caught_up = &mut catch_up => return caught_up.is_ok() || !self.quorum.is_isolated(now_ms()),
                 () = tokio::time::sleep(ISOLATION_CHECK_INTERVAL) => {}
             }
         }
@@ -174,9 +177,9 @@ impl Metadata {
         self.quorum.on_peer(
             node,
             match event {
-                chronik_peer::PeerEvent::Connected => PeerEvent::Connected,
-                chronik_peer::PeerEvent::Disconnected => PeerEvent::Disconnected,
-                chronik_peer::PeerEvent::Refused => PeerEvent::Refused,
+                chronik_peer::PeerEvent::Connected => ConnectionEvent::Connected,
+                chronik_peer::PeerEvent::Disconnected => ConnectionEvent::Disconnected,
+                chronik_peer::PeerEvent::Refused => ConnectionEvent::Refused,
             },
         );
     }

@@ -20,7 +20,7 @@ use chronik_access::{Principal, QuotaKey};
 use chronik_base::ErrorCode;
 use chronik_config::NodeConfig;
 use chronik_meta::Image;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
 use prometheus_client::metrics::counter::Counter;
 
@@ -167,7 +167,7 @@ impl QuotaManager {
     }
 
     /// Writes the throttle count and time.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         page.value(&families::THROTTLED, self.throttled.get());
         page.value(&families::THROTTLE_TIME, self.throttled_ms.get() as f64 / 1e3);
     }
@@ -217,8 +217,8 @@ impl RequestUsage {
     fn throttle(self, outcome: Outcome) -> Outcome {
         match outcome {
             // A client that gets no response (`acks=0`) is still throttled.
-            Outcome::NoAnswer => match self.charge_response(Response::default()) {
-                response if response.hold_back_ms == 0 => Outcome::NoAnswer,
+            Outcome::NoResponse => match self.charge_response(Response::default()) {
+                response if response.throttle_ms == 0 => Outcome::NoResponse,
                 response => Outcome::Ready(response),
             },
             Outcome::Ready(response) => Outcome::Ready(self.charge_response(response)),
@@ -262,9 +262,9 @@ impl RequestUsage {
         if wait_ms > 0 {
             let wait_ms = i32::try_from(wait_ms).unwrap_or(i32::MAX);
             set_throttle_time(&mut response.chunks, key, self.responder.version, wait_ms);
-            response.hold_back_ms = wait_ms.unsigned_abs();
+            response.throttle_ms = wait_ms.unsigned_abs();
             self.quotas.throttled.inc();
-            self.quotas.throttled_ms.inc_by(u64::from(response.hold_back_ms));
+            self.quotas.throttled_ms.inc_by(u64::from(response.throttle_ms));
         }
         response
     }

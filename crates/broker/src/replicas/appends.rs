@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp};
-use chronik_log::{AppendError, Appended, PartitionLog, VerificationGuard};
-use chronik_replica::{Ack, AckTimeout, LeaderError, Settled, StreamId, WaitingOn};
+use chronik_log::{AppendError, LogAppendInfo, PartitionLog, VerificationGuard};
+use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
 
 use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
@@ -49,7 +49,7 @@ pub(crate) struct AppendTime {
     pub(crate) deadline_ms: u64,
     /// Whether this node has lost contact with a majority of the voters, which may have elected new leaders. An append
     /// that lacks a follower may then never be acknowledged here.
-    pub(crate) is_cut_off: bool,
+    pub(crate) is_isolated: bool,
 }
 
 /// A marker that ends a transaction in a partition.
@@ -133,10 +133,10 @@ pub(super) struct Ticked {
 }
 
 /// Maps the result of an `acks=all` wait to the producer's error code.
-pub(super) fn code_of(settled: Settled) -> ErrorCode {
+pub(super) fn code_of(settled: AckOutcome) -> ErrorCode {
     match settled {
-        Settled::Acknowledged => ErrorCode::None,
-        Settled::NotEnoughReplicas => ErrorCode::NotEnoughReplicasAfterAppend,
+        AckOutcome::Acknowledged => ErrorCode::None,
+        AckOutcome::NotEnoughReplicas => ErrorCode::NotEnoughReplicasAfterAppend,
     }
 }
 
@@ -150,7 +150,7 @@ impl Partition {
         epoch: Option<i32>,
         share: ProduceShare,
         time: AppendTime,
-    ) -> Result<Appended, PartitionAppendError> {
+    ) -> Result<LogAppendInfo, PartitionAppendError> {
         self.append_with(batch, acks, epoch, share, time, |log, batch, epoch| {
             let appended = log.append_leader(batch, epoch, time.wall_ms)?;
             Ok((appended, appended.last_offset + 1, appended.duplicate))
@@ -187,7 +187,7 @@ impl Partition {
         epoch: Option<i32>,
         share: ProduceShare,
         time: AppendTime,
-    ) -> Result<Appended, PartitionAppendError> {
+    ) -> Result<LogAppendInfo, PartitionAppendError> {
         self.append_with(batch, acks, epoch, share, time, |log, batch, epoch| {
             let appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
             Ok((appended, appended.last_offset + 1, appended.duplicate))
@@ -201,7 +201,7 @@ impl Partition {
         marker: &TransactionMarker,
         share: ProduceShare,
         time: AppendTime,
-    ) -> Result<Option<Appended>, PartitionAppendError> {
+    ) -> Result<Option<LogAppendInfo>, PartitionAppendError> {
         self.append_with(Bytes::new(), Acks::All, None, share, time, |log, _, epoch| {
             let appended = log.append_marker(
                 marker.producer_id,
@@ -250,7 +250,7 @@ impl Partition {
         let led = match &mut state.role {
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
                 // This includes `acks=1`: the record would be truncated when this node learns of its successor.
-                if time.is_cut_off && leader.is_stalled(time.now_ms) {
+                if time.is_isolated && leader.is_stalled(time.now_ms) {
                     Err(PartitionAppendError::NotLeader)
                 } else if acks == Acks::All
                     && let Err(error) = leader.check_in_sync(time.now_ms)
@@ -369,7 +369,7 @@ impl Partition {
             state.timed.clear();
             match &mut state.role {
                 ReplicaRole::Leader(leader) => {
-                    leader.on_cut(from);
+                    leader.on_truncated(from);
                     // Fail only these: producers interpret the error as "not persisted" and resend the records under a
                     // new epoch.
                     leader.fail_above(from, |share| wakers.add(share.settle(ErrorCode::KafkaStorageError)));
@@ -400,26 +400,26 @@ impl Partition {
         self.watchers.fire(wakers);
     }
 
-    /// Fails requests that timed out or can no longer be acknowledged. With `is_cut_off`, requests that lack a follower
+    /// Fails requests that timed out or can no longer be acknowledged. With `is_isolated`, requests that lack a follower
     /// are redirected to find another leader.
     pub(super) fn tick(
         &self,
         now_ms: u64,
-        is_cut_off: bool,
+        is_isolated: bool,
         wakers: &mut Wakers,
         mut on_timeout: impl FnMut(i64, u64, Option<WaitingOn>),
     ) -> Ticked {
         let (ticked, _) = self.change(wakers, |state, wakers| {
             let ReplicaRole::Leader(leader) = &mut state.role else { return Ticked::default() };
             let waiting_on = leader.waiting_on(now_ms);
-            leader.expire(now_ms, |AckTimeout { who, last_offset, waited_ms }| {
+            leader.expire(now_ms, |AckTimeout { requester, last_offset, waited_ms }| {
                 on_timeout(last_offset, waited_ms, waiting_on);
-                wakers.add(who.settle(ErrorCode::RequestTimedOut));
+                wakers.add(requester.settle(ErrorCode::RequestTimedOut));
             });
             // A config change may be all that the high watermark was waiting for.
             leader.tick(now_ms, |share, settled| wakers.add(share.settle(code_of(settled))));
-            if is_cut_off {
-                leader.on_cut_off(now_ms, |share| wakers.add(share.settle(ErrorCode::NotLeaderOrFollower)));
+            if is_isolated {
+                leader.on_isolated(now_ms, |share| wakers.add(share.settle(ErrorCode::NotLeaderOrFollower)));
             }
             Ticked {
                 again: leader.has_waiters() || leader.next_tick_ms().is_some(),

@@ -3,7 +3,7 @@
 use chronik_base::NodeId;
 use chronik_log::{LogStats, StorageState};
 use chronik_meta::TopicChange;
-use chronik_metrics::{BusyCounter, Histogram, Page};
+use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_replica::WaitCause;
 use prometheus_client::metrics::counter::Counter;
 
@@ -100,7 +100,7 @@ impl ReplicaCounters {
     }
 
     /// Writes these counters and the log's current statistics.
-    pub(super) fn write(&self, log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
+    pub(super) fn write(&self, log: &LogStats, storage: Option<&StorageState>, page: &mut MetricsPage) {
         for (family, counter) in [
             (&families::APPENDED_BATCHES, &self.appended_batches),
             (&families::APPENDED_RECORDS, &self.appended_records),
@@ -126,7 +126,7 @@ impl ReplicaCounters {
     }
 }
 
-fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
+fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut MetricsPage) {
     let seconds = |us: u64| us as f64 / 1e6;
     page.value(&families::LOG_JOURNAL, log.journal_bytes);
     page.value(&families::LOG_SEGMENTS, log.segment_bytes);

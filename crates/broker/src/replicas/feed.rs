@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, NodeId};
 use chronik_log::{PartitionKey, ReadError};
-use chronik_peer::{InboundLink, OutFrame, Source};
+use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
 
 use super::Replicas;
@@ -385,7 +385,7 @@ impl Feed {
     }
 }
 
-impl Source for Feed {
+impl BulkSource for Feed {
     /// Returns the next frame, or `None` if there is nothing to send or everything is throttled.
     fn next(&self) -> Option<OutFrame> {
         let replicas = self.replicas.upgrade()?;

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_log::AppendError;
-use chronik_replica::{Answer, Append, FollowerAction, FollowerError, FollowerState, StreamId, Subscription};
+use chronik_replica::{
+    Append, FollowerAction, FollowerError, FollowerState, StreamId, SubscriptionRequest, SubscriptionResponse,
+};
 
 use super::Replicas;
 use super::lost::Loss;
@@ -24,20 +26,23 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
     for (key, stream, response) in wire::decode_subscribed(payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
         let response = match response {
-            Answer::Stream { log_start, .. } | Answer::Diverged { log_start, .. }
+            SubscriptionResponse::Stream { log_start, .. }
+            | SubscriptionResponse::Diverged { log_start, .. }
                 if replicas.is_to_be_restored(&partition) =>
             {
-                Answer::Reset { log_start }
+                SubscriptionResponse::Reset { log_start }
             }
             other => other,
         };
         let loss = match response {
-            Answer::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
-            Answer::Reset { log_start } if replicas.lost.is_suspect(key) => Some((Loss::Dropped, log_start)),
+            SubscriptionResponse::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
+            SubscriptionResponse::Reset { log_start } if replicas.lost.is_suspect(key) => {
+                Some((Loss::Dropped, log_start))
+            }
             // After any other reset the leader has the records, or has deleted them.
             _ => None,
         };
-        match partition.on_answer(stream, response, &mut wakers) {
+        match partition.on_subscription_response(stream, response, &mut wakers) {
             Ok(FollowerAction::Stream) => {
                 if partition.log.flushed_offset() < partition.log.log_end_offset() {
                     replicas.log.request_flush();
@@ -92,7 +97,7 @@ impl Replicas {
         let image = self.metadata.image();
         let state = image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
         state.is_some_and(|state| !state.isr.contains(&self.node.id))
-            || self.metadata.quorum().is_cut_off(self.node.now_ms())
+            || self.metadata.quorum().is_isolated(self.node.now_ms())
     }
 }
 
@@ -253,7 +258,11 @@ pub(crate) enum FollowError {
 impl Partition {
     /// Returns the subscription to send to the leader as `stream`, or `None` if none is needed. An untrusted log
     /// reports no durable records, so that the leader counts none of them.
-    pub(super) fn subscribe(&self, stream: StreamId, is_trusted: bool) -> Option<(NodeId, Subscription)> {
+    pub(super) fn subscribe(
+        &self,
+        stream: StreamId,
+        is_trusted: bool,
+    ) -> Option<(NodeId, SubscriptionRequest)> {
         // After a truncation the high watermark may decrease here. No waiter needs to be woken for that.
         let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return None };
@@ -315,18 +324,18 @@ impl Partition {
         }
     }
 
-    pub(super) fn on_answer(
+    pub(super) fn on_subscription_response(
         &self,
         stream: StreamId,
-        response: Answer,
+        response: SubscriptionResponse,
         wakers: &mut Wakers,
     ) -> Result<FollowerAction, FollowerError> {
         let (action, _) = self.change(wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
-            let mut action = follower.on_answer(stream, response, &LogEpochView(&self.log))?;
-            if action == FollowerAction::Stream && self.log.is_cut_unfinished() {
+            let mut action = follower.on_subscription_response(stream, response, &LogEpochView(&self.log))?;
+            if action == FollowerAction::Stream && self.log.is_truncation_pending() {
                 // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
                 follower.on_disconnected();
                 action = FollowerAction::TruncateTo(self.log.log_end_offset());

@@ -11,7 +11,7 @@ use std::time::Duration;
 use chronik_base::{Chunk, NodeId};
 use chronik_log::PartitionKey;
 use chronik_peer::{Peers, SendError};
-use chronik_replica::{StreamId, Subscription};
+use chronik_replica::{StreamId, SubscriptionRequest};
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -118,7 +118,7 @@ impl Subscriptions {
         if !later.is_empty() {
             self.refuse_to_follow(replicas, broker_epoch, &later);
         }
-        let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, Subscription)>> = HashMap::new();
+        let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, SubscriptionRequest)>> = HashMap::new();
         for key in pending {
             let number = self.streams.fetch_add(1, Ordering::Relaxed);
             let Some(partition) = replicas.hosted(key) else { continue };

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_peer::InboundLink;
 use chronik_replica::{
-    Answer, FollowerLag, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
-    Subscription, SubscriptionRefusal, answer_subscription,
+    FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
+    SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, respond_to_subscription,
 };
 
 use super::Replicas;
@@ -44,7 +44,7 @@ pub(super) fn on_subscribe(
             // The metadata admits it to the ISR only with its registered broker epoch. A replaced voter arrives with a
             // self-assigned epoch, which its later streams might not exceed.
             Some(_) if known != Some(subscription.stream.broker_epoch) => {
-                Answer::Refused(SubscriptionRefusal::NotReplica(feed.follower))
+                SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(feed.follower))
             }
             Some(partition) => {
                 let follower = Subscriber {
@@ -56,17 +56,19 @@ pub(super) fn on_subscribe(
                     partition.handle_subscription(follower, start, &subscription, now_ms, &mut wakers);
                 match response {
                     // Deferred until here because it may read from disk.
-                    Answer::Reset { .. } | Answer::Diverged { .. } if start > 0 => {
+                    SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. }
+                        if start > 0 =>
+                    {
                         let first = partition.log.first_offset().unwrap_or(start);
                         partition.handle_subscription(follower, first, &subscription, now_ms, &mut wakers)
                     }
                     response => response,
                 }
             }
-            None => Answer::Refused(SubscriptionRefusal::NotLeader),
+            None => SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
         };
         responses.push((key, subscription.stream, response));
-        if let (Some(partition), Answer::Stream { .. }) = (partition, response) {
+        if let (Some(partition), SubscriptionResponse::Stream { .. }) = (partition, response) {
             streaming.push((partition, subscription));
         }
     }
@@ -204,34 +206,34 @@ impl Partition {
         &self,
         follower: Subscriber,
         first_offset: i64,
-        subscription: &Subscription,
+        subscription: &SubscriptionRequest,
         now_ms: u64,
         wakers: &mut Wakers,
-    ) -> Answer {
+    ) -> SubscriptionResponse {
         let (response, _) = self.change(wakers, |state, wakers| {
             let ReplicaRole::Leader(leader) = &mut state.role else {
-                return Answer::Refused(SubscriptionRefusal::NotLeader);
+                return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             };
             // This follower would discard its records, and an offline log cannot replace them.
             if subscription.flushed_end == 0 && subscription.log_end > 0 && self.log.offline().is_some() {
-                return Answer::Refused(SubscriptionRefusal::NotLeader);
+                return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             }
-            let anew_below = match follower.is_eligible {
+            let reset_below = match follower.is_eligible {
                 true => i64::MIN,
                 false => {
                     let forgotten_to = self.log.deletions_forgotten_to();
-                    leader.begins_anew_below(follower.node, subscription.log_end, forgotten_to)
+                    leader.compute_reset_below(follower.node, subscription.log_end, forgotten_to)
                 }
             };
             let log = LeaderLog {
                 epoch: leader.epoch(),
                 high_watermark: leader.high_watermark(),
-                anew_below,
+                reset_below,
                 first_offset,
                 log: &LogEpochView(&self.log),
             };
-            let response = answer_subscription(subscription, log);
-            if !matches!(response, Answer::Stream { .. }) {
+            let response = respond_to_subscription(subscription, log);
+            if !matches!(response, SubscriptionResponse::Stream { .. }) {
                 return response;
             }
             let start = StreamStart {
@@ -243,8 +245,10 @@ impl Partition {
             let acknowledged = |share: ProduceShare| wakers.add(share.settle(ErrorCode::None));
             match leader.on_follower_subscribed(start, now_ms, acknowledged) {
                 Ok(_) => response,
-                Err(LeaderError::NotReplica(node)) => Answer::Refused(SubscriptionRefusal::NotReplica(node)),
-                Err(_) => Answer::Refused(SubscriptionRefusal::NotLeader),
+                Err(LeaderError::NotReplica(node)) => {
+                    SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(node))
+                }
+                Err(_) => SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
             }
         });
         response
@@ -321,7 +325,7 @@ impl Partition {
     }
 
     /// Returns each follower's lag. The list is empty if this node is not the leader.
-    pub(crate) fn lag(&self, now_ms: u64) -> Vec<FollowerLag> {
+    pub(crate) fn lag(&self, now_ms: u64) -> Vec<FollowerLagReport> {
         match &self.role.hold().role {
             ReplicaRole::Leader(leader) => leader.lag(now_ms).collect(),
             _ => Vec::new(),

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, Uuid};
 use chronik_log::PartitionKey;
-use chronik_peer::{ClusterSecret, Handler, Hello, InboundLink, PeerInfo, PeerSettings, Peers, PeersOptions};
+use chronik_peer::{
+    ClusterSecret, Hello, InboundLink, PeerHandler, PeerInfo, PeerSettings, Peers, PeersOptions,
+};
 use chronik_replica::{Ack, StreamId};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -22,7 +24,7 @@ const STREAM: StreamId = StreamId { broker_epoch: 1, number: 1 };
 
 struct Silent;
 
-impl Handler for Silent {
+impl PeerHandler for Silent {
     fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(std::future::ready(Err("this node handles no calls".to_owned())))
     }

@@ -49,7 +49,7 @@ use chronik_log::{
     AppendError, CleanerOptions, DataDir, FlushMode, LogError, LogManager, LogOptions, ProducerInfo,
     RecoverySummary, ScrubberOptions, Shortage,
 };
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 
 use crate::metadata::Metadata;
@@ -298,7 +298,7 @@ impl Replicas {
         self.counters.traffic()
     }
 
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         self.counters.write(&self.log.stats(), self.storage.state().as_ref(), page);
     }
 
@@ -318,7 +318,7 @@ impl Replicas {
             wall_ms: self.node.wall_ms(),
             now_ms,
             deadline_ms: now_ms.saturating_add(wait),
-            is_cut_off: self.metadata.quorum().is_cut_off(now_ms),
+            is_isolated: self.metadata.quorum().is_isolated(now_ms),
         }
     }
 

@@ -9,12 +9,12 @@ use chronik_base::{Clock, ErrorCode, NodeId, Timestamp, Uuid};
 use chronik_config::{NodeConfig, Settings};
 use chronik_log::disk::{Disk, OsDisk};
 use chronik_log::{
-    AppendError, DataDir, FlushMode, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog,
-    Progress, StorageState,
+    AppendError, DataDir, FlushMode, LogListener, LogManager, LogOptions, LogProgress, PartitionKey,
+    PartitionLog, StorageState,
 };
 use chronik_protocol::Str;
 use chronik_records::{BatchBuilder, BatchOptions};
-use chronik_replica::{Ack, Answer, Append, FollowerAction, ProposalFailure, StreamId};
+use chronik_replica::{Ack, Append, FollowerAction, ProposalFailure, StreamId, SubscriptionResponse};
 use chronik_simulated_disk::SimulatedDisk;
 use proptest::prelude::*;
 
@@ -44,9 +44,9 @@ impl Clock for Stopped {
 struct Silent;
 
 impl LogListener for Silent {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
-    fn on_failed(&self, _: &[Progress], _: &str) {}
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
+    fn on_failed(&self, _: &[LogProgress], _: &str) {}
     fn on_state(&self, _: &StorageState) {}
 }
 
@@ -75,7 +75,7 @@ enum Event {
     Followed,
     /// Time passes.
     Tick {
-        is_cut_off: bool,
+        is_isolated: bool,
     },
     /// `min.insync.replicas` is altered.
     Settings {
@@ -94,7 +94,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => Just(Event::Subscribed),
         3 => any::<bool>().prop_map(|everything| Event::Acknowledged { everything }),
         3 => Just(Event::Followed),
-        1 => any::<bool>().prop_map(|is_cut_off| Event::Tick { is_cut_off }),
+        1 => any::<bool>().prop_map(|is_isolated| Event::Tick { is_isolated }),
         1 => (1..3usize).prop_map(|min_in_sync| Event::Settings { min_in_sync }),
     ]
 }
@@ -184,7 +184,7 @@ impl World {
             Event::Append(acks) => {
                 let wait = ProduceWait::new(1);
                 let time =
-                    AppendTime { wall_ms: 1_000, now_ms, deadline_ms: now_ms + 300, is_cut_off: false };
+                    AppendTime { wall_ms: 1_000, now_ms, deadline_ms: now_ms + 300, is_isolated: false };
                 let _ = partition.append(batch(), *acks, None, wait.share(0), time);
             }
             Event::Written => partition.on_written(partition.log.log_end_offset(), &mut wakers),
@@ -198,7 +198,7 @@ impl World {
             Event::Subscribed => {
                 self.stream += 1;
                 let log_end = partition.log.log_end_offset();
-                let subscription = chronik_replica::Subscription {
+                let subscription = chronik_replica::SubscriptionRequest {
                     epoch: partition.leader_epoch(),
                     stream: self.stream(),
                     log_end,
@@ -221,8 +221,8 @@ impl World {
                     return;
                 }
                 let end = partition.log.log_end_offset();
-                let response = Answer::Stream { high_watermark: end / 2, log_start: 0 };
-                partition.on_answer(stream, response, &mut wakers).unwrap();
+                let response = SubscriptionResponse::Stream { high_watermark: end / 2, log_start: 0 };
+                partition.on_subscription_response(stream, response, &mut wakers).unwrap();
                 let mut records = batch().to_vec();
                 records[..8].copy_from_slice(&end.to_be_bytes());
                 records[12..16].copy_from_slice(&partition.leader_epoch().to_be_bytes());
@@ -237,9 +237,9 @@ impl World {
                 partition.append_from_leader(&append, records.into(), &mut wakers).unwrap();
                 partition.unsubscribe(2);
             }
-            Event::Tick { is_cut_off } => {
+            Event::Tick { is_isolated } => {
                 self.now_ms += 200;
-                partition.tick(self.now_ms, *is_cut_off, &mut wakers, |_, _, _| {});
+                partition.tick(self.now_ms, *is_isolated, &mut wakers, |_, _, _| {});
             }
             Event::Settings { min_in_sync } => partition.set_settings(settings(*min_in_sync)),
         }
@@ -299,7 +299,7 @@ fn an_acks_1_wait_never_times_out() {
     let mut world = World::new();
     world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
     let (partition, wait, mut wakers) = (&world.partition, ProduceWait::new(1), Wakers::default());
-    let time = AppendTime { wall_ms: 1_000, now_ms: 1_000, deadline_ms: 1_000, is_cut_off: false };
+    let time = AppendTime { wall_ms: 1_000, now_ms: 1_000, deadline_ms: 1_000, is_isolated: false };
     partition.append(batch(), Acks::Leader, None, wait.share(0), time).unwrap();
     partition.tick(60_000, false, &mut wakers, |_, _, _| {});
     assert_eq!(wait.error(0), ErrorCode::None);
@@ -346,8 +346,8 @@ fn a_follower_completes_a_failed_truncation_even_if_the_leader_requires_none() {
     world.stream += 1;
     let (stream, mut wakers) = (world.stream(), Wakers::default());
     world.partition.subscribe(stream, true).unwrap();
-    let response = Answer::Stream { high_watermark: 0, log_start: 0 };
-    let action = world.partition.on_answer(stream, response, &mut wakers).unwrap();
+    let response = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
+    let action = world.partition.on_subscription_response(stream, response, &mut wakers).unwrap();
     assert_eq!(action, FollowerAction::TruncateTo(world.partition.log.log_end_offset()));
     finish_truncation(&world, 1);
     world.happen(&Event::Followed);
@@ -438,8 +438,8 @@ fn records_of_a_successor_are_not_taken_in_the_stream_of_a_replaced_leader() {
         world.stream += 1;
         let stream = world.stream();
         partition.subscribe(stream, true).unwrap();
-        let response = Answer::Stream { high_watermark: 0, log_start: 0 };
-        partition.on_answer(stream, response, &mut wakers).unwrap();
+        let response = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
+        partition.on_subscription_response(stream, response, &mut wakers).unwrap();
         let mut records = batch().to_vec();
         records[12..16].copy_from_slice(&(epoch + 1).to_be_bytes());
         let append = Append { epoch, stream, base_offset: 0, end_offset: 1, high_watermark: 0, log_start: 0 };
@@ -456,7 +456,13 @@ fn what_was_committed_without_a_replica_goes_straight_to_its_segment() {
     let (partition, stream, mut wakers) = (world.partition.clone(), world.stream(), Wakers::default());
     partition.subscribe(stream, true).unwrap();
     let (epoch, high_watermark) = (partition.leader_epoch(), 2);
-    partition.on_answer(stream, Answer::Stream { high_watermark, log_start: 0 }, &mut wakers).unwrap();
+    partition
+        .on_subscription_response(
+            stream,
+            SubscriptionResponse::Stream { high_watermark, log_start: 0 },
+            &mut wakers,
+        )
+        .unwrap();
     let mut journal_bytes_of = |base_offset: i64| {
         let mut records = BatchBuilder::new(BatchOptions::default());
         records.append(1_000, None, Some(&[7; 10_000]), &[]).unwrap();

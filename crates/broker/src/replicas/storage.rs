@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::Waker;
 
 use chronik_base::NodeId;
-use chronik_log::{LogListener, PartitionKey, PartitionLog, Progress, StorageState};
+use chronik_log::{LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
 use chronik_replica::StreamId;
 use tokio::sync::Notify;
 
@@ -70,7 +70,7 @@ fn partition_of(log: &Arc<PartitionLog>) -> Option<Arc<Partition>> {
 }
 
 impl LogListener for Storage {
-    fn on_written(&self, progress: &[Progress]) {
+    fn on_written(&self, progress: &[LogProgress]) {
         let mut wakers = Wakers::default();
         for (log, end) in progress {
             if let Some(partition) = partition_of(log) {
@@ -80,7 +80,7 @@ impl LogListener for Storage {
         wakers.wake_all();
     }
 
-    fn on_flushed(&self, progress: &[Progress]) {
+    fn on_flushed(&self, progress: &[LogProgress]) {
         let mut wakers = Wakers::default();
         let replicas = self.replicas();
         let mut acknowledged = false;
@@ -104,7 +104,7 @@ impl LogListener for Storage {
         wakers.wake_all();
     }
 
-    fn on_failed(&self, from: &[Progress], error: &str) {
+    fn on_failed(&self, from: &[LogProgress], error: &str) {
         let mut wakers = Wakers::default();
         let replicas = self.replicas();
         if let Some(suppressed) = self.failed_appends.allow(replicas.as_ref().map_or(0, |r| r.node.now_ms()))

@@ -54,12 +54,12 @@ impl Waits {
 
     fn sweep(&self, replicas: &Replicas) {
         let now_ms = replicas.node.now_ms();
-        let is_cut_off = replicas.metadata.quorum().is_cut_off(now_ms);
+        let is_isolated = replicas.metadata.quorum().is_isolated(now_ms);
         let mut wakers = Wakers::default();
         let waiting = std::mem::take(&mut *self.partitions.hold());
         for partition in waiting.iter().filter_map(Weak::upgrade) {
             partition.unmark_waiting();
-            let ticked = partition.tick(now_ms, is_cut_off, &mut wakers, |offset, waited_ms, on| {
+            let ticked = partition.tick(now_ms, is_isolated, &mut wakers, |offset, waited_ms, on| {
                 replicas.counters.ack_timeout(on.map(|on| on.cause));
                 self.log_timeout(replicas, &partition, offset, waited_ms, on);
             });

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{Capacity, Uuid};
 use chronik_log::PartitionKey;
-use chronik_replica::{Answer, StreamId, Subscription, SubscriptionRefusal};
+use chronik_replica::{StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse};
 
 use crate::node_calls::READ_FOR_REPAIR;
 
@@ -148,7 +148,7 @@ impl FieldReader {
     }
 }
 
-pub(super) fn encode_subscribe(all: &[(PartitionKey, Subscription)]) -> Bytes {
+pub(super) fn encode_subscribe(all: &[(PartitionKey, SubscriptionRequest)]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * SUBSCRIBE_BYTES);
     for (key, one) in all {
         put_stream_key(&mut to, *key, one.stream);
@@ -160,10 +160,10 @@ pub(super) fn encode_subscribe(all: &[(PartitionKey, Subscription)]) -> Bytes {
     to.freeze()
 }
 
-pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, Subscription)>, BadFrame> {
+pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, SubscriptionRequest)>, BadFrame> {
     FieldReader { bytes, kind: SUBSCRIBE }.entries(SUBSCRIBE_BYTES, |from| {
         let (key, stream) = from.stream_key()?;
-        let subscription = Subscription {
+        let subscription = SubscriptionRequest {
             stream,
             epoch: from.i32()?,
             log_end: from.i64()?,
@@ -174,22 +174,26 @@ pub(super) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, Subscr
     })
 }
 
-pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, Answer)]) -> Bytes {
+pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, SubscriptionResponse)]) -> Bytes {
     let mut to = BytesMut::with_capacity(all.len() * SUBSCRIBED_BYTES);
     for (key, stream, response) in all {
         put_stream_key(&mut to, *key, *stream);
         let (tag, a, b, c) = match *response {
-            Answer::Stream { high_watermark, log_start } => (0, high_watermark, log_start, 0),
-            Answer::Diverged { epoch, end_offset, log_start } => (1, i64::from(epoch), end_offset, log_start),
-            Answer::Reset { log_start } => (2, log_start, 0, 0),
-            Answer::Refused(SubscriptionRefusal::StaleEpoch { found, current }) => {
+            SubscriptionResponse::Stream { high_watermark, log_start } => (0, high_watermark, log_start, 0),
+            SubscriptionResponse::Diverged { epoch, end_offset, log_start } => {
+                (1, i64::from(epoch), end_offset, log_start)
+            }
+            SubscriptionResponse::Reset { log_start } => (2, log_start, 0, 0),
+            SubscriptionResponse::Refused(SubscriptionRefusal::StaleEpoch { found, current }) => {
                 (3, i64::from(found), i64::from(current), 0)
             }
-            Answer::Refused(SubscriptionRefusal::NewerEpoch { found, current }) => {
+            SubscriptionResponse::Refused(SubscriptionRefusal::NewerEpoch { found, current }) => {
                 (4, i64::from(found), i64::from(current), 0)
             }
-            Answer::Refused(SubscriptionRefusal::NotLeader) => (5, 0, 0, 0),
-            Answer::Refused(SubscriptionRefusal::NotReplica(node)) => (6, i64::from(node), 0, 0),
+            SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader) => (5, 0, 0, 0),
+            SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(node)) => {
+                (6, i64::from(node), 0, 0)
+            }
         };
         to.put_u8(tag);
         [a, b, c].into_iter().for_each(|field| to.put_i64(field));
@@ -197,20 +201,28 @@ pub(super) fn encode_subscribed(all: &[(PartitionKey, StreamId, Answer)]) -> Byt
     to.freeze()
 }
 
-pub(super) fn decode_subscribed(bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId, Answer)>, BadFrame> {
+pub(super) fn decode_subscribed(
+    bytes: Bytes,
+) -> Result<Vec<(PartitionKey, StreamId, SubscriptionResponse)>, BadFrame> {
     FieldReader { bytes, kind: SUBSCRIBED }.entries(SUBSCRIBED_BYTES, |from| {
         let (key, stream) = from.stream_key()?;
         let (tag, a, b, c) = (from.u8()?, from.i64()?, from.i64()?, from.i64()?);
         let bad = BadFrame { kind: SUBSCRIBED };
         let small = |field: i64| i32::try_from(field).map_err(|_| bad);
         let response = match tag {
-            0 => Answer::Stream { high_watermark: a, log_start: b },
-            1 => Answer::Diverged { epoch: small(a)?, end_offset: b, log_start: c },
-            2 => Answer::Reset { log_start: a },
-            3 => Answer::Refused(SubscriptionRefusal::StaleEpoch { found: small(a)?, current: small(b)? }),
-            4 => Answer::Refused(SubscriptionRefusal::NewerEpoch { found: small(a)?, current: small(b)? }),
-            5 => Answer::Refused(SubscriptionRefusal::NotLeader),
-            6 => Answer::Refused(SubscriptionRefusal::NotReplica(small(a)?)),
+            0 => SubscriptionResponse::Stream { high_watermark: a, log_start: b },
+            1 => SubscriptionResponse::Diverged { epoch: small(a)?, end_offset: b, log_start: c },
+            2 => SubscriptionResponse::Reset { log_start: a },
+            3 => SubscriptionResponse::Refused(SubscriptionRefusal::StaleEpoch {
+                found: small(a)?,
+                current: small(b)?,
+            }),
+            4 => SubscriptionResponse::Refused(SubscriptionRefusal::NewerEpoch {
+                found: small(a)?,
+                current: small(b)?,
+            }),
+            5 => SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
+            6 => SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(small(a)?)),
             _ => return Err(bad),
         };
         Ok((key, stream, response))
@@ -333,17 +345,17 @@ mod tests {
     #[test]
     fn all_messages_round_trip() {
         let subscription =
-            Subscription { epoch: 2, stream: STREAM, log_end: 3, flushed_end: 2, last_epoch: -1 };
+            SubscriptionRequest { epoch: 2, stream: STREAM, log_end: 3, flushed_end: 2, last_epoch: -1 };
         let subscribe = [(key(1), subscription)];
         assert_eq!(decode_subscribe(encode_subscribe(&subscribe)).unwrap(), subscribe);
         let responses = [
-            Answer::Stream { high_watermark: 5, log_start: 1 },
-            Answer::Diverged { epoch: -1, end_offset: 9, log_start: 2 },
-            Answer::Reset { log_start: 8 },
-            Answer::Refused(SubscriptionRefusal::StaleEpoch { found: 1, current: 2 }),
-            Answer::Refused(SubscriptionRefusal::NewerEpoch { found: 3, current: 2 }),
-            Answer::Refused(SubscriptionRefusal::NotLeader),
-            Answer::Refused(SubscriptionRefusal::NotReplica(9)),
+            SubscriptionResponse::Stream { high_watermark: 5, log_start: 1 },
+            SubscriptionResponse::Diverged { epoch: -1, end_offset: 9, log_start: 2 },
+            SubscriptionResponse::Reset { log_start: 8 },
+            SubscriptionResponse::Refused(SubscriptionRefusal::StaleEpoch { found: 1, current: 2 }),
+            SubscriptionResponse::Refused(SubscriptionRefusal::NewerEpoch { found: 3, current: 2 }),
+            SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
+            SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(9)),
         ]
         .map(|response| (key(4), STREAM, response));
         assert_eq!(decode_subscribed(encode_subscribed(&responses)).unwrap(), responses);

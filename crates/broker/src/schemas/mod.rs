@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, OnceLock};
 
-use chronik_base::{BoxFuture, ErrorCode, SchemaName, SchemaSubjects, Schemas};
+use chronik_base::{BoxFuture, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects};
 use chronik_config::{SubjectNameStrategy, TopicConfig};
 use chronik_records::{Batch, RECORD_ISSUES_MAX, Record, RecordError, RecordIssue, RecordPart};
 
@@ -34,7 +34,7 @@ pub(crate) struct SchemaReferences {
 /// The broker's interface to the schema registry.
 #[derive(Default)]
 pub(crate) struct SchemaChecks {
-    schemas: OnceLock<Arc<dyn Schemas>>,
+    schemas: OnceLock<Arc<dyn SchemaLookup>>,
 }
 
 impl SchemaRequirement {
@@ -155,7 +155,7 @@ pub(crate) enum SchemaValidation {
 
 impl SchemaChecks {
     /// Sets the schema source. Only the first call has an effect.
-    pub(crate) fn set(&self, schemas: Arc<dyn Schemas>) {
+    pub(crate) fn set(&self, schemas: Arc<dyn SchemaLookup>) {
         let _ = self.schemas.set(schemas);
     }
 

@@ -32,7 +32,7 @@ fn is_in(known: &[i32], schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         && known.iter().any(|id| schema == SchemaName::Id(*id))
 }
 
-impl Schemas for FakeRegistry {
+impl SchemaLookup for FakeRegistry {
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         is_in(&self.now, schema, subjects)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_base::NodeId;
 use chronik_log::PartitionLog;
 use chronik_meta::{Image, Partition as Decided, Topic};
-use chronik_peer::PeerState as Link;
+use chronik_peer::DialState as Link;
 use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance};
 use chronik_replica::MemberState;
 use chronik_status::{
@@ -359,7 +359,7 @@ fn brokers(quorum: &QuorumStatus, image: &Image, survey: &Survey) -> Vec<BrokerS
             epoch: broker.epoch,
             fenced: broker.fenced,
             shutting_down: broker.in_shutdown,
-            last_heartbeat_ms: session.and_then(|session| session.heard_ms_ago),
+            last_heartbeat_ms: session.and_then(|session| session.last_heartbeat_ms_ago),
             leaders,
             replicas,
             replication_factor_max: survey.replication_factor_max.get(&broker.id).copied(),

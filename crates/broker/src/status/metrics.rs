@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use chronik_base::NodeId;
 use chronik_meta::Image;
-use chronik_metrics::{Family, Page};
-use chronik_peer::PeerState;
+use chronik_metrics::{Family, MetricsPage};
+use chronik_peer::DialState;
 use chronik_status::FollowerLag;
 
 use super::StatusReporter;
@@ -18,7 +18,7 @@ use crate::metric_families as families;
 use crate::replicas::Partition;
 
 /// Writes the metrics.
-pub(crate) fn write(status: &StatusReporter, page: &mut Page) {
+pub(crate) fn write(status: &StatusReporter, page: &mut MetricsPage) {
     let image = status.metadata.image();
     write_partitions(status.node.id, &image, page);
     let most = status.settings.now().config.metrics_partitions_max;
@@ -37,7 +37,7 @@ pub(crate) fn write(status: &StatusReporter, page: &mut Page) {
     write_quorum(status, page);
 }
 
-fn write_partitions(node: NodeId, image: &Image, page: &mut Page) {
+fn write_partitions(node: NodeId, image: &Image, page: &mut MetricsPage) {
     let (mut offline, mut under_replicated, mut under_min, mut moving) = (0u64, 0u64, 0u64, 0u64);
     let (mut leads, mut holds) = (0u64, 0u64);
     for topic in image.topics() {
@@ -75,7 +75,7 @@ fn write_partitions(node: NodeId, image: &Image, page: &mut Page) {
 }
 
 /// Writes the per-partition series of the partitions that this node leads.
-fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut Page) {
+fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut MetricsPage) {
     let shown = || led.iter().take(most).map(|partition| (partition, partition.index.to_string()));
     let mut each = |family: &Family, value: &dyn Fn(&Partition) -> Option<f64>| {
         page.lines(
@@ -96,7 +96,7 @@ fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut 
     page.value(&families::PARTITION_OMITTED, led.len().saturating_sub(most));
 }
 
-fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize, page: &mut Page) {
+fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize, page: &mut MetricsPage) {
     let report = status.lag(None, false, 0);
     let of_all = |value: fn(&chronik_status::FollowerTotal) -> f64| {
         report.followers.iter().map(move |total| ([total.id.to_string()], value(total)))
@@ -127,10 +127,10 @@ fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize
     page.value(&families::LAG_OMITTED, omitted);
 }
 
-fn write_peers(status: &StatusReporter, page: &mut Page) {
+fn write_peers(status: &StatusReporter, page: &mut MetricsPage) {
     let peers = status.peers.status();
     let connected = peers.iter().map(|peer| {
-        let is_up = peer.state == PeerState::Connected;
+        let is_up = peer.state == DialState::Connected;
         ([peer.node.to_string()], f64::from(u8::from(is_up)))
     });
     page.lines(&families::PEER_CONNECTED, connected);
@@ -152,7 +152,7 @@ fn write_peers(status: &StatusReporter, page: &mut Page) {
     page.lines(&families::REPLICATION_SENT, sent);
 }
 
-fn write_quorum(status: &StatusReporter, page: &mut Page) {
+fn write_quorum(status: &StatusReporter, page: &mut MetricsPage) {
     let quorum = status.metadata.quorum();
     let (state, counters) = (quorum.status(), quorum.counters());
     let (last, committed, applied) = match &state.raft {
@@ -187,7 +187,7 @@ mod tests {
     fn partitions_are_counted_by_their_leader() {
         let image = image(3, &[3]);
         let text = |node| {
-            let mut page = Page::new();
+            let mut page = MetricsPage::new();
             write_partitions(node, &image, &mut page);
             page.finish()
         };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_log::StorageState;
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{DAMAGED_MAX, DamagedLog, StorageStatus};
 
@@ -111,7 +111,7 @@ impl StatusReporter {
     }
 
     /// Writes the cluster metrics.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         metrics::write(self, page);
     }
 }

@@ -17,7 +17,7 @@ use chronik_coordinator::transactions::{
     TransactionRequest, TransactionResponse, TransactionState,
 };
 use chronik_coordinator::{Now, RequestId, WriteToken};
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 use prometheus_client::metrics::counter::Counter;
@@ -80,7 +80,7 @@ impl Transactions {
     }
 
     /// Writes the metrics.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let mut states = TransactionState::ALL.map(|state| (state, 0usize));
         let mut oldest = None;
         for shard in self.shards() {

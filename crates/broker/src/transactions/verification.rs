@@ -10,7 +10,7 @@ use chronik_base::{ErrorCode, TopicPartition, Transport};
 use chronik_coordinator::transactions::{
     AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
 };
-use chronik_log::{Appended, VerificationGuard};
+use chronik_log::{LogAppendInfo, VerificationGuard};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
@@ -31,7 +31,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const MOVING_MS: [u64; 7] = [5, 10, 20, 40, 80, 160, 320];
 
 /// The result of an append, for the producer's response.
-pub(crate) type AppendResultSlot = Arc<Mutex<Option<Result<Appended, PartitionAppendError>>>>;
+pub(crate) type AppendResultSlot = Arc<Mutex<Option<Result<LogAppendInfo, PartitionAppendError>>>>;
 
 /// A transactional batch that is about to be appended.
 pub(crate) struct TransactionalAppend {
@@ -95,7 +95,7 @@ impl TransactionalAppend {
 /// returns, so the lock makes the response wait for the result instead of finding none.
 fn append_and_store(
     opened: &AppendResultSlot,
-    append: impl FnOnce() -> Result<Appended, PartitionAppendError>,
+    append: impl FnOnce() -> Result<LogAppendInfo, PartitionAppendError>,
 ) -> bool {
     let mut opened = opened.hold();
     opened.insert(append()).is_ok()
@@ -105,7 +105,7 @@ impl Transactions {
     /// Appends a transactional batch, immediately or after verification.
     pub(crate) fn open(self: &Arc<Self>, pending: TransactionalAppend) {
         // Do not wait for an unreachable coordinator.
-        if pending.time.is_cut_off && pending.partition.is_stalled(pending.time.now_ms) {
+        if pending.time.is_isolated && pending.partition.is_stalled(pending.time.now_ms) {
             return pending.append(self, None);
         }
         let sequence = chronik_records::BatchHeader::parse(&pending.batch).map_or(-1, |h| h.base_sequence);
@@ -187,7 +187,7 @@ impl Transactions {
                 matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
                     && self.has_topic()
                     && !self.node.is_closing()
-                    && !self.is_cut_off()
+                    && !self.is_isolated()
                     && began.elapsed() < CALL_TIMEOUT;
             match pauses.next() {
                 Some(pause) if is_moving => tokio::time::sleep(Duration::from_millis(pause)).await,
@@ -293,7 +293,7 @@ mod tests {
             acknowledge.send(()).unwrap();
             // Give a response that fails to wait time to complete.
             std::thread::sleep(Duration::from_millis(50));
-            Ok(Appended {
+            Ok(LogAppendInfo {
                 base_offset: 7,
                 last_offset: 7,
                 log_append_time: -1,

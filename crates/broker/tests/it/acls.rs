@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::common::{TestBroker, connection};
-use chronik_access::{CLUSTER_NAME, Wanted};
+use chronik_access::{CLUSTER_NAME, RequiredPermission};
 use chronik_base::ErrorCode;
-use chronik_broker::{ConnectionContext, HttpAsker, Unwelcome};
+use chronik_broker::{ConnectionContext, HttpRejection, HttpRequester};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
@@ -254,18 +254,18 @@ async fn details_are_as_in_kafka() {
 async fn an_http_denial_does_not_reveal_hidden_topics() {
     let world = World::new(&[]).await;
     world.allow("a", LITERAL, READ).await;
-    let refusal = async |requested: Wanted| {
+    let refusal = async |requested: RequiredPermission| {
         let certified = Some(world.alice.principal());
         let requester =
-            HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified, proof: None };
+            HttpRequester { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified, proof: None };
         match world.broker.broker.admit_http(requester, requested).await {
-            Err(Unwelcome::Forbidden(reason)) => reason,
+            Err(HttpRejection::Forbidden(reason)) => reason,
             other => panic!("{other:?}"),
         }
     };
-    let named = refusal(Wanted::ReadTopics(vec!["a".to_owned(), "b".to_owned()])).await;
+    let named = refusal(RequiredPermission::ReadTopics(vec!["a".to_owned(), "b".to_owned()])).await;
     assert!(named.ends_with("this requires Read on Topic \"b\""), "{named}");
-    let all = refusal(Wanted::ReadAllTopics).await;
+    let all = refusal(RequiredPermission::ReadAllTopics).await;
     assert!(all.ends_with("this requires Read on every topic"), "{all}");
     world.broker.stop().await;
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_broker::{ConnectionContext, HttpChange};
 use chronik_meta::{Command, feature_endpoints};
-use chronik_metrics::Page;
+use chronik_metrics::MetricsPage;
 use chronik_protocol::messages::add_raft_voter::AddRaftVoterRequest;
 use chronik_protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
@@ -583,7 +583,7 @@ async fn dropped_audit_records_are_counted() {
 
     let ended = broker.broker.clone();
     broker.stop().await;
-    let mut page = Page::new();
+    let mut page = MetricsPage::new();
     ended.write_metrics(&mut page);
     let page = page.finish();
     assert!(page.contains("chronik_audit_records_total{outcome=\"dropped\"} 2\n"), "{page}");
@@ -612,11 +612,11 @@ async fn the_topic_is_made_when_there_is_something_to_record() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_http_denial_is_recorded_and_no_unauthenticated_request() {
-    use chronik_access::{Operation, ResourceKind, Wanted};
+    use chronik_access::{Operation, RequiredPermission, ResourceKind};
     let mut world = World::new().await;
     let (broker, peer) = (world.broker.broker.clone(), "10.0.0.7".parse().unwrap());
     let certified = world.alice.certified();
-    let alice = || chronik_broker::HttpAsker {
+    let alice = || chronik_broker::HttpRequester {
         path: "/p",
         peer,
         listener: None,
@@ -625,10 +625,12 @@ async fn every_http_denial_is_recorded_and_no_unauthenticated_request() {
     };
     let denial = |operation| format!("User:alice /p: {operation} Topic t denied, TOPIC_AUTHORIZATION_FAILED");
     for _ in 0..10 {
-        assert!(broker.admit_http(alice(), Wanted::ReadTopics(vec!["t".to_owned()])).await.is_err());
+        assert!(
+            broker.admit_http(alice(), RequiredPermission::ReadTopics(vec!["t".to_owned()])).await.is_err()
+        );
     }
     assert_eq!(world.news().await, vec![denial("Read"); 10]);
-    let on_behalf = broker.on_behalf_of(broker.admit_http(alice(), Wanted::Entry).await.unwrap());
+    let on_behalf = broker.on_behalf_of(broker.admit_http(alice(), RequiredPermission::Entry).await.unwrap());
     assert!((0..10).all(|_| !on_behalf.may(Operation::Write, ResourceKind::Topic, "t")));
     assert_eq!(world.news().await, vec![denial("Write"); 10]);
     let error = ErrorCode::ClusterAuthorizationFailed;

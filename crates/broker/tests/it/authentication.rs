@@ -7,12 +7,12 @@ use crate::common::{TestBroker, decode_response, joined};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{ScramMechanism, Wanted};
+use chronik_access::{RequiredPermission, ScramMechanism};
 use chronik_auth::{
-    BearerRules, Bearers, Mechanism, SaslClient, Secret, Strangers, random_salt, salted_password,
+    BearerRules, Bearers, Mechanism, MockCredentials, SaslClient, Secret, random_salt, salted_password,
 };
 use chronik_base::ErrorCode;
-use chronik_broker::{Administrator, ConnectionContext, HttpAsker, HttpProof, Outcome};
+use chronik_broker::{Administrator, ConnectionContext, HttpCredentials, HttpRequester, Outcome};
 use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -32,7 +32,7 @@ use chronik_protocol::messages::renew_delegation_token::RenewDelegationTokenRequ
 use chronik_protocol::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use chronik_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use chronik_protocol::{Str, request_frame};
-use chronik_quorum::Mode;
+use chronik_quorum::QuorumMode;
 use tempfile::TempDir;
 
 const SHA_256: Mechanism = Mechanism::Scram(ScramMechanism::Sha256);
@@ -56,7 +56,7 @@ impl World {
             ("connection.failed.authentication.delay.ms", "1"),
         ];
         let administrator =
-            Administrator::with_password(&Secret::from("admin-secret"), &Strangers::default()).unwrap();
+            Administrator::with_password(&Secret::from("admin-secret"), &MockCredentials::default()).unwrap();
         let settings = [&settings, more].concat();
         let known = Some(administrator);
         let broker =
@@ -282,16 +282,20 @@ async fn a_password_over_http_is_not_refused_before_the_users_are_known() {
     let settings = [("security", "required"), ("connection.failed.authentication.delay.ms", "1")];
     // The nodes that know the users are unreachable.
     let broker = TestBroker::start_with(folder.path(), &settings, |options| {
-        options.membership.mode = Mode::Observer { sources: vec![2] };
-        options.administrator =
-            Some(Administrator::with_password(&Secret::from("admin-secret"), &Strangers::default()).unwrap());
+        options.membership.mode = QuorumMode::Observer { sources: vec![2] };
+        options.administrator = Some(
+            Administrator::with_password(&Secret::from("admin-secret"), &MockCredentials::default()).unwrap(),
+        );
     })
     .await;
     let enter = |user: &str, password: &str, seconds: u64| {
-        let proof = Some(HttpProof::Password(user.to_owned(), Secret::from(password)));
+        let proof = Some(HttpCredentials::Password(user.to_owned(), Secret::from(password)));
         let requester =
-            HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
-        tokio::time::timeout(Duration::from_secs(seconds), broker.broker.admit_http(requester, Wanted::Entry))
+            HttpRequester { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
+        tokio::time::timeout(
+            Duration::from_secs(seconds),
+            broker.broker.admit_http(requester, RequiredPermission::Entry),
+        )
     };
     assert!(enter("alice", "one", 1).await.is_err(), "the response came before the users were loaded");
     assert!(enter("admin", "admin-secret", 30).await.unwrap().is_ok());
@@ -480,7 +484,7 @@ async fn a_jwt_does_not_authenticate_a_built_in_principal() {
         let broker = TestBroker::start_with(folder.path(), &settings, |options| {
             options.bearers = Some(Arc::new(bearers));
             options.administrator = has_password_file.then(|| {
-                Administrator::with_password(&Secret::from("secret"), &Strangers::default()).unwrap()
+                Administrator::with_password(&Secret::from("secret"), &MockCredentials::default()).unwrap()
             });
         })
         .await;
@@ -490,10 +494,15 @@ async fn a_jwt_does_not_authenticate_a_built_in_principal() {
             let client = connection();
             world.choose(&client, Mechanism::OauthBearer).await.unwrap();
             let sasl = world.talk(&client, SaslClient::with_bearer_token(&token).unwrap()).await;
-            let proof = Some(HttpProof::Token(token));
-            let requester =
-                HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
-            let http = world.broker.broker.admit_http(requester, Wanted::Entry).await;
+            let proof = Some(HttpCredentials::Token(token));
+            let requester = HttpRequester {
+                path: "/",
+                peer: [10, 0, 0, 7].into(),
+                listener: None,
+                certified: None,
+                proof,
+            };
+            let http = world.broker.broker.admit_http(requester, RequiredPermission::Entry).await;
             assert_eq!(
                 [sasl.is_ok(), world.closed(&client).is_none(), http.is_ok()],
                 [accepted.contains(&subject); 3],
@@ -517,7 +526,8 @@ async fn only_the_administrator_creates_delegation_tokens_for_the_administrator(
     let World { broker, _folder: folder } = world;
     broker.stop().await;
 
-    let administrator = Administrator::with_password(&Secret::from("admin-secret"), &Strangers::default());
+    let administrator =
+        Administrator::with_password(&Secret::from("admin-secret"), &MockCredentials::default());
     let broker = TestBroker::start_with(folder.path(), &settings, |options| {
         options.administrator = administrator.ok()
     })

@@ -247,7 +247,7 @@ async fn nodes_without_the_listener_of_a_client_are_omitted() {
     let settings = Settings::from_pairs(&[("listeners", "INNER://a:1,OUTER://a:2")]).unwrap();
     let config = NodeConfig::from_settings(&settings);
     let own = Some(("one.example".to_owned(), 2));
-    let outer = chronik_broker::Listener::new(&settings.listeners()[1], &config, own, false);
+    let outer = chronik_broker::ClientListener::new(&settings.listeners()[1], &config, own, false);
     let (peer, local) = ("10.0.0.9:5000".parse().unwrap(), "10.0.0.1:2".parse().unwrap());
     let client = Arc::new(ConnectionContext::new(peer, local).by(Some(Arc::new(outer))));
     let every = MetadataRequest { topics: None, ..MetadataRequest::default() };
@@ -774,7 +774,7 @@ async fn status_lag_and_metrics_report_problems() {
     let refused = broker.broker.promote(PromoteRequest::default()).await.unwrap_err();
     assert_eq!(refused.error, "this node is already the voter");
 
-    let mut page = chronik_metrics::Page::new();
+    let mut page = chronik_metrics::MetricsPage::new();
     broker.broker.write_metrics(&mut page);
     let page = page.finish();
     for line in [

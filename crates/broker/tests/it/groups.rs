@@ -544,7 +544,7 @@ async fn lag_is_a_metric() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
     broker.send(8, &commit_request("g\"1", 0, 0)).await;
-    let mut page = chronik_metrics::Page::new();
+    let mut page = chronik_metrics::MetricsPage::new();
     broker.broker.write_metrics(&mut page);
     let page = page.finish();
     assert!(
@@ -632,7 +632,7 @@ async fn coordinator_limits_follow_their_settings_and_have_metrics() {
     assert_eq!(commit_error(&broker.send(8, &commit_request("c", 0, 5)).await), rejected);
     assert_eq!(broker.send(5, &init_request("first")).await.error_code, 0);
     assert_eq!(broker.send(5, &init_request("second")).await.error_code, rejected);
-    let mut page = chronik_metrics::Page::new();
+    let mut page = chronik_metrics::MetricsPage::new();
     broker.broker.write_metrics(&mut page);
     let page = page.finish();
     for line in [

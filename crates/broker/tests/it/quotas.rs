@@ -101,7 +101,7 @@ impl World {
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.broker.respond(by, None, version, &request).await;
         let body = decode_response::<CreateTopicsRequest>(version, &response);
-        (body.topics[0].error_code, body.throttle_time_ms, response.hold_back_ms)
+        (body.topics[0].error_code, body.throttle_time_ms, response.throttle_ms)
     }
 
     async fn produce(&self, by: &Arc<ConnectionContext>, client_id: &str, bytes: usize) -> Response {
@@ -120,7 +120,7 @@ fn produce(acks: i16, bytes: usize) -> ProduceRequest {
 /// Returns the throttle time in the response, and checks that the connection gets the same one.
 fn reported<R: Request>(version: i16, response: &Response, time: fn(&R::Response) -> i32) -> u32 {
     let reported = time(&decode_response::<R>(version, response)).unsigned_abs();
-    assert_eq!(reported, response.hold_back_ms);
+    assert_eq!(reported, response.throttle_ms);
     reported
 }
 
@@ -211,12 +211,12 @@ async fn producers_get_a_response_and_are_throttled() {
         decode_response::<ProduceRequest>(9, &response).responses[0].partition_responses[0].error_code,
         0
     );
-    assert!((9_000..10_000).contains(&reported(&response)), "{}", response.hold_back_ms);
+    assert!((9_000..10_000).contains(&reported(&response)), "{}", response.throttle_ms);
     assert_eq!(reported(&world.produce(&world.alice, "other", 10_000).await), 0);
     assert_eq!(reported(&world.produce(&world.bob, "app", 10_000).await), 0);
     // An `acks=0` producer gets no response.
     let without_response = world.broker.respond(&world.alice, Some("app"), 9, &produce(0, 10_000)).await;
-    assert!(without_response.is_empty() && without_response.hold_back_ms > 18_000);
+    assert!(without_response.is_empty() && without_response.throttle_ms > 18_000);
 
     let removed =
         changes(&[("user", Some("alice")), ("client-id", Some("app"))], &[("producer_byte_rate", None)]);
@@ -240,7 +240,7 @@ async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     assert!(matches!(produce(&world.bob, 500_000), Outcome::Pending(_)));
     world.broker.broker.end_of_read();
     let Outcome::Ready(body) = first.await else { panic!("no response") };
-    assert!((1..=210).contains(&body.hold_back_ms), "{}", body.hold_back_ms);
+    assert!((1..=210).contains(&body.throttle_ms), "{}", body.throttle_ms);
     world.broker.stop().await;
 }
 
@@ -259,7 +259,7 @@ async fn a_producer_over_quota_gets_a_response_over_http_too() {
     };
     let request = joined(&request_frame(9, 7, None, &produce(-1, 110_000))).split_off(4);
     let requested =
-        world.broker.broker.on_behalf_of(admitted).ask(None, request, Duration::from_secs(5)).await;
+        world.broker.broker.on_behalf_of(admitted).send_request(None, request, Duration::from_secs(5)).await;
     assert!(requested.is_ok_and(|body| !body.is_empty()));
     world.broker.stop().await;
 }

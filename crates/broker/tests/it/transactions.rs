@@ -9,7 +9,7 @@ use bytes::Bytes;
 use chronik_base::{BoxFuture, ErrorCode, NodeId, Uuid};
 use chronik_broker::INTERNAL_LISTENER;
 use chronik_meta::{Command, Endpoint, feature_endpoints};
-use chronik_peer::{ClusterSecret, Handler, Hello, PeerInfo, PeerSettings, Peers, PeersOptions};
+use chronik_peer::{ClusterSecret, Hello, PeerHandler, PeerInfo, PeerSettings, Peers, PeersOptions};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
@@ -88,7 +88,7 @@ impl PeerCall {
 /// Passes a node's incoming calls to the test.
 struct CallRecorder(mpsc::UnboundedSender<PeerCall>);
 
-impl Handler for CallRecorder {
+impl PeerHandler for CallRecorder {
     fn call(&self, _from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let (response, receiver) = oneshot::channel();
         if !matches!(kind, JOIN_TRANSACTION | WRITE_MARKERS)

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use chronik_client::post_json;
 use chronik_placement::listed;
-use chronik_status::{PromoteAnswer, PromoteRequest, count};
+use chronik_status::{PromoteRequest, PromoteResponse, count};
 use clap::Args;
 
 use crate::connect::ConnectArgs;
@@ -31,7 +31,7 @@ pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<Ex
     };
     connect.name_cluster(None)?;
     let request = PromoteRequest { voters_are_gone: args.voters_are_gone, unclean: args.unclean };
-    let response: PromoteAnswer =
+    let response: PromoteResponse =
         post_json(&connect.security()?, server, "/v1/cluster/promote", &request, connect.timeout())
             .await
             .context("promotion failed")?;
@@ -44,7 +44,7 @@ pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<Ex
 }
 
 /// Describes the result of a promotion or of its dry run.
-pub fn text(response: &PromoteAnswer) -> String {
+pub fn text(response: &PromoteResponse) -> String {
     let (goes_on, leads) =
         if response.done { ("continues", "leads") } else { ("would continue", "would lead") };
     let mut text = format!(

@@ -6,7 +6,8 @@ use std::path::Path;
 use chronik_base::NodeId;
 use chronik_status::{
     BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, MetadataRole, MetadataStatus, Mode,
-    ObserverStatus, PartitionLag, PartitionStatus, PeerState, PeerStatus, PromoteAnswer, Totals, VoterStatus,
+    ObserverStatus, PartitionLag, PartitionStatus, PeerState, PeerStatus, PromoteResponse, Totals,
+    VoterStatus,
 };
 
 use super::view::{self, ClusterView, NodeResult};
@@ -392,7 +393,7 @@ fn no_lag() {
 
 #[test]
 fn a_promotion_explains_its_consequences() {
-    let would = PromoteAnswer {
+    let would = PromoteResponse {
         node_id: 2,
         former_voters: vec![1],
         leads: 29,
@@ -403,6 +404,6 @@ fn a_promotion_explains_its_consequences() {
     check("promote_dry_run", &promote::text(&would));
     check(
         "promote_done",
-        &promote::text(&PromoteAnswer { done: true, led_unclean: 1, leads: 30, offline: 0, ..would }),
+        &promote::text(&PromoteResponse { done: true, led_unclean: 1, leads: 30, offline: 0, ..would }),
     );
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, anyhow, bail};
 use chronik_base::Uuid;
 use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
-use chronik_meta::{Identity, IdentityRole, MetaStore, StoreOptions};
+use chronik_meta::{IdentityRole, MetaStore, NodeIdentity, StoreOptions};
 
 /// The ids of the topics, by name.
 pub struct StoredTopics(BTreeMap<String, Uuid>);
@@ -41,7 +41,7 @@ fn copy(directory: &Path) -> anyhow::Result<Option<tempfile::TempDir>> {
 impl StoredTopics {
     /// Reads the topics from a copy, because opening the metadata truncates torn writes.
     pub fn read(data_dir: &Path) -> anyhow::Result<Self> {
-        let identity = Identity::find(data_dir)?;
+        let identity = NodeIdentity::find(data_dir)?;
         let is_voter = match &identity {
             Some(identity) => identity.role == IdentityRole::Voter,
             None => data_dir.join("raft").exists(),

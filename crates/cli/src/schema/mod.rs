@@ -7,7 +7,7 @@ use std::future::Future;
 
 use anyhow::{Context, anyhow};
 use chronik_client::{HttpError, HttpUrl, RegisteredSchema, SchemaRegistry};
-use chronik_schemas::{ParsedSchema, Referred, SchemaType};
+use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 use crate::connect::ConnectArgs;
 pub use read::{DecodedPart, SchemaReader, record_part};
@@ -69,9 +69,11 @@ fn parse(found: &RegisteredSchema) -> anyhow::Result<ParsedSchema> {
     let RegisteredSchema { id, kind, text, references } = found;
     let kind = SchemaType::from_name(kind)
         .with_context(|| format!("schema {id} has the unsupported type {kind}"))?;
-    let referred =
-        |one: &chronik_client::ReferredSchema| Referred { name: one.name.clone(), text: one.text.clone() };
-    let references: Vec<Referred> = references.iter().map(referred).collect();
+    let referred = |one: &chronik_client::ReferredSchema| ReferencedSchema {
+        name: one.name.clone(),
+        text: one.text.clone(),
+    };
+    let references: Vec<ReferencedSchema> = references.iter().map(referred).collect();
     ParsedSchema::parse_stored(kind, text, &references).with_context(|| format!("schema {id} is invalid"))
 }
 

@@ -36,7 +36,7 @@ use chronik_protocol::messages::metadata::{
 use chronik_protocol::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use chronik_protocol::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use chronik_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, Str, Writer, response_frame};
-use chronik_status::{BrokerStatus, ClusterStatus, LagReport, PromoteAnswer, PromoteRequest};
+use chronik_status::{BrokerStatus, ClusterStatus, LagReport, PromoteRequest, PromoteResponse};
 
 /// A partition: where it is, and where it is going.
 #[derive(Clone, Default)]
@@ -154,7 +154,7 @@ impl Fake {
             "/v1/cluster/lag" => serde_json::to_string(&state.lag).unwrap(),
             "/v1/cluster/promote" => {
                 let request: PromoteRequest = serde_json::from_str(body).unwrap();
-                let answer = PromoteAnswer {
+                let answer = PromoteResponse {
                     node_id: 2,
                     done: request.voters_are_gone,
                     leads: 3,

@@ -1,6 +1,6 @@
 //! The administration commands, against a node of our own.
 
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
@@ -120,7 +120,7 @@ fn an_unreachable_cluster_is_named() {
 async fn transactions_are_listed_and_aborted() {
     let node = Node::start(&["--ephemeral"]);
     assert!(node.admin(&["topic", "create", "orders"]).status.success());
-    let options = Options { bootstrap: node.bootstrap.clone(), ..Options::default() };
+    let options = ClientOptions { bootstrap: node.bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     let id = Str::from_static("payments");
     let begin = InitProducerIdRequest {

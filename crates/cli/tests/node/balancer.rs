@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, ConfigOwner, Options};
+use chronik_client::{Client, ClientOptions, ConfigOwner};
 use chronik_node_launcher::{Signal, free_address};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -53,7 +53,8 @@ impl Cluster {
             settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let options = Options { bootstrap: self.node().bootstrap.clone(), ..Options::default() };
+            let options =
+                ClientOptions { bootstrap: self.node().bootstrap.clone(), ..ClientOptions::default() };
             let client = Client::connect(options).await.unwrap();
             client.alter_configs(ConfigOwner::AllBrokers, &set, &[], false).await.unwrap();
         });

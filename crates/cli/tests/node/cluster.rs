@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::free_ports;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
@@ -124,7 +124,7 @@ async fn a_new_topic_can_be_altered_at_every_node() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
     wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
-    let options = Options { bootstrap: nodes[0].bootstrap.clone(), ..Options::default() };
+    let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
         let name = Str::from(format!("t{number}"));
@@ -158,7 +158,7 @@ async fn a_new_access_control_list_can_be_deleted_at_every_node() {
     let acl = ["--authorizer-class-name", "acl", "--super-users", "User:ANONYMOUS"];
     let nodes = three_nodes_with(&directory, |_| acl.map(str::to_owned).into());
     wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
-    let options = Options { bootstrap: nodes[0].bootstrap.clone(), ..Options::default() };
+    let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
         let name = Str::from(format!("t{number}"));
@@ -285,7 +285,7 @@ async fn a_restarted_node_holds_metadata_back_while_it_waits_for_its_cluster() {
     let started = Instant::now();
     let alone = start_of_three(&directory, first, 0, &[]);
     // The wait is bounded: without a quorum, the node responds with what it has.
-    let options = Options { bootstrap: alone.bootstrap.clone(), ..Options::default() };
+    let options = ClientOptions { bootstrap: alone.bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     client.topic("orders", false).await.unwrap();
     assert!(started.elapsed() >= Duration::from_secs(3));

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chronik_base::ErrorCode;
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -76,7 +76,8 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
     });
     let created = nodes[0].admin(&["topic", "create", "orders", "--partitions", "6"]);
     assert!(created.status.success());
-    let connect = |node: usize| Options { bootstrap: nodes[node].bootstrap.clone(), ..Options::default() };
+    let connect =
+        |node: usize| ClientOptions { bootstrap: nodes[node].bootstrap.clone(), ..ClientOptions::default() };
     let any = Client::connect(connect(0)).await.unwrap();
     commit(&any, 5).await;
 
@@ -178,7 +179,8 @@ async fn no_consumer_begins_anew_because_of_a_leader_that_may_be_replaced() {
         status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
     });
     assert!(nodes[0].admin(&["topic", "create", "orders"]).status.success());
-    let connect = |node: usize| Options { bootstrap: nodes[node].bootstrap.clone(), ..Options::default() };
+    let connect =
+        |node: usize| ClientOptions { bootstrap: nodes[node].bootstrap.clone(), ..ClientOptions::default() };
     let any = Client::connect(connect(0)).await.unwrap();
     let deadline = Instant::now() + Duration::from_secs(60);
     let (leader, client) = loop {

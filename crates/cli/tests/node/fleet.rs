@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, ClientError, ConfigOwner, Options};
+use chronik_client::{Client, ClientError, ClientOptions, ConfigOwner};
 use chronik_node_launcher::{Signal, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -147,7 +147,9 @@ impl Fleet {
     /// Sets a dynamic broker setting, as `kafka-configs.sh` does.
     pub fn set(&self, owner: ConfigOwner<'_>, name: &str, value: &str) -> Result<(), ClientError> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let client = Client::connect(Options { bootstrap: self.servers(), ..Options::default() }).await?;
+            let client =
+                Client::connect(ClientOptions { bootstrap: self.servers(), ..ClientOptions::default() })
+                    .await?;
             client.alter_configs(owner, &[(name.to_owned(), value.to_owned())], &[], false).await
         })
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chronik_access::ScramMechanism;
-use chronik_client::{Client, Login, Mechanism, Options, Security, To};
+use chronik_client::{Client, ClientOptions, Login, Mechanism, Security, To};
 use chronik_node_launcher::free_ports;
 use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion,
@@ -50,7 +50,7 @@ fn basic(user: &str, password: &str) -> String {
 fn request<R: chronik_protocol::Request + Clone>(node: &Node, request: &R) -> R::Response {
     let login = Login::new(Mechanism::Scram(ScramMechanism::Sha512), "admin", PASSWORD.into());
     let security = Security::new(None, Some(login)).unwrap();
-    let options = Options { bootstrap: node.bootstrap.clone(), security, ..Options::default() };
+    let options = ClientOptions { bootstrap: node.bootstrap.clone(), security, ..ClientOptions::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async { Client::connect(options).await.unwrap().send(To::Any, request).await.unwrap() })
 }

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::{Signal, free_ports};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_cluster::DescribeClusterRequest;
@@ -130,7 +130,7 @@ fn records(node: &Node, topic: &str) -> Vec<String> {
 fn assert_names_nothing_of(node: &Node, original: &Site) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let ports: BTreeSet<i32> = runtime.block_on(async {
-        let options = Options { bootstrap: node.bootstrap.clone(), ..Options::default() };
+        let options = ClientOptions { bootstrap: node.bootstrap.clone(), ..ClientOptions::default() };
         let client = Client::connect(options).await.unwrap();
         let metadata = client.metadata(None, false).await.unwrap();
         let mut ports: BTreeSet<i32> = metadata.brokers.iter().map(|broker| broker.port).collect();
@@ -256,7 +256,7 @@ fn nodes_can_still_move_one_at_a_time_or_all_at_once() {
 }
 
 fn directory_id(site: &Site, id: u16) -> String {
-    let identity = chronik_meta::Identity::find(&site.data(id)).unwrap().unwrap();
+    let identity = chronik_meta::NodeIdentity::find(&site.data(id)).unwrap().unwrap();
     identity.directory.to_string()
 }
 

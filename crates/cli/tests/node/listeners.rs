@@ -6,7 +6,7 @@ use std::fs;
 use chronik_client::protocol::messages::describe_cluster::DescribeClusterRequest;
 use chronik_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_client::protocol::{Str, messages::metadata::MetadataResponse};
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -36,7 +36,9 @@ fn cluster(directory: &TempDir, first: u16) -> Vec<Node> {
 }
 
 async fn client(address: &str) -> Client {
-    Client::connect(Options { bootstrap: address.to_owned(), ..Options::default() }).await.unwrap()
+    Client::connect(ClientOptions { bootstrap: address.to_owned(), ..ClientOptions::default() })
+        .await
+        .unwrap()
 }
 
 /// Every address that a node tells a client that came to `address`.

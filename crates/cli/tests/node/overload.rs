@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use chronik_auth::TlsSettings;
-use chronik_client::{Client, ClientError, Options};
+use chronik_client::{Client, ClientError, ClientOptions};
 use chronik_node_launcher::{Signal, free_ports};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
@@ -56,8 +56,11 @@ fn produce(node: &Node, topic: &str, bytes: usize) -> Result<(), ClientError> {
     builder.append(1_000, None, Some(&vec![7; bytes]), &[]).unwrap();
     let batch = builder.finish().unwrap();
     let timeout = Duration::from_secs(120);
-    let options =
-        Options { bootstrap: node.bootstrap.clone(), request_timeout: timeout, ..Options::default() };
+    let options = ClientOptions {
+        bootstrap: node.bootstrap.clone(),
+        request_timeout: timeout,
+        ..ClientOptions::default()
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime
         .block_on(async { Client::connect(options).await?.produce(topic, 0, batch, -1, timeout).await })?;
@@ -249,7 +252,7 @@ fn probes_are_served_while_a_node_waits_to_join() {
     let (status, body) = get("/health/ready");
     assert!(status == 503 && body.contains(&format!("join the cluster at {seed}")), "{status} {body}");
 
-    let trust = chronik_auth::Source::File(folder.path().join("certs/ca.pem"));
+    let trust = chronik_auth::TlsSource::File(folder.path().join("certs/ca.pem"));
     let trust = Some(chronik_auth::TrustStore { source: trust, password: None });
     let config = chronik_auth::ClientTls { trust, ..Default::default() }.load(0).unwrap().config;
     let tls = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();

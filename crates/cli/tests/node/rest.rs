@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_client::{Client, Options};
+use chronik_client::{Client, ClientOptions};
 use chronik_node_launcher::Signal;
 
 use crate::common::{Node, stderr};
@@ -80,7 +80,7 @@ fn a_request_with_an_idempotency_key_writes_once() {
 #[tokio::test]
 async fn requests_with_idempotency_keys_share_a_producer() {
     let node = Node::start(&["--ephemeral"]);
-    let options = Options { bootstrap: node.bootstrap.clone(), ..Options::default() };
+    let options = ClientOptions { bootstrap: node.bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     let (before, _) = client.producer_id().await.unwrap();
     let write = |key: i32| {

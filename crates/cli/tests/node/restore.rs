@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use chronik_client::{Client, ConfigOwner, Options, To};
+use chronik_client::{Client, ClientOptions, ConfigOwner, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -108,8 +108,12 @@ pub fn wait_for_nodes(fleet: &Fleet, voters: usize) {
 
 fn with_client<T>(fleet: &Fleet, work: impl AsyncFnOnce(&Client) -> T) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        work(&Client::connect(Options { bootstrap: fleet.servers(), ..Options::default() }).await.unwrap())
-            .await
+        work(
+            &Client::connect(ClientOptions { bootstrap: fleet.servers(), ..ClientOptions::default() })
+                .await
+                .unwrap(),
+        )
+        .await
     })
 }
 

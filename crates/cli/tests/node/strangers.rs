@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use chronik_access::ScramMechanism;
-use chronik_auth::{ClientTls, Mechanism, Secret, Source, TlsSettings, TrustStore};
+use chronik_auth::{ClientTls, Mechanism, Secret, TlsSettings, TlsSource, TrustStore};
 use chronik_client::protocol::messages::metadata::MetadataRequest;
-use chronik_client::{Client, Login, Options, Security, To};
+use chronik_client::{Client, ClientOptions, Login, Security, To};
 use chronik_node_launcher::Signal;
 use rustls::{ClientConnection, StreamOwned};
 
@@ -22,7 +22,7 @@ use crate::security::{ADMIN, Secured};
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn tls(secured: &Secured) -> ClientTls {
-    let trust = TrustStore { source: Source::File(secured.file("certs/ca.pem")), password: None };
+    let trust = TrustStore { source: TlsSource::File(secured.file("certs/ca.pem")), password: None };
     ClientTls { trust: Some(trust), ..ClientTls::default() }
 }
 
@@ -43,7 +43,8 @@ impl Neighbour {
         let mechanism = Mechanism::Scram(ScramMechanism::Sha512);
         let login = Login::new(mechanism, "admin", Secret::from(ADMIN));
         let security = Security::new(Some(&tls(secured)), Some(login)).unwrap();
-        let options = Options { bootstrap: secured.node.bootstrap.clone(), security, ..Options::default() };
+        let options =
+            ClientOptions { bootstrap: secured.node.bootstrap.clone(), security, ..ClientOptions::default() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let client = runtime.block_on(Client::connect(options)).unwrap();
         let stop = Arc::<AtomicBool>::default();

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chronik_base::ErrorCode;
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
@@ -14,7 +14,9 @@ const IDS: usize = 10_000;
 const CLIENTS: usize = 50;
 
 async fn connect(node: &Node) -> Client {
-    Client::connect(Options { bootstrap: node.bootstrap.clone(), ..Options::default() }).await.unwrap()
+    Client::connect(ClientOptions { bootstrap: node.bootstrap.clone(), ..ClientOptions::default() })
+        .await
+        .unwrap()
 }
 
 /// Begins with a transactional id, as soon as its coordinator can.

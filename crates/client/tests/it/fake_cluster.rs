@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{Chunk, ErrorCode};
-use chronik_client::{Client, ClientError, EARLIEST, LATEST, Options, ReadOptions, To, partition_for_key};
+use chronik_client::{
+    Client, ClientError, ClientOptions, EARLIEST, LATEST, ReadOptions, To, partition_for_key,
+};
 use chronik_protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use chronik_protocol::messages::create_topics::CreateTopicsRequest;
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
@@ -49,7 +51,7 @@ struct FakeBroker {
 
 type Shared = Arc<Mutex<FakeBroker>>;
 
-async fn start(state: FakeBroker) -> (Shared, Options) {
+async fn start(state: FakeBroker) -> (Shared, ClientOptions) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let shared = Arc::new(Mutex::new(FakeBroker { port, ..state }));
@@ -62,12 +64,12 @@ async fn start(state: FakeBroker) -> (Shared, Options) {
     (shared, options(&format!("127.0.0.1:{port}")))
 }
 
-fn options(bootstrap: &str) -> Options {
-    Options {
+fn options(bootstrap: &str) -> ClientOptions {
+    ClientOptions {
         bootstrap: bootstrap.to_owned(),
         connect_timeout: Duration::from_secs(2),
         request_timeout: Duration::from_secs(2),
-        ..Options::default()
+        ..ClientOptions::default()
     }
 }
 
@@ -354,7 +356,8 @@ async fn a_web_server_is_recognized() {
 async fn a_silent_broker_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let options = Options { connect_timeout: Duration::from_millis(50), ..options(&address.to_string()) };
+    let options =
+        ClientOptions { connect_timeout: Duration::from_millis(50), ..options(&address.to_string()) };
     let error = Client::connect(options).await.err().unwrap().to_string();
     assert!(error.contains("timed out after 50ms"), "{error}");
 }

@@ -1,6 +1,6 @@
 //! Compares the settings with Apache Kafka's, using the list that `cargo xtask kafka-settings` generates.
 
-use chronik_config::{Kind, Settings, Unit, UpdateMode, departs_from_kafka, setting, topic_setting};
+use chronik_config::{Settings, Unit, UpdateMode, ValueType, departs_from_kafka, setting, topic_setting};
 
 /// One of Kafka's settings.
 struct Theirs<'a> {
@@ -48,7 +48,7 @@ impl<'a> Theirs<'a> {
     }
 
     /// Describes the differences from a Chronik setting.
-    fn differences(&self, kind: Kind, unit: Unit, default: Option<&str>) -> Vec<String> {
+    fn differences(&self, kind: ValueType, unit: Unit, default: Option<&str>) -> Vec<String> {
         let mut found = Vec::new();
         if self.kind != kind.kafka_name() {
             found.push(format!("type {}, here {}", self.kind, kind.kafka_name()));
@@ -62,17 +62,17 @@ impl<'a> Theirs<'a> {
         }
         let (min, max) = self.bounds();
         let own = match kind {
-            Kind::Short { min, max } | Kind::Int { min, max } | Kind::Long { min, max } => {
+            ValueType::Short { min, max } | ValueType::Int { min, max } | ValueType::Long { min, max } => {
                 (min as f64, max as f64)
             }
-            Kind::Double { min, max } => (min, max),
+            ValueType::Double { min, max } => (min, max),
             _ => (0.0, 0.0),
         };
         // Kafka often enforces a limit elsewhere, so a limit that only Chronik declares is not a difference.
         if min.is_some_and(|min| min != own.0) || max.is_some_and(|max| max != own.1) {
             found.push(format!("range {}, here {own:?}", self.range));
         }
-        if let Kind::Choice(words) | Kind::List(words) = kind {
+        if let ValueType::Choice(words) | ValueType::List(words) = kind {
             let mut own: Vec<String> = words.iter().map(|word| word.to_lowercase()).collect();
             own.sort();
             if self.words().unwrap_or_default() != own {

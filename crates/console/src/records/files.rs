@@ -4,7 +4,7 @@ use chronik_client::{JsonRecord, json_headers};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::header;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{Asker, Exact, Path, Query};
+use chronik_http::{Exact, Path, Query, Requester};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -52,7 +52,7 @@ pub(super) fn links(topic: &str, records: &[PageRecord]) -> Markup {
 
 pub(super) async fn send(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     Query(query): Query<DownloadQuery>,
 ) -> Result<Response, PageError> {

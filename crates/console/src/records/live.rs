@@ -7,7 +7,7 @@ use chronik_access::Operation as Right;
 use chronik_client::{LATEST, ReadOptions, TopicPartition, TopicReader};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::response::sse::{Event, Sse};
-use chronik_http::{Asker, InProgress, Path};
+use chronik_http::{InProgress, Path, Requester};
 use chronik_rest::{ENDED, Events, authorize_topic, client_of};
 use serde::Serialize;
 use tokio::sync::mpsc::Sender;
@@ -58,7 +58,7 @@ impl LiveRecord {
 
 pub(super) async fn follow(
     State(console): State<SharedConsole>,
-    requester: Asker,
+    requester: Requester,
     request: InProgress,
     Path(topic): Path<String>,
 ) -> Result<Sse<Events>, PageError> {
@@ -79,13 +79,13 @@ pub(super) async fn follow(
 /// Sends events until the client disconnects or is no longer authorized.
 async fn send(
     console: SharedConsole,
-    requester: Asker,
+    requester: Requester,
     topic: String,
     mut reader: TopicReader,
     events: Sender<Event>,
 ) {
     loop {
-        if requester.rights.have_ended() {
+        if requester.rights.has_expired() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_client::{Client, ClientError, partition_for_key};
 use chronik_http::axum::response::Response;
-use chronik_http::{ApiError, Asker, Path};
+use chronik_http::{ApiError, Path, Requester};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_rest::client_of;
 use maud::{Markup, html};
@@ -103,7 +103,7 @@ pub(super) fn form(topic: &str, partitions: usize, draft: Option<&RecordDraft>) 
 }
 
 pub(super) async fn write(
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     form: Form,
 ) -> Result<Response, PageError> {

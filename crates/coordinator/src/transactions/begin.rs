@@ -10,7 +10,7 @@ use super::record::{TransactionState, TransactionValue};
 use super::transaction::{Transaction, weight};
 use super::{LAST_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use crate::event::RequestId;
-use crate::limits::Resource;
+use crate::limits::CoordinatorResource;
 
 impl TransactionCoordinator {
     pub(super) fn init(&mut self, request_id: RequestId, request: &InitRequest) -> RequestOutcome {
@@ -23,7 +23,7 @@ impl TransactionCoordinator {
             return reject(ErrorCode::InvalidTransactionTimeout);
         }
         if !self.transactions.contains_key(id) {
-            if let Err(error) = self.admit(id, Resource::TransactionalIds, weight(id)) {
+            if let Err(error) = self.admit(id, CoordinatorResource::TransactionalIds, weight(id)) {
                 return reject(error);
             }
             let Some(producer_id) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };

@@ -10,7 +10,7 @@ use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use super::transaction::{Transaction, WaitingRequest};
 use crate::context::client_error;
 use crate::event::{Now, RequestId, WriteToken};
-use crate::limits::{LimitExceeded, Limits, Resource};
+use crate::limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
 
 /// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults, and no limits.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct TransactionConfig {
     /// on the same connection.
     pub max_wait_ms: u64,
     /// The limits that all coordinators of the node share.
-    pub limits: Limits,
+    pub limits: ResourceLimits,
 }
 
 impl Default for TransactionConfig {
@@ -36,7 +36,7 @@ impl Default for TransactionConfig {
             expiration_ms: 7 * 24 * 60 * 60 * 1_000,
             expiry_interval_ms: 3_600_000,
             max_wait_ms: 500,
-            limits: Limits::default(),
+            limits: ResourceLimits::default(),
         }
     }
 }
@@ -310,7 +310,7 @@ impl TransactionCoordinator {
     pub(super) fn admit(
         &mut self,
         id: &Arc<str>,
-        resource: Resource,
+        resource: CoordinatorResource,
         amount: usize,
     ) -> Result<(), ErrorCode> {
         self.config.limits.check(id, &[(resource, amount)]).map_err(|exceeded| {

@@ -8,7 +8,7 @@ use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinat
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use crate::event::RequestId;
-use crate::limits::Resource;
+use crate::limits::CoordinatorResource;
 
 impl TransactionCoordinator {
     pub(super) fn add_partitions(
@@ -57,7 +57,7 @@ impl TransactionCoordinator {
         }
         let new = request.partitions.iter().filter(|partition| !value.partitions.contains(partition));
         let count = new.collect::<BTreeSet<_>>().len();
-        self.admit(&request.transactional_id, Resource::TransactionPartitions, count)
+        self.admit(&request.transactional_id, CoordinatorResource::TransactionPartitions, count)
     }
 
     /// Merges the partitions into a write of the same producer that has not been returned to the caller yet. Returns

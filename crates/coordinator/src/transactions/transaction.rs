@@ -8,7 +8,7 @@ use super::NO_PRODUCER_EPOCH;
 use super::event::{EndingId, TransactionRequest};
 use super::record::TransactionValue;
 use crate::event::RequestId;
-use crate::limits::{Charge, Limits, Resource};
+use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
 
 /// Returns the weight of a transactional id against its limit: one for every 256 bytes, so that the limit bounds
 /// memory.
@@ -44,8 +44,8 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn new(id: &str, value: TransactionValue, limits: &Limits) -> Self {
-        let resources = [Resource::TransactionalIds, Resource::TransactionPartitions];
+    pub(super) fn new(id: &str, value: TransactionValue, limits: &ResourceLimits) -> Self {
+        let resources = [CoordinatorResource::TransactionalIds, CoordinatorResource::TransactionPartitions];
         Self {
             charge: limits.charge(resources, [weight(id), value.partitions.len()]),
             value,

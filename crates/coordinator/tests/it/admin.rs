@@ -8,29 +8,29 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-fn describe(api_version: i16, group: &str) -> Request {
-    Request::DescribeGroups(DescribeGroupsRequest { api_version, groups: vec![group.into()] })
+fn describe(api_version: i16, group: &str) -> GroupRequest {
+    GroupRequest::DescribeGroups(DescribeGroupsRequest { api_version, groups: vec![group.into()] })
 }
 
 fn described(request: RequestId, description: GroupDescription) -> Action {
-    reply(request, Response::DescribeGroups(DescribeGroupsResponse { groups: vec![description] }))
+    reply(request, GroupResponse::DescribeGroups(DescribeGroupsResponse { groups: vec![description] }))
 }
 
-fn delete(groups: &[&str]) -> Request {
+fn delete(groups: &[&str]) -> GroupRequest {
     let groups = groups.iter().map(|group| Arc::from(*group)).collect();
-    Request::DeleteGroups(DeleteGroupsRequest { groups })
+    GroupRequest::DeleteGroups(DeleteGroupsRequest { groups })
 }
 
 fn deleted(request: RequestId, groups: &[(&str, ErrorCode)]) -> Action {
     let groups = groups.iter().map(|(group, error)| (Arc::from(*group), *error)).collect();
-    reply(request, Response::DeleteGroups(DeleteGroupsResponse { groups }))
+    reply(request, GroupResponse::DeleteGroups(DeleteGroupsResponse { groups }))
 }
 
 fn list(h: &mut Harness, states: &[&str], types: &[&str]) -> Vec<(String, GroupState)> {
     let texts = |texts: &[&str]| texts.iter().map(|text| Arc::from(*text)).collect();
     let request = ListGroupsRequest { states_filter: texts(states), types_filter: texts(types) };
-    match &h.send(Request::ListGroups(request))[..] {
-        [Action::Reply { response: Response::ListGroups(response), .. }] => {
+    match &h.send(GroupRequest::ListGroups(request))[..] {
+        [Action::Reply { response: GroupResponse::ListGroups(response), .. }] => {
             response.groups.iter().map(|group| (group.group_id.to_string(), group.state)).collect()
         }
         other => panic!("{other:?}"),
@@ -63,7 +63,7 @@ fn a_stable_group_is_described_in_full() {
     description.protocol = "".into();
     description.members[0].metadata = Bytes::new();
     let actions = h.send(describe(5, GROUP));
-    let [Action::Reply { response: Response::DescribeGroups(response), .. }] = &actions[..] else {
+    let [Action::Reply { response: GroupResponse::DescribeGroups(response), .. }] = &actions[..] else {
         panic!("{actions:?}")
     };
     assert_eq!(response.groups[0].members.len(), 2);
@@ -92,7 +92,7 @@ fn groups_are_listed_by_state_and_type() {
     let mut h = Harness::new();
     h.stable_group(1);
     let request = OffsetCommitRequest { group_id: "simple".into(), ..commit("", -1, 5) };
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
     let stable = ("g".to_owned(), GroupState::Stable);
     let empty = ("simple".to_owned(), GroupState::Empty);
@@ -106,22 +106,22 @@ fn groups_are_listed_by_state_and_type() {
 #[test]
 fn a_group_is_deleted_with_its_offsets_once_that_is_in_the_log() {
     let mut h = Harness::new();
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
     let actions = h.send(delete(&[GROUP, "no", GROUP]));
     let request = h.last();
     let records = vec![
-        Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition: 0, value: None },
-        Record::GroupMetadata { group: GROUP.into(), value: None },
+        GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition: 0, value: None },
+        GroupRecord::GroupMetadata { group: GROUP.into(), value: None },
     ];
     assert_eq!(actions, [Action::Persist { token: WriteToken(1), records }]);
     assert_eq!(h.state(), Some(GroupState::Dead));
     assert_eq!(
-        h.send(Request::OffsetCommit(commit("", -1, 6))),
+        h.send(GroupRequest::OffsetCommit(commit("", -1, 6))),
         [commit_reply(h.last(), ErrorCode::CoordinatorNotAvailable)]
     );
     assert_eq!(
-        h.send(Request::JoinGroup(consumer_join(0))),
+        h.send(GroupRequest::JoinGroup(consumer_join(0))),
         [join_refused(h.last(), ErrorCode::CoordinatorNotAvailable, "")]
     );
     assert_eq!(
@@ -146,7 +146,7 @@ fn a_long_filter_does_not_hold_up_the_groups() {
     let mut h = Harness::new();
     for number in 0..20_000 {
         let request = OffsetCommitRequest { group_id: format!("g{number}").into(), ..commit("", -1, 5) };
-        let actions = h.send(Request::OffsetCommit(request));
+        let actions = h.send(GroupRequest::OffsetCommit(request));
         h.persist_all(actions);
     }
     let mut states = vec!["Other"; 1_000_000];
@@ -160,7 +160,7 @@ fn a_long_filter_does_not_hold_up_the_groups() {
 #[test]
 fn a_deletion_that_fails_leaves_the_group_as_it_was() {
     let mut h = Harness::new();
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
     h.send(delete(&[GROUP]));
     assert_eq!(
@@ -174,7 +174,7 @@ fn a_deletion_that_fails_leaves_the_group_as_it_was() {
 #[test]
 fn a_deletion_covers_in_flight_commits() {
     let mut h = Harness::new();
-    h.send(Request::OffsetCommit(commit("", -1, 5)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     let actions = h.send(delete(&[GROUP]));
     assert_eq!(writes(&actions)[0].1.len(), 2);
     h.persisted(0);

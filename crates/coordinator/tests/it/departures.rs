@@ -21,7 +21,7 @@ fn leaving_reports_the_clients_reason() {
     };
     let members =
         vec![leaving(&ids[1], Some("closed\nERROR")), leaving(&ids[0], None), leaving(&"no".into(), None)];
-    h.send(Request::LeaveGroup(LeaveGroupRequest { group_id: GROUP.into(), members }));
+    h.send(GroupRequest::LeaveGroup(LeaveGroupRequest { group_id: GROUP.into(), members }));
     let gone = &h.gone[0];
     assert_eq!((&*gone.group, &gone.member, gone.generation), (GROUP, &ids[1], 1));
     assert!(gone.client_host.starts_with('/') && !gone.client_id.is_empty());

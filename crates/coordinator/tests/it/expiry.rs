@@ -17,7 +17,7 @@ fn harness() -> Harness {
 }
 
 fn committed(h: &mut Harness, request: OffsetCommitRequest) {
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
 }
 
@@ -111,7 +111,7 @@ fn an_empty_group_without_offsets_is_deleted_by_the_next_scan() {
     pass(&mut h, SESSION_MS as u64);
     assert_eq!(h.state(), Some(GroupState::Empty));
     let actions = h.pass(MINUTE);
-    let tombstone = Record::GroupMetadata { group: GROUP.into(), value: None };
+    let tombstone = GroupRecord::GroupMetadata { group: GROUP.into(), value: None };
     assert_eq!(writes(&actions), [(2, &[tombstone][..])]);
     assert_eq!(h.state(), Some(GroupState::Dead));
     h.persist_all(actions);
@@ -155,7 +155,7 @@ fn a_group_without_offsets_expires_with_the_next_scan() {
     committed(&mut h, commit("", -1, 5));
     let requested = TopicPartitions { topic: "t".into(), partitions: vec![0], ..TopicPartitions::default() };
     let delete = OffsetDeleteRequest { group_id: GROUP.into(), topics: vec![requested] };
-    let actions = h.send(Request::OffsetDelete(delete));
+    let actions = h.send(GroupRequest::OffsetDelete(delete));
     h.persist_all(actions);
     assert_eq!(h.state(), Some(GroupState::Empty));
     pass(&mut h, MINUTE);

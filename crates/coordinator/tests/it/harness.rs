@@ -18,7 +18,7 @@ pub struct Harness {
     pub coordinator: GroupCoordinator,
     pub now: Now,
     /// The departures since this was last drained. They are filtered out of the returned actions.
-    pub gone: Vec<Departure>,
+    pub gone: Vec<MemberDeparture>,
     next_request: u64,
 }
 
@@ -61,7 +61,7 @@ impl Harness {
     }
 
     /// Sends a request. Request ids are consecutive.
-    pub fn send(&mut self, request: Request) -> Vec<Action> {
+    pub fn send(&mut self, request: GroupRequest) -> Vec<Action> {
         self.next_request += 1;
         let id = RequestId(self.next_request);
         self.handle(Event::Request { id, request })
@@ -113,15 +113,15 @@ impl Harness {
 
     /// Joins as a new member (KIP-394) and returns its id. The JoinGroup request waits for the rebalance to complete.
     pub fn new_member(&mut self, request: JoinGroupRequest) -> Arc<str> {
-        let (error, member_id) = match &self.send(Request::JoinGroup(request.clone()))[..] {
-            [Action::Reply { response: Response::JoinGroup(response), .. }] => {
+        let (error, member_id) = match &self.send(GroupRequest::JoinGroup(request.clone()))[..] {
+            [Action::Reply { response: GroupResponse::JoinGroup(response), .. }] => {
                 (response.error, response.member_id.clone())
             }
             other => panic!("expected MEMBER_ID_REQUIRED, got {other:?}"),
         };
         assert_eq!(error, ErrorCode::MemberIdRequired);
         let actions =
-            self.send(Request::JoinGroup(JoinGroupRequest { member_id: member_id.clone(), ..request }));
+            self.send(GroupRequest::JoinGroup(JoinGroupRequest { member_id: member_id.clone(), ..request }));
         assert_eq!(actions, [], "the member waits");
         member_id
     }
@@ -134,10 +134,10 @@ impl Harness {
         members.sort_by_key(|member| *member != leader);
         let assignments = members.iter().map(|member| (member.clone(), assignment_of(member))).collect();
         let sync = SyncGroupRequest { assignments, ..sync(&leader, 1) };
-        let actions = self.send(Request::SyncGroup(sync));
+        let actions = self.send(GroupRequest::SyncGroup(sync));
         self.persist_all(actions);
         for member in &members[1..] {
-            self.send(Request::SyncGroup(sync_request(member, 1)));
+            self.send(GroupRequest::SyncGroup(sync_request(member, 1)));
         }
         assert_eq!(self.state(), Some(GroupState::Stable));
         members
@@ -165,8 +165,8 @@ pub fn consumer_join(client: u8) -> JoinGroupRequest {
 }
 
 /// Builds a later JoinGroup request of the same consumer.
-pub fn rejoin(client: u8, member: &Arc<str>) -> Request {
-    Request::JoinGroup(JoinGroupRequest { member_id: member.clone(), ..consumer_join(client) })
+pub fn rejoin(client: u8, member: &Arc<str>) -> GroupRequest {
+    GroupRequest::JoinGroup(JoinGroupRequest { member_id: member.clone(), ..consumer_join(client) })
 }
 
 fn sync(member: &Arc<str>, generation: i32) -> SyncGroupRequest {
@@ -185,8 +185,8 @@ pub fn sync_request(member: &Arc<str>, generation: i32) -> SyncGroupRequest {
     }
 }
 
-pub fn heartbeat(member: &Arc<str>, generation: i32) -> Request {
-    Request::Heartbeat(HeartbeatRequest {
+pub fn heartbeat(member: &Arc<str>, generation: i32) -> GroupRequest {
+    GroupRequest::Heartbeat(HeartbeatRequest {
         group_id: GROUP.into(),
         generation,
         member_id: member.clone(),
@@ -215,8 +215,8 @@ pub fn commit(member: &str, generation: i32, offset: i64) -> OffsetCommitRequest
     }
 }
 
-pub fn fetch_request() -> Request {
-    Request::OffsetFetch(OffsetFetchRequest {
+pub fn fetch_request() -> GroupRequest {
+    GroupRequest::OffsetFetch(OffsetFetchRequest {
         group_id: GROUP.into(),
         topics: Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() }]),
         require_stable: true,
@@ -231,7 +231,7 @@ pub fn fetch(harness: &mut Harness) -> i64 {
 /// Returns the offset in a response to [`fetch_request`], or -1.
 pub fn fetched(action: &Action) -> i64 {
     match action {
-        Action::Reply { response: Response::OffsetFetch(response), .. } => {
+        Action::Reply { response: GroupResponse::OffsetFetch(response), .. } => {
             assert_eq!(response.error, ErrorCode::None);
             response.topics[0].partitions[0].1.as_ref().map_or(-1, |committed| committed.offset)
         }
@@ -239,14 +239,14 @@ pub fn fetched(action: &Action) -> i64 {
     }
 }
 
-pub fn reply(request: RequestId, response: Response) -> Action {
+pub fn reply(request: RequestId, response: GroupResponse) -> Action {
     Action::Reply { request, response }
 }
 
 pub fn join_refused(request: RequestId, error: ErrorCode, member_id: &str) -> Action {
     reply(
         request,
-        Response::JoinGroup(JoinGroupResponse {
+        GroupResponse::JoinGroup(JoinGroupResponse {
             error,
             generation: -1,
             protocol_type: None,
@@ -275,13 +275,16 @@ pub fn join_ok(generation: i32, leader: &Arc<str>, member: &Arc<str>) -> JoinGro
 
 pub fn sync_refused(request: RequestId, error: ErrorCode) -> Action {
     let (protocol_type, protocol_name, assignment) = (None, None, Bytes::new());
-    reply(request, Response::SyncGroup(SyncGroupResponse { error, protocol_type, protocol_name, assignment }))
+    reply(
+        request,
+        GroupResponse::SyncGroup(SyncGroupResponse { error, protocol_type, protocol_name, assignment }),
+    )
 }
 
 pub fn sync_ok(request: RequestId, assignment: Bytes) -> Action {
     reply(
         request,
-        Response::SyncGroup(SyncGroupResponse {
+        GroupResponse::SyncGroup(SyncGroupResponse {
             error: ErrorCode::None,
             protocol_type: Some("consumer".into()),
             protocol_name: Some("range".into()),
@@ -291,13 +294,13 @@ pub fn sync_ok(request: RequestId, assignment: Bytes) -> Action {
 }
 
 pub fn heartbeat_reply(request: RequestId, error: ErrorCode) -> Action {
-    reply(request, Response::Heartbeat(HeartbeatResponse { error }))
+    reply(request, GroupResponse::Heartbeat(HeartbeatResponse { error }))
 }
 
 pub fn commit_reply(request: RequestId, error: ErrorCode) -> Action {
     reply(
         request,
-        Response::OffsetCommit(OffsetCommitResponse {
+        GroupResponse::OffsetCommit(OffsetCommitResponse {
             topics: vec![TopicErrors { topic: "t".into(), partitions: vec![(0, error)] }],
         }),
     )
@@ -308,14 +311,16 @@ pub fn joins(actions: &[Action]) -> Vec<(RequestId, &JoinGroupResponse)> {
     actions
         .iter()
         .filter_map(|action| match action {
-            Action::Reply { request, response: Response::JoinGroup(response) } => Some((*request, response)),
+            Action::Reply { request, response: GroupResponse::JoinGroup(response) } => {
+                Some((*request, response))
+            }
             _ => None,
         })
         .collect()
 }
 
 /// Returns the writes among the actions.
-pub fn writes(actions: &[Action]) -> Vec<(u64, &[Record])> {
+pub fn writes(actions: &[Action]) -> Vec<(u64, &[GroupRecord])> {
     actions
         .iter()
         .filter_map(|action| match action {

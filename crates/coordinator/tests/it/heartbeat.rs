@@ -30,7 +30,7 @@ fn a_session_timeout_of_the_last_member_empties_the_group() {
         state_timestamp_ms: Some(START_WALL_MS + 1_000 + i64::from(SESSION_MS)),
         members: vec![],
     };
-    let records = vec![Record::GroupMetadata { group: GROUP.into(), value: Some(value) }];
+    let records = vec![GroupRecord::GroupMetadata { group: GROUP.into(), value: Some(value) }];
     assert_eq!(actions, [Action::Persist { token: WriteToken(1), records }]);
     assert_eq!(h.state(), Some(GroupState::Empty));
     assert_eq!(h.persisted(1), []);
@@ -88,7 +88,7 @@ fn invalid_requests_are_rejected_with_errors() {
         (base, ErrorCode::None),
     ];
     for (request, error) in cases {
-        let actions = h.send(Request::Heartbeat(request.clone()));
+        let actions = h.send(GroupRequest::Heartbeat(request.clone()));
         assert_eq!(actions, [heartbeat_reply(h.last(), error)], "{request:?}");
     }
 }

@@ -107,13 +107,13 @@ struct Client {
 /// An entry in the log.
 enum Entry {
     /// A record, and the producer whose transaction it belongs to.
-    Record(Record, Option<i64>),
+    Record(GroupRecord, Option<i64>),
     /// The end of a producer's transaction, and whether it is committed.
     Marker(i64, bool),
 }
 
 /// A write, the producer whose transaction it belongs to, and whether it has succeeded.
-type Write = (WriteToken, (Vec<Record>, Option<i64>), Option<bool>);
+type Write = (WriteToken, (Vec<GroupRecord>, Option<i64>), Option<bool>);
 
 /// The part of the log that has been written.
 #[derive(Default)]
@@ -128,10 +128,10 @@ struct World {
     clients: Vec<Client>,
     next_request: u64,
     /// Requests without a response, and the client that sent each.
-    waiting: BTreeMap<RequestId, (Option<usize>, Request)>,
+    waiting: BTreeMap<RequestId, (Option<usize>, GroupRequest)>,
     /// Writes in log order, with their results.
     writes: VecDeque<Write>,
-    limits: Limits,
+    limits: ResourceLimits,
     epochs: [i16; PRODUCERS],
     log: Log,
     /// For each group, the generation and the member announced as its leader.
@@ -140,8 +140,8 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let limits = Limits::default();
-        limits.set_max(Resource::Offsets, 9);
+        let limits = ResourceLimits::default();
+        limits.set_max(CoordinatorResource::Offsets, 9);
         let config = CoordinatorConfig {
             limits: limits.clone(),
             max_group_size: 4,
@@ -174,7 +174,7 @@ impl World {
         (client >= 4).then(|| format!("i{client}").into())
     }
 
-    fn send(&mut self, client: Option<usize>, request: Request) {
+    fn send(&mut self, client: Option<usize>, request: GroupRequest) {
         self.next_request += 1;
         let id = RequestId(self.next_request);
         self.waiting.insert(id, (client, request.clone()));
@@ -224,12 +224,12 @@ impl World {
         }
     }
 
-    fn check_response(&mut self, client: Option<usize>, sent: &Request, response: Response) {
+    fn check_response(&mut self, client: Option<usize>, sent: &GroupRequest, response: GroupResponse) {
         match (sent, response) {
-            (Request::JoinGroup(request), Response::JoinGroup(response)) => {
+            (GroupRequest::JoinGroup(request), GroupResponse::JoinGroup(response)) => {
                 self.check_join(client.unwrap(), request, response);
             }
-            (Request::SyncGroup(request), Response::SyncGroup(response)) => {
+            (GroupRequest::SyncGroup(request), GroupResponse::SyncGroup(response)) => {
                 if response.error.is_ok() {
                     let group = &self.log.groups[&request.group_id];
                     let member = group.members.iter().find(|member| member.member_id == request.member_id);
@@ -238,10 +238,13 @@ impl World {
                     assert_eq!(group.generation, request.generation);
                 }
             }
-            (Request::OffsetCommit(_) | Request::TxnOffsetCommit(_), Response::OffsetCommit(response)) => {
+            (
+                GroupRequest::OffsetCommit(_) | GroupRequest::TxnOffsetCommit(_),
+                GroupResponse::OffsetCommit(response),
+            ) => {
                 assert_eq!(response.topics.len(), 1);
             }
-            (Request::OffsetFetch(request), Response::OffsetFetch(response)) => {
+            (GroupRequest::OffsetFetch(request), GroupResponse::OffsetFetch(response)) => {
                 for topic in &response.topics {
                     for (partition, shown) in &topic.partitions {
                         let key = (request.group_id.clone(), topic.topic.clone(), *partition);
@@ -254,11 +257,11 @@ impl World {
                     }
                 }
             }
-            (Request::Heartbeat(_), Response::Heartbeat(_))
-            | (Request::LeaveGroup(_), Response::LeaveGroup(_))
-            | (Request::OffsetDelete(_), Response::OffsetDelete(_))
-            | (Request::DescribeGroups(_), Response::DescribeGroups(_))
-            | (Request::DeleteGroups(_), Response::DeleteGroups(_)) => {}
+            (GroupRequest::Heartbeat(_), GroupResponse::Heartbeat(_))
+            | (GroupRequest::LeaveGroup(_), GroupResponse::LeaveGroup(_))
+            | (GroupRequest::OffsetDelete(_), GroupResponse::OffsetDelete(_))
+            | (GroupRequest::DescribeGroups(_), GroupResponse::DescribeGroups(_))
+            | (GroupRequest::DeleteGroups(_), GroupResponse::DeleteGroups(_)) => {}
             (sent, response) => panic!("{sent:?} got the response {response:?}"),
         }
     }
@@ -353,7 +356,7 @@ impl World {
                         .collect(),
                     random: ((number * CLIENTS + client) as u128).to_be_bytes(),
                 };
-                self.send(Some(client), Request::JoinGroup(request));
+                self.send(Some(client), GroupRequest::JoinGroup(request));
             }
             Step::Sync { client } => {
                 let knows = self.clients[client].clone();
@@ -370,7 +373,7 @@ impl World {
                     protocol_name: knows.protocol.clone(),
                     assignments: knows.members.iter().map(assignment).collect(),
                 };
-                self.send(Some(client), Request::SyncGroup(request));
+                self.send(Some(client), GroupRequest::SyncGroup(request));
             }
             Step::Heartbeat { client } => {
                 let request = HeartbeatRequest {
@@ -379,7 +382,7 @@ impl World {
                     member_id: self.clients[client].member_id.clone(),
                     group_instance_id: Self::instance_of(client),
                 };
-                self.send(Some(client), Request::Heartbeat(request));
+                self.send(Some(client), GroupRequest::Heartbeat(request));
             }
             Step::Leave { client, by_instance } => {
                 let group_instance_id = Self::instance_of(client);
@@ -389,7 +392,7 @@ impl World {
                 };
                 let members = vec![MemberIdentity { member_id, group_instance_id, reason: None }];
                 let request = LeaveGroupRequest { group_id: Self::group_of(client), members };
-                self.send(Some(client), Request::LeaveGroup(request));
+                self.send(Some(client), GroupRequest::LeaveGroup(request));
             }
             Step::EndTransaction { producer, is_committed } => {
                 // The marker follows the producer's writes in the log.
@@ -428,10 +431,10 @@ impl World {
                 let request = match producer {
                     Some(producer) => {
                         let (producer_id, producer_epoch) = (producer as i64, self.epochs[producer]);
-                        let transaction = InTransaction { producer_id, producer_epoch, guard: None };
-                        Request::TxnOffsetCommit(TxnOffsetCommitRequest { commit: request, transaction })
+                        let transaction = TransactionalWrite { producer_id, producer_epoch, guard: None };
+                        GroupRequest::TxnOffsetCommit(TxnOffsetCommitRequest { commit: request, transaction })
                     }
-                    None => Request::OffsetCommit(request),
+                    None => GroupRequest::OffsetCommit(request),
                 };
                 self.send(Some(client), request);
             }
@@ -444,7 +447,7 @@ impl World {
                 let topics = (!all).then(|| vec![topic("t"), topic("u")]);
                 let group_id = GROUPS[group].into();
                 let request = OffsetFetchRequest { group_id, topics, require_stable: true };
-                self.send(None, Request::OffsetFetch(request));
+                self.send(None, GroupRequest::OffsetFetch(request));
             }
             Step::DeleteOffsets { group } => {
                 let topic = TopicPartitions {
@@ -453,17 +456,17 @@ impl World {
                     ..TopicPartitions::default()
                 };
                 let request = OffsetDeleteRequest { group_id: GROUPS[group].into(), topics: vec![topic] };
-                self.send(None, Request::OffsetDelete(request));
+                self.send(None, GroupRequest::OffsetDelete(request));
             }
             Step::DeleteGroup { group } => {
                 let request = DeleteGroupsRequest { groups: vec![GROUPS[group].into()] };
-                self.send(None, Request::DeleteGroups(request));
+                self.send(None, GroupRequest::DeleteGroups(request));
             }
             Step::DeleteTopic => self.handle(Event::TopicDeleted { topic: "u".into() }),
             Step::Describe => {
                 let groups = GROUPS.map(Arc::from).to_vec();
                 let request = DescribeGroupsRequest { api_version: 6, groups };
-                self.send(None, Request::DescribeGroups(request));
+                self.send(None, GroupRequest::DescribeGroups(request));
             }
             Step::Forget { client } => self.clients[client] = Client::default(),
             Step::Pass { ms } => self.pass(ms),
@@ -498,7 +501,7 @@ impl World {
             self.run(0, Step::EndTransaction { producer, is_committed: producer == 0 });
         }
         assert_eq!(Self::committed(&self.coordinator), self.log.offsets());
-        assert_eq!(self.limits.used(Resource::Offsets), self.log.offsets().len());
+        assert_eq!(self.limits.used(CoordinatorResource::Offsets), self.log.offsets().len());
         let topics: BTreeSet<Arc<str>> = self.coordinator.topics().cloned().collect();
         let expected: BTreeSet<Arc<str>> =
             self.log.offsets().keys().map(|(_, topic, _)| topic.clone()).collect();
@@ -525,14 +528,14 @@ impl World {
             Vec::<&RequestId>::new(),
             "every request got a response"
         );
-        assert_eq!(Resource::ALL.map(|resource| self.limits.used(resource)), [0; 6]);
+        assert_eq!(CoordinatorResource::ALL.map(|resource| self.limits.used(resource)), [0; 6]);
     }
 }
 
 impl Log {
-    fn append(&mut self, records: Vec<Record>, producer: Option<i64>) {
+    fn append(&mut self, records: Vec<GroupRecord>, producer: Option<i64>) {
         for record in records {
-            if let Record::GroupMetadata { group, value } = &record {
+            if let GroupRecord::GroupMetadata { group, value } = &record {
                 match value {
                     Some(value) => drop(self.groups.insert(group.clone(), value.clone())),
                     None => drop(self.groups.remove(group)),
@@ -548,7 +551,7 @@ impl Log {
         for entry in self.entries.iter().rev() {
             match entry {
                 Entry::Marker(producer, is_committed) => drop(committed.insert(*producer, *is_committed)),
-                Entry::Record(Record::OffsetCommit { group, topic, partition, value }, producer)
+                Entry::Record(GroupRecord::OffsetCommit { group, topic, partition, value }, producer)
                     if producer.is_none_or(|producer| committed.get(&producer) == Some(&true)) =>
                 {
                     let offset = value.as_ref().map(|value| value.offset);

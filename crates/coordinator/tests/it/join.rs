@@ -11,7 +11,7 @@ use crate::harness::*;
 #[test]
 fn a_new_member_receives_its_id_and_joins_with_it() {
     let mut h = Harness::new();
-    let actions = h.send(Request::JoinGroup(consumer_join(0)));
+    let actions = h.send(GroupRequest::JoinGroup(consumer_join(0)));
     let id: Arc<str> = "c0-00000000-0000-4000-8000-000000000000".into();
     assert_eq!(actions, [join_refused(RequestId(1), ErrorCode::MemberIdRequired, &id)]);
     assert_eq!(h.state(), Some(GroupState::Empty));
@@ -25,7 +25,7 @@ fn a_new_member_receives_its_id_and_joins_with_it() {
         group_instance_id: None,
         metadata: Bytes::from_static(SUBSCRIBED_TO_T),
     }];
-    assert_eq!(actions, [reply(RequestId(2), Response::JoinGroup(response))]);
+    assert_eq!(actions, [reply(RequestId(2), GroupResponse::JoinGroup(response))]);
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
 }
 
@@ -33,7 +33,7 @@ fn a_new_member_receives_its_id_and_joins_with_it() {
 fn before_version_4_no_id_is_required() {
     let mut h = Harness::new();
     let request = JoinGroupRequest { api_version: 3, ..consumer_join(0) };
-    assert_eq!(h.send(Request::JoinGroup(request)), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(request)), []);
     let actions = h.pass(50);
     assert_eq!(joins(&actions)[0].1.generation, 1);
 }
@@ -51,7 +51,7 @@ fn the_first_message_of_a_new_group_does_not_wait_for_300_ms() {
 fn without_a_delay_the_first_member_is_served_at_once() {
     let mut h = Harness::with(CoordinatorConfig { initial_rebalance_delay_ms: 0, ..Default::default() });
     let request = JoinGroupRequest { api_version: 3, ..consumer_join(0) };
-    let actions = h.send(Request::JoinGroup(request));
+    let actions = h.send(GroupRequest::JoinGroup(request));
     assert_eq!(joins(&actions)[0].1.error, ErrorCode::None);
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
 }
@@ -74,7 +74,7 @@ fn arrivals_prolong_the_first_rebalance_up_to_a_limit() {
     let start = h.now.monotonic_ms;
     for client in 0..100 {
         let request = JoinGroupRequest { api_version: 3, ..consumer_join(client) };
-        let actions = h.send(Request::JoinGroup(request));
+        let actions = h.send(GroupRequest::JoinGroup(request));
         assert_eq!(actions, []);
         if !h.pass(40).is_empty() {
             break;
@@ -119,7 +119,7 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
 fn a_pending_member_delays_the_rebalance_until_its_session_expires() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
-    h.send(Request::JoinGroup(consumer_join(9)));
+    h.send(GroupRequest::JoinGroup(consumer_join(9)));
     assert_eq!(h.send(rejoin(0, &ids[0])), [], "waits for the one to come");
     let actions = h.pass(SESSION_MS as u64);
     assert_eq!(joins(&actions).len(), 1);
@@ -132,7 +132,7 @@ fn a_member_rejected_by_a_full_group_does_not_delay_the_rebalance() {
     let ids = h.stable_group(2);
     assert_eq!(h.send(rejoin(0, &ids[0])), []);
     // The group has room for a new member as long as only one member has rejoined.
-    let third = joins(&h.send(Request::JoinGroup(consumer_join(7))))[0].1.member_id.clone();
+    let third = joins(&h.send(GroupRequest::JoinGroup(consumer_join(7))))[0].1.member_id.clone();
     assert_eq!(h.send(rejoin(1, &ids[1])), []);
     let actions = h.send(rejoin(7, &third));
     assert_eq!(actions[0], join_refused(h.last(), ErrorCode::GroupMaxSizeReached, ""));
@@ -143,10 +143,10 @@ fn a_member_rejected_by_a_full_group_does_not_delay_the_rebalance() {
 fn a_member_without_a_common_protocol_does_not_delay_the_rebalance() {
     let mut h = Harness::new();
     let other = JoinGroupRequest { protocols: vec![("other".into(), Bytes::new())], ..consumer_join(9) };
-    let id = joins(&h.send(Request::JoinGroup(other.clone())))[0].1.member_id.clone();
+    let id = joins(&h.send(GroupRequest::JoinGroup(other.clone())))[0].1.member_id.clone();
     let ids = h.stable_group(1);
     assert_eq!(h.send(rejoin(0, &ids[0])), []);
-    let actions = h.send(Request::JoinGroup(JoinGroupRequest { member_id: id.clone(), ..other }));
+    let actions = h.send(GroupRequest::JoinGroup(JoinGroupRequest { member_id: id.clone(), ..other }));
     assert_eq!(actions[0], join_refused(h.last(), ErrorCode::InconsistentGroupProtocol, &id));
     assert_eq!(joins(&actions).len(), 2, "the other member continues immediately");
 }
@@ -154,7 +154,7 @@ fn a_member_without_a_common_protocol_does_not_delay_the_rebalance() {
 #[test]
 fn a_group_that_never_had_members_is_discarded() {
     let mut h = Harness::new();
-    h.send(Request::JoinGroup(consumer_join(0)));
+    h.send(GroupRequest::JoinGroup(consumer_join(0)));
     assert_eq!(h.pass(SESSION_MS as u64), []);
     assert_eq!(h.state(), None);
 }
@@ -178,7 +178,7 @@ fn a_repeated_join_returns_the_current_generation() {
     let client = if ids[1].starts_with("c0") { 0 } else { 1 };
     assert_eq!(
         h.send(rejoin(client, &ids[1])),
-        [reply(h.last(), Response::JoinGroup(response))],
+        [reply(h.last(), GroupResponse::JoinGroup(response))],
         "a follower with nothing new causes no rebalance"
     );
     assert_eq!(h.state(), Some(GroupState::Stable));
@@ -192,7 +192,7 @@ fn new_metadata_of_a_member_causes_a_rebalance() {
     let ids = h.stable_group(2);
     let mut request = JoinGroupRequest { member_id: ids[1].clone(), ..consumer_join(1) };
     request.protocols[0].1 = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01u");
-    assert_eq!(h.send(Request::JoinGroup(request)), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(request)), []);
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
 }
 
@@ -267,7 +267,7 @@ fn invalid_requests_are_rejected_with_errors() {
         ),
     ];
     for (request, error, member_id) in cases {
-        let actions = h.send(Request::JoinGroup(request.clone()));
+        let actions = h.send(GroupRequest::JoinGroup(request.clone()));
         assert_eq!(actions, [join_refused(h.last(), error, member_id)], "{request:?}");
     }
     assert_eq!(h.coordinator.group_state("other"), None, "a rejected join leaves no group behind");

@@ -7,13 +7,13 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-fn leave(members: &[(&str, Option<&str>)]) -> Request {
+fn leave(members: &[(&str, Option<&str>)]) -> GroupRequest {
     let members = members.iter().map(|(member_id, instance_id)| MemberIdentity {
         member_id: (*member_id).into(),
         group_instance_id: instance_id.map(Arc::from),
         reason: Some("it ends".into()),
     });
-    Request::LeaveGroup(LeaveGroupRequest { group_id: GROUP.into(), members: members.collect() })
+    GroupRequest::LeaveGroup(LeaveGroupRequest { group_id: GROUP.into(), members: members.collect() })
 }
 
 fn left(request: RequestId, members: &[(&str, Option<&str>, ErrorCode)]) -> Action {
@@ -23,11 +23,11 @@ fn left(request: RequestId, members: &[(&str, Option<&str>, ErrorCode)]) -> Acti
         error: *error,
     });
     let response = LeaveGroupResponse { error: ErrorCode::None, members: members.collect() };
-    reply(request, Response::LeaveGroup(response))
+    reply(request, GroupResponse::LeaveGroup(response))
 }
 
 fn whole_error(request: RequestId, error: ErrorCode) -> Action {
-    reply(request, Response::LeaveGroup(LeaveGroupResponse { error, members: vec![] }))
+    reply(request, GroupResponse::LeaveGroup(LeaveGroupResponse { error, members: vec![] }))
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn the_last_member_leaves_an_empty_group_behind() {
         &writes(&actions)[..],
         [(
             1,
-            [Record::GroupMetadata {
+            [GroupRecord::GroupMetadata {
                 value: Some(GroupMetadataRecord { generation: 2, protocol: None, .. }),
                 ..
             }]
@@ -97,7 +97,7 @@ fn pending_requests_of_a_leaving_member_are_rejected() {
 #[test]
 fn a_pending_member_can_leave() {
     let mut h = Harness::new();
-    let actions = h.send(Request::JoinGroup(consumer_join(0)));
+    let actions = h.send(GroupRequest::JoinGroup(consumer_join(0)));
     let id = joins(&actions)[0].1.member_id.clone();
     assert_eq!(h.send(leave(&[(&id, None)])), [left(h.last(), &[(&id, None, ErrorCode::None)])]);
     assert_eq!(h.state(), None);
@@ -107,7 +107,10 @@ fn a_pending_member_can_leave() {
 #[test]
 fn static_members_are_removed_by_their_instance_id() {
     let mut h = Harness::new();
-    h.send(Request::JoinGroup(JoinGroupRequest { group_instance_id: Some("i".into()), ..consumer_join(0) }));
+    h.send(GroupRequest::JoinGroup(JoinGroupRequest {
+        group_instance_id: Some("i".into()),
+        ..consumer_join(0)
+    }));
     let actions = h.pass(50);
     let id = joins(&actions)[0].1.member_id.clone();
     assert_eq!(
@@ -130,7 +133,7 @@ fn static_members_are_removed_by_their_instance_id() {
 fn top_level_errors() {
     let mut h = Harness::new();
     let request = LeaveGroupRequest { group_id: "".into(), members: vec![] };
-    assert_eq!(h.send(Request::LeaveGroup(request)), [whole_error(h.last(), ErrorCode::InvalidGroupId)]);
+    assert_eq!(h.send(GroupRequest::LeaveGroup(request)), [whole_error(h.last(), ErrorCode::InvalidGroupId)]);
     assert_eq!(
         h.send(leave(&[("a", None)])),
         [left(h.last(), &[("a", None, ErrorCode::UnknownMemberId)])],

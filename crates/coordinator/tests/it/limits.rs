@@ -8,17 +8,17 @@ use crate::harness::*;
 
 const REJECTED: ErrorCode = ErrorCode::PolicyViolation;
 
-fn config(limits: &Limits) -> CoordinatorConfig {
+fn config(limits: &ResourceLimits) -> CoordinatorConfig {
     CoordinatorConfig { limits: limits.clone(), ..CoordinatorConfig::default() }
 }
 
-fn limited(resource: Resource, max: usize) -> (Harness, Limits) {
-    let limits = Limits::default();
+fn limited(resource: CoordinatorResource, max: usize) -> (Harness, ResourceLimits) {
+    let limits = ResourceLimits::default();
     limits.set_max(resource, max);
     (Harness::with(config(&limits)), limits)
 }
 
-fn exceeded(group: &str, resource: Resource, requested: usize) -> Action {
+fn exceeded(group: &str, resource: CoordinatorResource, requested: usize) -> Action {
     Action::LimitExceeded(LimitExceeded { name: group.into(), resource, requested })
 }
 
@@ -35,13 +35,13 @@ fn offsets(group: &str, partitions: &[i32], metadata: &str) -> OffsetCommitReque
 fn errors(h: &mut Harness, producer: Option<i64>, commit: OffsetCommitRequest) -> Vec<ErrorCode> {
     let actions = h.send(match producer {
         Some(producer_id) => {
-            let transaction = InTransaction { producer_id, ..InTransaction::default() };
-            Request::TxnOffsetCommit(TxnOffsetCommitRequest { commit, transaction })
+            let transaction = TransactionalWrite { producer_id, ..TransactionalWrite::default() };
+            GroupRequest::TxnOffsetCommit(TxnOffsetCommitRequest { commit, transaction })
         }
-        None => Request::OffsetCommit(commit),
+        None => GroupRequest::OffsetCommit(commit),
     });
     match h.persist_all(actions).pop() {
-        Some(Action::Reply { response: Response::OffsetCommit(response), .. }) => {
+        Some(Action::Reply { response: GroupResponse::OffsetCommit(response), .. }) => {
             response.topics[0].partitions.iter().map(|(_, error)| *error).collect()
         }
         other => panic!("{other:?}"),
@@ -49,20 +49,23 @@ fn errors(h: &mut Harness, producer: Option<i64>, commit: OffsetCommitRequest) -
 }
 
 fn delete(h: &mut Harness, group: &str) {
-    let actions = h.send(Request::DeleteGroups(DeleteGroupsRequest { groups: vec![group.into()] }));
+    let actions = h.send(GroupRequest::DeleteGroups(DeleteGroupsRequest { groups: vec![group.into()] }));
     h.persist_all(actions);
 }
 
 #[test]
 fn coordinators_share_the_limit_on_groups() {
-    let (mut first, limits) = limited(Resource::Groups, 1);
+    let (mut first, limits) = limited(CoordinatorResource::Groups, 1);
     let mut second = Harness::with(config(&limits));
     assert_eq!(errors(&mut first, None, offsets("other", &[0], "")), [ErrorCode::None]);
     for producer in [None, Some(7)] {
         assert_eq!(errors(&mut second, producer, offsets(GROUP, &[0], "")), [REJECTED]);
     }
-    let actions = second.send(Request::JoinGroup(consumer_join(0)));
-    assert_eq!(actions, [exceeded(GROUP, Resource::Groups, 1), join_refused(second.last(), REJECTED, "")]);
+    let actions = second.send(GroupRequest::JoinGroup(consumer_join(0)));
+    assert_eq!(
+        actions,
+        [exceeded(GROUP, CoordinatorResource::Groups, 1), join_refused(second.last(), REJECTED, "")]
+    );
     assert_eq!(second.state(), None);
     assert_eq!(errors(&mut first, None, offsets("other", &[1], "")), [ErrorCode::None]);
     delete(&mut first, "other");
@@ -71,7 +74,7 @@ fn coordinators_share_the_limit_on_groups() {
 
 #[test]
 fn at_the_limit_on_offsets_existing_ones_can_be_committed() {
-    let (mut h, limits) = limited(Resource::Offsets, 2);
+    let (mut h, limits) = limited(CoordinatorResource::Offsets, 2);
     let ok = ErrorCode::None;
     assert_eq!(errors(&mut h, None, offsets(GROUP, &[0, 0, 1, 2], "")), [ok, ok, ok, REJECTED]);
     assert_eq!(errors(&mut h, None, offsets(GROUP, &[2, 1], "")), [REJECTED, ok]);
@@ -80,82 +83,87 @@ fn at_the_limit_on_offsets_existing_ones_can_be_committed() {
     }
     // A second open transaction would hold another copy.
     assert_eq!(errors(&mut h, Some(8), offsets(GROUP, &[1], "")), [REJECTED]);
-    assert_eq!(limits.used(Resource::Offsets), 2);
+    assert_eq!(limits.used(CoordinatorResource::Offsets), 2);
     // A rejected commit is reported once, and leaves no group behind.
-    let actions = h.send(Request::OffsetCommit(offsets("new", &[0, 1, 2], "")));
-    assert_eq!((actions.len(), &actions[0]), (2, &exceeded("new", Resource::Offsets, 1)));
-    assert_eq!(limits.used(Resource::Groups), 1);
+    let actions = h.send(GroupRequest::OffsetCommit(offsets("new", &[0, 1, 2], "")));
+    assert_eq!((actions.len(), &actions[0]), (2, &exceeded("new", CoordinatorResource::Offsets, 1)));
+    assert_eq!(limits.used(CoordinatorResource::Groups), 1);
 }
 
 #[test]
 fn names_and_metadata_count_as_bytes() {
-    let (mut h, limits) = limited(Resource::GroupBytes, 5);
+    let (mut h, limits) = limited(CoordinatorResource::GroupBytes, 5);
     assert_eq!(errors(&mut h, None, offsets("longer", &[0], "")), [REJECTED]);
     for producer in [None, Some(7)] {
         assert_eq!(errors(&mut h, producer, offsets("g", &[0], "12345")), [REJECTED]);
         assert_eq!(errors(&mut h, producer, offsets("g", &[0], "1234")), [ErrorCode::None]);
-        assert_eq!(limits.used(Resource::GroupBytes), 5);
+        assert_eq!(limits.used(CoordinatorResource::GroupBytes), 5);
     }
     delete(&mut h, "g");
-    assert_eq!(Resource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
 }
 
 #[test]
 fn pending_member_ids_count_as_members() {
-    let (mut h, limits) = limited(Resource::Members, 2);
+    let (mut h, limits) = limited(CoordinatorResource::Members, 2);
     let members = h.stable_group(1);
-    let handed_out = h.send(Request::JoinGroup(consumer_join(1)));
+    let handed_out = h.send(GroupRequest::JoinGroup(consumer_join(1)));
     assert_eq!(joins(&handed_out)[0].1.error, ErrorCode::MemberIdRequired);
-    let actions = h.send(Request::JoinGroup(consumer_join(2)));
-    assert_eq!(actions, [exceeded(GROUP, Resource::Members, 1), join_refused(h.last(), REJECTED, "")]);
+    let actions = h.send(GroupRequest::JoinGroup(consumer_join(2)));
+    assert_eq!(
+        actions,
+        [exceeded(GROUP, CoordinatorResource::Members, 1), join_refused(h.last(), REJECTED, "")]
+    );
     assert_eq!(h.state(), Some(GroupState::Stable));
     // Existing members rebalance as usual.
     assert_eq!(h.send(rejoin(1, &joins(&handed_out)[0].1.member_id)), []);
     assert_eq!(joins(&h.send(rejoin(0, &members[0]))).len(), 2);
     h.pass(100_000);
-    assert_eq!(limits.used(Resource::Members), 0);
-    assert_eq!(limits.used(Resource::GroupBytes), GROUP.len() + "consumer".len());
+    assert_eq!(limits.used(CoordinatorResource::Members), 0);
+    assert_eq!(limits.used(CoordinatorResource::GroupBytes), GROUP.len() + "consumer".len());
 }
 
 #[test]
 fn subscriptions_and_assignments_count_as_bytes() {
-    let (mut h, limits) = limited(Resource::GroupBytes, 10_000);
+    let (mut h, limits) = limited(CoordinatorResource::GroupBytes, 10_000);
     let leader = h.stable_group(1).remove(0);
     let large = Bytes::from(vec![0; 10_000]);
     for member_id in ["".into(), leader.clone()] {
         let protocols = vec![("range".into(), large.clone())];
         let actions =
-            h.send(Request::JoinGroup(JoinGroupRequest { member_id, protocols, ..consumer_join(0) }));
+            h.send(GroupRequest::JoinGroup(JoinGroupRequest { member_id, protocols, ..consumer_join(0) }));
         assert_eq!(joins(&actions)[0].1.error, REJECTED);
     }
     let mut assign = |generation, assignment: Bytes| {
         assert_eq!(joins(&h.send(rejoin(0, &leader)))[0].1.generation, generation);
         let assignments = vec![(leader.clone(), assignment)];
-        let actions =
-            h.send(Request::SyncGroup(SyncGroupRequest { assignments, ..sync_request(&leader, generation) }));
+        let actions = h.send(GroupRequest::SyncGroup(SyncGroupRequest {
+            assignments,
+            ..sync_request(&leader, generation)
+        }));
         match h.persist_all(actions).pop() {
-            Some(Action::Reply { response: Response::SyncGroup(response), .. }) => response.error,
+            Some(Action::Reply { response: GroupResponse::SyncGroup(response), .. }) => response.error,
             other => panic!("{other:?}"),
         }
     };
     assert_eq!(assign(2, large.clone()), REJECTED);
     assert_eq!(assign(3, large.slice(..9_000)), ErrorCode::None);
-    assert!(limits.used(Resource::GroupBytes) > 9_000);
+    assert!(limits.used(CoordinatorResource::GroupBytes) > 9_000);
     assert_eq!(assign(4, large.slice(..9_000)), ErrorCode::None, "it replaces the last one");
 }
 
 #[test]
 fn stored_state_above_the_limits_loads_and_is_served() {
     let mut before = Harness::new();
-    let actions = before.send(Request::OffsetCommit(offsets(GROUP, &[0, 1], "note")));
-    let limits = Limits::default();
-    Resource::ALL.into_iter().for_each(|resource| limits.set_max(resource, 0));
+    let actions = before.send(GroupRequest::OffsetCommit(offsets(GROUP, &[0, 1], "note")));
+    let limits = ResourceLimits::default();
+    CoordinatorResource::ALL.into_iter().for_each(|resource| limits.set_max(resource, 0));
     let mut h = Harness::loading(config(&limits));
     writes(&actions)[0].1.iter().for_each(|record| h.coordinator.load_record(record.clone()));
     h.coordinator.loaded(h.now);
-    assert_eq!(Resource::ALL.map(|resource| limits.used(resource)), [1, 2, 0, 9, 0, 0]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [1, 2, 0, 9, 0, 0]);
     assert_eq!(fetch(&mut h), 5);
     assert_eq!(errors(&mut h, None, offsets(GROUP, &[1, 2], "next")), [ErrorCode::None, REJECTED]);
     h.coordinator.resign();
-    assert_eq!(Resource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
 }

@@ -8,7 +8,7 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-fn offset(partition: i32, offset: Option<i64>) -> Record {
+fn offset(partition: i32, offset: Option<i64>) -> GroupRecord {
     let value = offset.map(|offset| OffsetCommitRecord {
         offset,
         leader_epoch: -1,
@@ -17,10 +17,10 @@ fn offset(partition: i32, offset: Option<i64>) -> Record {
         commit_timestamp_ms: START_WALL_MS,
         expire_timestamp_ms: None,
     });
-    Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value }
+    GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value }
 }
 
-fn group(generation: i32, members: &[&str]) -> Record {
+fn group(generation: i32, members: &[&str]) -> GroupRecord {
     let members = members.iter().map(|id| MemberRecord {
         member_id: Arc::from(*id),
         group_instance_id: None,
@@ -40,10 +40,10 @@ fn group(generation: i32, members: &[&str]) -> Record {
         state_timestamp_ms: Some(START_WALL_MS - 1_000),
         members,
     };
-    Record::GroupMetadata { group: GROUP.into(), value: Some(value) }
+    GroupRecord::GroupMetadata { group: GROUP.into(), value: Some(value) }
 }
 
-fn load(h: &mut Harness, records: impl IntoIterator<Item = Record>) -> Vec<Action> {
+fn load(h: &mut Harness, records: impl IntoIterator<Item = GroupRecord>) -> Vec<Action> {
     records.into_iter().for_each(|record| h.coordinator.load_record(record));
     h.coordinator.loaded(h.now)
 }
@@ -52,11 +52,11 @@ fn load(h: &mut Harness, records: impl IntoIterator<Item = Record>) -> Vec<Actio
 fn requests_get_load_in_progress_until_loaded() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     let error = ErrorCode::CoordinatorLoadInProgress;
-    assert_eq!(h.send(Request::JoinGroup(consumer_join(0))), [join_refused(h.last(), error, "")]);
-    assert_eq!(h.send(Request::OffsetCommit(commit("", -1, 5))), [commit_reply(h.last(), error)]);
+    assert_eq!(h.send(GroupRequest::JoinGroup(consumer_join(0))), [join_refused(h.last(), error, "")]);
+    assert_eq!(h.send(GroupRequest::OffsetCommit(commit("", -1, 5))), [commit_reply(h.last(), error)]);
     let leave = LeaveGroupRequest { group_id: GROUP.into(), members: vec![] };
-    let refused = Response::LeaveGroup(LeaveGroupResponse { error, members: vec![] });
-    assert_eq!(h.send(Request::LeaveGroup(leave)), [reply(h.last(), refused)]);
+    let refused = GroupResponse::LeaveGroup(LeaveGroupResponse { error, members: vec![] });
+    assert_eq!(h.send(GroupRequest::LeaveGroup(leave)), [reply(h.last(), refused)]);
     assert_eq!(h.handle(Event::Tick), []);
     assert_eq!(load(&mut h, []), []);
     assert_eq!(h.send(heartbeat(&"m".into(), 1)), [heartbeat_reply(h.last(), ErrorCode::UnknownMemberId)]);
@@ -67,7 +67,7 @@ fn heartbeats_are_accepted_during_loading() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     let alive = heartbeat(&"m".into(), 1);
     assert_eq!(h.send(alive.clone()), [heartbeat_reply(h.last(), ErrorCode::None)]);
-    let nameless = Request::Heartbeat(HeartbeatRequest::default());
+    let nameless = GroupRequest::Heartbeat(HeartbeatRequest::default());
     assert_ne!(h.send(nameless), [heartbeat_reply(h.last(), ErrorCode::None)]);
     load(&mut h, []);
     assert_eq!(h.send(alive), [heartbeat_reply(h.last(), ErrorCode::UnknownMemberId)]);
@@ -88,7 +88,7 @@ fn a_loaded_group_resumes_its_state() {
     assert_eq!(fetch(&mut h), 5);
     assert_eq!(h.send(heartbeat(&"b".into(), 7)), [heartbeat_reply(h.last(), ErrorCode::None)]);
     assert_eq!(
-        h.send(Request::SyncGroup(sync_request(&"b".into(), 7))),
+        h.send(GroupRequest::SyncGroup(sync_request(&"b".into(), 7))),
         [sync_ok(h.last(), assignment_of("b"))]
     );
     h.pass(SESSION_MS as u64 - 1);
@@ -100,7 +100,7 @@ fn a_loaded_group_resumes_its_state() {
 #[test]
 fn the_last_record_in_the_log_wins() {
     let mut h = Harness::loading(CoordinatorConfig::default());
-    let tombstone = Record::GroupMetadata { group: GROUP.into(), value: None };
+    let tombstone = GroupRecord::GroupMetadata { group: GROUP.into(), value: None };
     let records = [
         offset(0, Some(5)),
         group(1, &["a"]),
@@ -120,7 +120,7 @@ fn the_last_record_in_the_log_wins() {
 #[test]
 fn a_removed_group_is_gone() {
     let mut h = Harness::loading(CoordinatorConfig::default());
-    let tombstone = Record::GroupMetadata { group: GROUP.into(), value: None };
+    let tombstone = GroupRecord::GroupMetadata { group: GROUP.into(), value: None };
     load(&mut h, [group(1, &["a"]), offset(0, Some(5)), offset(0, None), tombstone]);
     assert_eq!(h.state(), None);
 }
@@ -140,10 +140,10 @@ fn a_group_that_is_too_large_now_is_rebalanced() {
 fn written_records_can_be_loaded() {
     let mut h = Harness::new();
     let ids = h.stable_group(3);
-    let actions = h.send(Request::OffsetCommit(commit(&ids[0], 1, 5)));
-    let mut records: Vec<Record> =
+    let actions = h.send(GroupRequest::OffsetCommit(commit(&ids[0], 1, 5)));
+    let mut records: Vec<GroupRecord> =
         writes(&actions).iter().flat_map(|(_, records)| records.to_vec()).collect();
-    let actions = h.send(Request::JoinGroup(JoinGroupRequest {
+    let actions = h.send(GroupRequest::JoinGroup(JoinGroupRequest {
         group_id: "other".into(),
         api_version: 3,
         ..consumer_join(0)
@@ -162,14 +162,14 @@ fn resigning_fails_all_pending_requests() {
     h.new_member(consumer_join(0));
     let join = h.last();
     let request = OffsetCommitRequest { group_id: "other".into(), ..commit("", -1, 5) };
-    h.send(Request::OffsetCommit(request));
+    h.send(GroupRequest::OffsetCommit(request));
     let written = h.last();
     let request = OffsetFetchRequest { group_id: "other".into(), topics: None, require_stable: false };
-    assert_eq!(h.send(Request::OffsetFetch(request)), []);
+    assert_eq!(h.send(GroupRequest::OffsetFetch(request)), []);
     assert!(h.coordinator.has_writes());
     let error = ErrorCode::NotCoordinator;
     let id = "c0-00000000-0000-4000-8000-000000000000";
-    let nothing = Response::OffsetFetch(OffsetFetchResponse { error, topics: vec![] });
+    let nothing = GroupResponse::OffsetFetch(OffsetFetchResponse { error, topics: vec![] });
     assert_eq!(
         h.coordinator.resign(),
         [join_refused(join, error, id), commit_reply(written, error), reply(h.last(), nothing)]
@@ -177,11 +177,11 @@ fn resigning_fails_all_pending_requests() {
     assert!(!h.coordinator.has_writes());
     assert_eq!(h.coordinator.next_deadline(), None);
     assert_eq!(h.persisted(0), []);
-    assert_eq!(h.send(Request::JoinGroup(consumer_join(0))), [join_refused(h.last(), error, "")]);
+    assert_eq!(h.send(GroupRequest::JoinGroup(consumer_join(0))), [join_refused(h.last(), error, "")]);
 
     h.coordinator.start_loading();
     load(&mut h, [offset(0, Some(5))]);
     assert_eq!(fetch(&mut h), 5);
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 6)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 6)));
     assert_eq!(writes(&actions)[0].0, 1, "tokens are not used twice");
 }

@@ -7,8 +7,8 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-fn commit_record(partition: i32, value: Option<OffsetCommitRecord>) -> Record {
-    Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value }
+fn commit_record(partition: i32, value: Option<OffsetCommitRecord>) -> GroupRecord {
+    GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value }
 }
 
 fn value(offset: i64) -> OffsetCommitRecord {
@@ -22,8 +22,8 @@ fn value(offset: i64) -> OffsetCommitRecord {
     }
 }
 
-fn delete(topic: &str) -> Request {
-    Request::OffsetDelete(OffsetDeleteRequest {
+fn delete(topic: &str) -> GroupRequest {
+    GroupRequest::OffsetDelete(OffsetDeleteRequest {
         group_id: GROUP.into(),
         topics: vec![TopicPartitions { topic: topic.into(), partitions: vec![0, 1], ..Default::default() }],
     })
@@ -31,13 +31,13 @@ fn delete(topic: &str) -> Request {
 
 fn deleted(request: RequestId, topic: &str, error: ErrorCode) -> Action {
     let topics = vec![TopicErrors { topic: topic.into(), partitions: vec![(0, error), (1, error)] }];
-    reply(request, Response::OffsetDelete(OffsetDeleteResponse { error: ErrorCode::None, topics }))
+    reply(request, GroupResponse::OffsetDelete(OffsetDeleteResponse { error: ErrorCode::None, topics }))
 }
 
 #[test]
 fn a_commit_without_a_group_is_acknowledged_and_visible_once_in_the_log() {
     let mut h = Harness::new();
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     let request = h.last();
     let records = vec![commit_record(0, Some(value(5)))];
     assert_eq!(actions, [Action::Persist { token: WriteToken(0), records }]);
@@ -52,9 +52,9 @@ fn a_commit_without_a_group_is_acknowledged_and_visible_once_in_the_log() {
 #[test]
 fn a_commit_that_fails_changes_nothing() {
     let mut h = Harness::new();
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
-    h.send(Request::OffsetCommit(commit("", -1, 6)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 6)));
     assert_eq!(
         h.write_failed(1, ErrorCode::KafkaStorageError),
         [commit_reply(h.last(), ErrorCode::NotCoordinator)]
@@ -65,7 +65,7 @@ fn a_commit_that_fails_changes_nothing() {
 #[test]
 fn a_first_commit_that_fails_leaves_no_group_behind() {
     let mut h = Harness::new();
-    h.send(Request::OffsetCommit(commit("", -1, 6)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 6)));
     h.write_failed(0, ErrorCode::RequestTimedOut);
     assert_eq!(h.state(), None);
 }
@@ -73,8 +73,8 @@ fn a_first_commit_that_fails_leaves_no_group_behind() {
 #[test]
 fn write_completions_take_effect_in_log_order() {
     let mut h = Harness::new();
-    h.send(Request::OffsetCommit(commit("", -1, 5)));
-    h.send(Request::OffsetCommit(commit("", -1, 6)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 6)));
     assert_eq!(h.persisted(1), []);
     let actions = h.persisted(0);
     assert_eq!(
@@ -103,18 +103,18 @@ fn commits_are_validated_against_membership() {
         ),
     ];
     for (request, error) in cases {
-        let actions = h.send(Request::OffsetCommit(request.clone()));
+        let actions = h.send(GroupRequest::OffsetCommit(request.clone()));
         assert_eq!(actions, [commit_reply(h.last(), error)], "{request:?}");
     }
-    let actions = h.send(Request::OffsetCommit(commit(&ids[0], 1, 1)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit(&ids[0], 1, 1)));
     assert_eq!(writes(&actions).len(), 1);
 
     h.new_member(consumer_join(5));
-    let actions = h.send(Request::OffsetCommit(commit(&ids[0], 1, 2)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit(&ids[0], 1, 2)));
     assert_eq!(writes(&actions).len(), 1, "a member commits its progress before it rejoins");
     h.send(rejoin(0, &ids[0]));
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
-    let actions = h.send(Request::OffsetCommit(commit(&ids[0], 2, 3)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit(&ids[0], 2, 3)));
     assert_eq!(actions, [commit_reply(h.last(), ErrorCode::RebalanceInProgress)]);
 }
 
@@ -122,7 +122,7 @@ fn commits_are_validated_against_membership() {
 fn the_empty_group_id_may_commit_and_fetch() {
     let mut h = Harness::new();
     let request = OffsetCommitRequest { group_id: "".into(), ..commit("", -1, 5) };
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
     assert_eq!(h.coordinator.group_state(""), Some(GroupState::Empty));
 }
@@ -133,7 +133,7 @@ fn commits_keep_a_session_alive() {
     let ids = h.stable_group(1);
     for offset in 0..5 {
         h.pass(SESSION_MS as u64 - 1);
-        h.send(Request::OffsetCommit(commit(&ids[0], 1, offset)));
+        h.send(GroupRequest::OffsetCommit(commit(&ids[0], 1, offset)));
     }
     assert_eq!(h.state(), Some(GroupState::Stable));
 }
@@ -143,7 +143,7 @@ fn the_last_entry_of_a_duplicated_partition_wins() {
     let mut h = Harness::new();
     let mut request = commit("", -1, 5);
     request.topics.push(commit("", -1, 4).topics.remove(0));
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     assert_eq!(writes(&actions)[0].1.len(), 2);
     h.persist_all(actions);
     assert_eq!(fetch(&mut h), 4);
@@ -160,14 +160,17 @@ fn oversized_metadata_is_rejected_for_its_partition_only() {
         metadata: Some(metadata.into()),
     };
     request.topics[0].partitions = vec![partition(0, "four"), partition(1, "äöü"), partition(2, "")];
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     let [(0, records)] = &writes(&actions)[..] else { panic!("{actions:?}") };
     let value =
         |metadata: &str| OffsetCommitRecord { leader_epoch: 2, metadata: metadata.into(), ..value(5) };
     assert_eq!(*records, [commit_record(1, Some(value("äöü"))), commit_record(2, Some(value("")))]);
     let errors = vec![(0, ErrorCode::OffsetMetadataTooLarge), (1, ErrorCode::None), (2, ErrorCode::None)];
     let topics = vec![TopicErrors { topic: "t".into(), partitions: errors }];
-    assert_eq!(h.persisted(0), [reply(h.last(), Response::OffsetCommit(OffsetCommitResponse { topics }))]);
+    assert_eq!(
+        h.persisted(0),
+        [reply(h.last(), GroupResponse::OffsetCommit(OffsetCommitResponse { topics }))]
+    );
 }
 
 /// Each record repeats the group id, so these requests would write 90 MB.
@@ -178,23 +181,23 @@ fn small_requests_have_no_large_writes() {
     let mut many = few.clone();
     many.topics[0].partitions = vec![few.topics[0].partitions[0].clone(); 3_000];
     let in_transaction =
-        TxnOffsetCommitRequest { commit: many.clone(), transaction: InTransaction::default() };
+        TxnOffsetCommitRequest { commit: many.clone(), transaction: TransactionalWrite::default() };
     let topics = vec![TopicErrors {
         topic: "t".into(),
         partitions: vec![(0, ErrorCode::InvalidCommitOffsetSize); 3_000],
     }];
-    let refused = Response::OffsetCommit(OffsetCommitResponse { topics });
-    for request in [Request::OffsetCommit(many), Request::TxnOffsetCommit(in_transaction)] {
+    let refused = GroupResponse::OffsetCommit(OffsetCommitResponse { topics });
+    for request in [GroupRequest::OffsetCommit(many), GroupRequest::TxnOffsetCommit(in_transaction)] {
         assert!(h.send(request) == [reply(h.last(), refused.clone())]);
     }
-    let actions = h.send(Request::OffsetCommit(few.clone()));
+    let actions = h.send(GroupRequest::OffsetCommit(few.clone()));
     assert_eq!(h.persist_all(actions).len(), 2);
     let topics =
         vec![TopicPartitions { topic: "t".into(), partitions: vec![0; 3_000], ..Default::default() }];
     let delete = OffsetDeleteRequest { group_id: few.group_id, topics };
     let refused = OffsetDeleteResponse { error: ErrorCode::InvalidCommitOffsetSize, topics: Vec::new() };
-    let replies = h.send(Request::OffsetDelete(delete));
-    assert!(replies == [reply(h.last(), Response::OffsetDelete(refused))]);
+    let replies = h.send(GroupRequest::OffsetDelete(delete));
+    assert!(replies == [reply(h.last(), GroupResponse::OffsetDelete(refused))]);
 }
 
 #[test]
@@ -202,7 +205,7 @@ fn all_offsets_are_fetched_by_topic() {
     let mut h = Harness::new();
     let mut request = commit("", -1, 5);
     request.topics.push(OffsetCommitTopic { topic: "a".into(), ..request.topics[0].clone() });
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
     let fetch = OffsetFetchRequest { group_id: GROUP.into(), topics: None, require_stable: false };
     let topic = |name: &str| OffsetFetchTopic {
@@ -212,13 +215,13 @@ fn all_offsets_are_fetched_by_topic() {
     };
     let response = OffsetFetchResponse { error: ErrorCode::None, topics: vec![topic("a"), topic("t")] };
     assert_eq!(
-        h.send(Request::OffsetFetch(fetch.clone())),
-        [reply(h.last(), Response::OffsetFetch(response))]
+        h.send(GroupRequest::OffsetFetch(fetch.clone())),
+        [reply(h.last(), GroupResponse::OffsetFetch(response))]
     );
     let nothing = OffsetFetchResponse { error: ErrorCode::None, topics: vec![] };
     assert_eq!(
-        h.send(Request::OffsetFetch(OffsetFetchRequest { group_id: "other".into(), ..fetch })),
-        [reply(h.last(), Response::OffsetFetch(nothing))]
+        h.send(GroupRequest::OffsetFetch(OffsetFetchRequest { group_id: "other".into(), ..fetch })),
+        [reply(h.last(), GroupResponse::OffsetFetch(nothing))]
     );
 }
 
@@ -227,7 +230,7 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
     let mut h = Harness::new();
     let mut request = commit("", -1, 5);
     request.topics[0].topic_id = TopicId::from_random([1; 16]);
-    let actions = h.send(Request::OffsetCommit(request));
+    let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
     let id = |byte| TopicId::from_random([byte; 16]);
     for (topic_id, shown) in [(TopicId::ZERO, true), (id(1), true), (id(2), false)] {
@@ -237,8 +240,8 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
             topics: Some(vec![requested]),
             require_stable: false,
         };
-        let actions = h.send(Request::OffsetFetch(request));
-        let [Action::Reply { response: Response::OffsetFetch(response), .. }] = &actions[..] else {
+        let actions = h.send(GroupRequest::OffsetFetch(request));
+        let [Action::Reply { response: GroupResponse::OffsetFetch(response), .. }] = &actions[..] else {
             panic!("{actions:?}")
         };
         assert_eq!(response.topics[0].partitions[0].1.is_some(), shown, "{topic_id}");
@@ -248,7 +251,7 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
 #[test]
 fn offset_deletion_covers_in_flight_commits() {
     let mut h = Harness::new();
-    h.send(Request::OffsetCommit(commit("", -1, 5)));
+    h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     let actions = h.send(delete("t"));
     assert_eq!(actions, [Action::Persist { token: WriteToken(1), records: vec![commit_record(0, None)] }]);
     assert_eq!(h.send(fetch_request()), []);
@@ -281,11 +284,11 @@ fn offsets_of_an_unreadable_subscription_are_not_removed() {
 fn offset_delete_errors() {
     let mut h = Harness::new();
     let whole = |request, error| {
-        reply(request, Response::OffsetDelete(OffsetDeleteResponse { error, topics: vec![] }))
+        reply(request, GroupResponse::OffsetDelete(OffsetDeleteResponse { error, topics: vec![] }))
     };
     assert_eq!(h.send(delete("t")), [whole(h.last(), ErrorCode::GroupIdNotFound)]);
     let request = OffsetDeleteRequest { group_id: "".into(), topics: vec![] };
-    assert_eq!(h.send(Request::OffsetDelete(request)), [whole(h.last(), ErrorCode::InvalidGroupId)]);
+    assert_eq!(h.send(GroupRequest::OffsetDelete(request)), [whole(h.last(), ErrorCode::InvalidGroupId)]);
     h.new_member(JoinGroupRequest { protocol_type: "connect".into(), ..consumer_join(0) });
     assert_eq!(h.send(delete("t")), [whole(h.last(), ErrorCode::NonEmptyGroup)]);
 }
@@ -295,13 +298,13 @@ fn deleting_a_topic_deletes_its_offsets() {
     let mut h = Harness::new();
     for group in ["g", "g2"] {
         let request = OffsetCommitRequest { group_id: group.into(), ..commit("", -1, 5) };
-        let actions = h.send(Request::OffsetCommit(request));
+        let actions = h.send(GroupRequest::OffsetCommit(request));
         h.persist_all(actions);
     }
     assert_eq!(h.coordinator.topics().collect::<Vec<_>>(), [&Arc::from("t")]);
     assert_eq!(h.handle(Event::TopicDeleted { topic: "other".into() }), []);
     let actions = h.handle(Event::TopicDeleted { topic: "t".into() });
-    let tombstone = |group: &str| Record::OffsetCommit {
+    let tombstone = |group: &str| GroupRecord::OffsetCommit {
         group: group.into(),
         topic: "t".into(),
         partition: 0,

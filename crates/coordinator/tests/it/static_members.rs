@@ -14,8 +14,8 @@ fn static_join(instance: &str, random: u8) -> JoinGroupRequest {
 
 /// Creates a stable group of the static members `i0` (the leader) and `i1`, in generation 1.
 fn stable(h: &mut Harness) -> [Arc<str>; 2] {
-    h.send(Request::JoinGroup(static_join("i0", 0)));
-    h.send(Request::JoinGroup(static_join("i1", 1)));
+    h.send(GroupRequest::JoinGroup(static_join("i0", 0)));
+    h.send(GroupRequest::JoinGroup(static_join("i1", 1)));
     let actions = h.pass(1_000);
     let ids: Vec<_> = joins(&actions).iter().map(|(_, response)| response.member_id.clone()).collect();
     let ids: [Arc<str>; 2] = ids.try_into().unwrap();
@@ -24,7 +24,7 @@ fn stable(h: &mut Harness) -> [Arc<str>; 2] {
         let assignments = ids.iter().map(|id| (id.clone(), assignment_of(id))).collect();
         let group_instance_id = Some(instance.into());
         let sync = SyncGroupRequest { assignments, group_instance_id, ..sync_request(id, 1) };
-        let actions = h.send(Request::SyncGroup(sync));
+        let actions = h.send(GroupRequest::SyncGroup(sync));
         h.persist_all(actions);
     }
     assert_eq!(h.state(), Some(GroupState::Stable));
@@ -34,7 +34,7 @@ fn stable(h: &mut Harness) -> [Arc<str>; 2] {
 #[test]
 fn no_second_join_is_needed() {
     let mut h = Harness::new();
-    assert_eq!(h.send(Request::JoinGroup(static_join("i0", 0))), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(static_join("i0", 0))), []);
     let actions = h.pass(50);
     assert_eq!(&*joins(&actions)[0].1.member_id, "i0-00000000-0000-4000-8000-000000000000");
 }
@@ -43,30 +43,30 @@ fn no_second_join_is_needed() {
 fn rejoining_causes_no_rebalance() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
-    let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
     let new_id: Arc<str> = "i1-09090909-0909-4909-8909-090909090909".into();
-    let [(1, [Record::GroupMetadata { value: Some(record), .. }])] = &writes(&actions)[..] else {
+    let [(1, [GroupRecord::GroupMetadata { value: Some(record), .. }])] = &writes(&actions)[..] else {
         panic!("{actions:?}")
     };
     let member = record.members.iter().find(|member| member.member_id == new_id).unwrap();
     assert_eq!(member.assignment, assignment_of(&ids[1]), "the assignment stays with the instance");
     assert_eq!(actions.len(), 1, "the response waits for the log");
 
-    let expected = reply(h.last(), Response::JoinGroup(join_ok(1, &ids[0], &new_id)));
+    let expected = reply(h.last(), GroupResponse::JoinGroup(join_ok(1, &ids[0], &new_id)));
     assert_eq!(h.persisted(1), [expected]);
     assert_eq!(h.state(), Some(GroupState::Stable));
     let sync = SyncGroupRequest { group_instance_id: Some("i1".into()), ..sync_request(&new_id, 1) };
-    assert_eq!(h.send(Request::SyncGroup(sync)), [sync_ok(h.last(), assignment_of(&ids[1]))]);
+    assert_eq!(h.send(GroupRequest::SyncGroup(sync)), [sync_ok(h.last(), assignment_of(&ids[1]))]);
 }
 
 #[test]
 fn rejoining_a_full_group_succeeds() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 2, ..Default::default() });
     stable(&mut h);
-    let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
     let actions = h.persist_all(actions);
     assert_eq!(joins(&actions)[0].1.error, ErrorCode::None);
-    let actions = h.send(Request::JoinGroup(static_join("i2", 2)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i2", 2)));
     assert_eq!(joins(&actions)[0].1.error, ErrorCode::GroupMaxSizeReached, "there is none for another one");
 }
 
@@ -75,7 +75,7 @@ fn the_session_starts_with_the_response_after_the_write() {
     for is_written in [true, false] {
         let mut h = Harness::new();
         let ids = stable(&mut h);
-        h.send(Request::JoinGroup(static_join("i1", 9)));
+        h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
         for _ in 0..3 {
             h.pass(4_000);
             h.send(heartbeat(&ids[0], 1));
@@ -99,7 +99,7 @@ fn the_session_starts_with_the_response_after_the_write() {
 fn the_previous_incarnation_is_fenced() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
-    let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
     h.persist_all(actions);
     let instance = Some(Arc::from("i1"));
     let request = HeartbeatRequest {
@@ -109,21 +109,21 @@ fn the_previous_incarnation_is_fenced() {
         group_instance_id: instance.clone(),
     };
     let fenced = ErrorCode::FencedInstanceId;
-    assert_eq!(h.send(Request::Heartbeat(request)), [heartbeat_reply(h.last(), fenced)]);
+    assert_eq!(h.send(GroupRequest::Heartbeat(request)), [heartbeat_reply(h.last(), fenced)]);
     let request = SyncGroupRequest { group_instance_id: instance.clone(), ..sync_request(&ids[1], 1) };
-    assert_eq!(h.send(Request::SyncGroup(request)), [sync_refused(h.last(), fenced)]);
+    assert_eq!(h.send(GroupRequest::SyncGroup(request)), [sync_refused(h.last(), fenced)]);
     let request = OffsetCommitRequest { group_instance_id: instance, ..commit(&ids[1], 1, 5) };
-    assert_eq!(h.send(Request::OffsetCommit(request)), [commit_reply(h.last(), fenced)]);
+    assert_eq!(h.send(GroupRequest::OffsetCommit(request)), [commit_reply(h.last(), fenced)]);
     let request = JoinGroupRequest { member_id: ids[1].clone(), ..static_join("i1", 1) };
-    assert_eq!(h.send(Request::JoinGroup(request)), [join_refused(h.last(), fenced, &ids[1])]);
+    assert_eq!(h.send(GroupRequest::JoinGroup(request)), [join_refused(h.last(), fenced, &ids[1])]);
 }
 
 #[test]
 fn a_join_that_waits_is_fenced_by_a_second_one() {
     let mut h = Harness::new();
-    h.send(Request::JoinGroup(static_join("i0", 0)));
+    h.send(GroupRequest::JoinGroup(static_join("i0", 0)));
     let first = h.last();
-    let actions = h.send(Request::JoinGroup(static_join("i0", 1)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i0", 1)));
     assert_eq!(
         actions,
         [join_refused(first, ErrorCode::FencedInstanceId, "i0-00000000-0000-4000-8000-000000000000")]
@@ -136,8 +136,8 @@ fn a_join_that_waits_is_fenced_by_a_second_one() {
 fn rejoining_before_the_first_generation_may_wait_longer_than_a_session() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
-    h.send(Request::JoinGroup(static_join("i0", 8)));
-    h.send(Request::JoinGroup(static_join("i0", 9)));
+    h.send(GroupRequest::JoinGroup(static_join("i0", 8)));
+    h.send(GroupRequest::JoinGroup(static_join("i0", 9)));
     let join = h.last();
     // The other member is busy, and joins late.
     for _ in 0..4 {
@@ -152,7 +152,7 @@ fn rejoining_before_the_first_generation_may_wait_longer_than_a_session() {
 fn a_rejoining_leader_skips_the_assignment() {
     let mut h = Harness::new();
     stable(&mut h);
-    let actions = h.send(Request::JoinGroup(static_join("i0", 9)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i0", 9)));
     let actions = h.persist_all(actions);
     let response = joins(&actions)[0].1;
     assert!(response.skip_assignment);
@@ -165,7 +165,7 @@ fn before_version_9_a_rejoining_leader_sees_its_old_id_as_leader() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     let request = JoinGroupRequest { api_version: 8, ..static_join("i0", 9) };
-    let actions = h.send(Request::JoinGroup(request));
+    let actions = h.send(GroupRequest::JoinGroup(request));
     let actions = h.persist_all(actions);
     let response = joins(&actions)[0].1;
     assert!(!response.skip_assignment);
@@ -177,11 +177,11 @@ fn before_version_9_a_rejoining_leader_sees_its_old_id_as_leader() {
 fn a_failed_write_returns_an_error_and_the_member_may_retry() {
     let mut h = Harness::new();
     stable(&mut h);
-    h.send(Request::JoinGroup(static_join("i1", 9)));
+    h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
     let refused = join_refused(h.last(), ErrorCode::CoordinatorNotAvailable, "");
     assert_eq!(h.write_failed(1, ErrorCode::NotEnoughReplicas), [refused]);
     assert_eq!(h.state(), Some(GroupState::Stable));
-    let actions = h.send(Request::JoinGroup(static_join("i1", 10)));
+    let actions = h.send(GroupRequest::JoinGroup(static_join("i1", 10)));
     let actions = h.persist_all(actions);
     assert_eq!(joins(&actions)[0].1.error, ErrorCode::None);
 }
@@ -190,10 +190,10 @@ fn a_failed_write_returns_an_error_and_the_member_may_retry() {
 fn a_rebalance_that_begins_while_the_new_id_is_written_completes_the_join() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
-    h.send(Request::JoinGroup(static_join("i1", 9)));
+    h.send(GroupRequest::JoinGroup(static_join("i1", 9)));
     let join = h.last();
     let lead = JoinGroupRequest { member_id: ids[0].clone(), ..static_join("i0", 0) };
-    let actions = h.send(Request::JoinGroup(lead));
+    let actions = h.send(GroupRequest::JoinGroup(lead));
     assert!(joins(&actions).iter().any(|(request, response)| *request == join && response.generation == 2));
     assert_eq!(h.persisted(1), [], "the response was already sent");
 }
@@ -204,16 +204,16 @@ fn another_choice_of_protocol_causes_a_rebalance() {
     for instance in ["i0", "i1"] {
         let protocols = vec![("a".into(), Bytes::new()), ("b".into(), Bytes::new())];
         let random = instance.as_bytes()[1];
-        h.send(Request::JoinGroup(JoinGroupRequest { protocols, ..static_join(instance, random) }));
+        h.send(GroupRequest::JoinGroup(JoinGroupRequest { protocols, ..static_join(instance, random) }));
     }
     let actions = h.pass(1_000);
     let id = joins(&actions)[0].1.leader.clone();
     let sync = SyncGroupRequest { protocol_name: Some("a".into()), ..sync_request(&id, 1) };
-    let actions = h.send(Request::SyncGroup(sync));
+    let actions = h.send(GroupRequest::SyncGroup(sync));
     h.persist_all(actions);
     assert_eq!(h.state(), Some(GroupState::Stable));
     let protocols = vec![("b".into(), Bytes::new())];
-    let actions = h.send(Request::JoinGroup(JoinGroupRequest { protocols, ..static_join("i1", 9) }));
+    let actions = h.send(GroupRequest::JoinGroup(JoinGroupRequest { protocols, ..static_join("i1", 9) }));
     assert_eq!(actions, []);
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
 }
@@ -229,7 +229,7 @@ fn rejoining_with_other_topics_causes_a_rebalance() {
         let mut h = Harness::new();
         stable(&mut h);
         let protocols = vec![("range".into(), Bytes::from_static(metadata))];
-        h.send(Request::JoinGroup(JoinGroupRequest { protocols, ..static_join("i1", 9) }));
+        h.send(GroupRequest::JoinGroup(JoinGroupRequest { protocols, ..static_join("i1", 9) }));
         assert_eq!(h.state(), Some(state));
     }
 }
@@ -237,11 +237,11 @@ fn rejoining_with_other_topics_causes_a_rebalance() {
 #[test]
 fn rejoining_during_the_assignment_causes_a_rebalance() {
     let mut h = Harness::new();
-    h.send(Request::JoinGroup(static_join("i0", 0)));
-    h.send(Request::JoinGroup(static_join("i1", 1)));
+    h.send(GroupRequest::JoinGroup(static_join("i0", 0)));
+    h.send(GroupRequest::JoinGroup(static_join("i1", 1)));
     h.pass(1_000);
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
-    assert_eq!(h.send(Request::JoinGroup(static_join("i1", 9))), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(static_join("i1", 9))), []);
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
 }
 
@@ -255,7 +255,7 @@ fn an_absent_member_stays_until_its_session_expires() {
         rebalance_timeout_ms: 5_000,
         ..static_join("i0", 0)
     };
-    assert_eq!(h.send(Request::JoinGroup(lead)), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(lead)), []);
     // i1 sends no heartbeats, so its 10 s session expires before the 60 s rebalance timeout. It is removed, and i0
     // continues.
     let actions = h.pass(SESSION_MS as u64);
@@ -272,11 +272,11 @@ fn a_rebalance_keeps_static_members_that_are_away() {
             rebalance_timeout_ms: 5_000,
             ..static_join(instance, random)
         };
-        h.send(Request::JoinGroup(request));
+        h.send(GroupRequest::JoinGroup(request));
     }
     let actions = h.pass(1_000);
     let id = joins(&actions)[0].1.leader.clone();
-    let actions = h.send(Request::SyncGroup(sync_request(&id, 1)));
+    let actions = h.send(GroupRequest::SyncGroup(sync_request(&id, 1)));
     h.persist_all(actions);
     let lead = JoinGroupRequest {
         member_id: id,
@@ -284,7 +284,7 @@ fn a_rebalance_keeps_static_members_that_are_away() {
         rebalance_timeout_ms: 5_000,
         ..static_join("i0", 0)
     };
-    assert_eq!(h.send(Request::JoinGroup(lead)), []);
+    assert_eq!(h.send(GroupRequest::JoinGroup(lead)), []);
     let actions = h.pass(5_000);
     assert_eq!(joins(&actions)[0].1.members.len(), 2, "the other one is still assigned to");
 }

@@ -15,20 +15,20 @@ fn joined(h: &mut Harness) -> [std::sync::Arc<str>; 2] {
     ids
 }
 
-fn leader_sync(ids: &[std::sync::Arc<str>; 2]) -> Request {
+fn leader_sync(ids: &[std::sync::Arc<str>; 2]) -> GroupRequest {
     let assignments = vec![
         (ids[0].clone(), assignment_of(&ids[0])),
         (ids[1].clone(), assignment_of(&ids[1])),
         ("non-member".into(), Bytes::from_static(b"nothing")),
     ];
-    Request::SyncGroup(SyncGroupRequest { assignments, ..sync_request(&ids[0], 1) })
+    GroupRequest::SyncGroup(SyncGroupRequest { assignments, ..sync_request(&ids[0], 1) })
 }
 
 #[test]
 fn assignments_are_returned_once_they_are_in_the_log() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
-    assert_eq!(h.send(Request::SyncGroup(sync_request(&ids[1], 1))), []);
+    assert_eq!(h.send(GroupRequest::SyncGroup(sync_request(&ids[1], 1))), []);
     let follower = h.last();
     let actions = h.send(leader_sync(&ids));
     let leader = h.last();
@@ -54,7 +54,7 @@ fn assignments_are_returned_once_they_are_in_the_log() {
         state_timestamp_ms,
         members,
     };
-    let records = vec![Record::GroupMetadata { group: GROUP.into(), value: Some(value) }];
+    let records = vec![GroupRecord::GroupMetadata { group: GROUP.into(), value: Some(value) }];
     assert_eq!(actions, [Action::Persist { token: WriteToken(0), records }]);
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
 
@@ -73,7 +73,7 @@ fn a_late_member_gets_its_assignment_at_once() {
     let actions = h.send(leader_sync(&ids));
     h.persist_all(actions);
     assert_eq!(
-        h.send(Request::SyncGroup(sync_request(&ids[1], 1))),
+        h.send(GroupRequest::SyncGroup(sync_request(&ids[1], 1))),
         [sync_ok(h.last(), assignment_of(&ids[1]))]
     );
 }
@@ -86,7 +86,7 @@ fn a_late_sync_extends_the_session() {
     h.persist_all(actions);
     h.pass(8_000);
     h.send(heartbeat(&ids[0], 1));
-    h.send(Request::SyncGroup(sync_request(&ids[1], 1)));
+    h.send(GroupRequest::SyncGroup(sync_request(&ids[1], 1)));
     h.pass(8_000);
     assert_eq!((h.state(), h.gone.len()), (Some(GroupState::Stable), 0));
 }
@@ -120,7 +120,7 @@ fn a_rebalance_that_begins_while_the_assignment_is_written_wins() {
     let sync = h.last();
     let mut request = JoinGroupRequest { member_id: ids[1].clone(), ..consumer_join(1) };
     request.protocols[0].1 = Bytes::from_static(b"\0\0\0\0\0\0");
-    let actions = h.send(Request::JoinGroup(request));
+    let actions = h.send(GroupRequest::JoinGroup(request));
     assert_eq!(actions, [sync_refused(sync, ErrorCode::RebalanceInProgress)]);
     assert_eq!(h.persisted(0), []);
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
@@ -177,11 +177,11 @@ fn invalid_requests_are_rejected_with_errors() {
         ),
     ];
     for (request, error) in cases {
-        let actions = h.send(Request::SyncGroup(request.clone()));
+        let actions = h.send(GroupRequest::SyncGroup(request.clone()));
         assert_eq!(actions, [sync_refused(h.last(), error)], "{request:?}");
     }
     let old = SyncGroupRequest { api_version: 4, protocol_type: None, protocol_name: None, ..base };
-    assert_eq!(writes(&h.send(Request::SyncGroup(old))).len(), 1, "version 4 names no protocol");
+    assert_eq!(writes(&h.send(GroupRequest::SyncGroup(old))).len(), 1, "version 4 names no protocol");
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn during_a_rebalance_there_is_no_assignment() {
     let ids = h.stable_group(2);
     h.new_member(consumer_join(7));
     assert_eq!(
-        h.send(Request::SyncGroup(sync_request(&ids[1], 1))),
+        h.send(GroupRequest::SyncGroup(sync_request(&ids[1], 1))),
         [sync_refused(h.last(), ErrorCode::RebalanceInProgress)]
     );
 }

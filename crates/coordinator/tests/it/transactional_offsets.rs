@@ -8,10 +8,10 @@ use crate::harness::*;
 
 const PRODUCER: i64 = 7;
 
-fn commit_with(producer_id: i64, producer_epoch: i16, offset: i64) -> Request {
-    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+fn commit_with(producer_id: i64, producer_epoch: i16, offset: i64) -> GroupRequest {
+    GroupRequest::TxnOffsetCommit(TxnOffsetCommitRequest {
         commit: commit("", -1, offset),
-        transaction: InTransaction { producer_id, producer_epoch, guard: None },
+        transaction: TransactionalWrite { producer_id, producer_epoch, guard: None },
     })
 }
 
@@ -20,7 +20,7 @@ fn first_epoch(id: i64) -> ProducerIdAndEpoch {
 }
 
 /// Commits in a transaction and returns the resulting write.
-fn written(h: &mut Harness, producer_id: i64, offset: i64) -> (WriteToken, Vec<Record>) {
+fn written(h: &mut Harness, producer_id: i64, offset: i64) -> (WriteToken, Vec<GroupRecord>) {
     match &h.send(commit_with(producer_id, 0, offset))[..] {
         [Action::PersistInTransaction { token, transaction, records }] => {
             assert_eq!(transaction.producer_id, producer_id);
@@ -36,9 +36,9 @@ fn ended(h: &mut Harness, producer_id: i64, is_committed: bool) {
 
 /// Fetches the offset with `require_stable`. Returns `None` if it is unstable.
 fn stable(h: &mut Harness) -> Option<i64> {
-    let Request::OffsetFetch(request) = fetch_request() else { panic!() };
-    match &h.send(Request::OffsetFetch(OffsetFetchRequest { require_stable: true, ..request }))[..] {
-        [Action::Reply { response: Response::OffsetFetch(response), .. }] => {
+    let GroupRequest::OffsetFetch(request) = fetch_request() else { panic!() };
+    match &h.send(GroupRequest::OffsetFetch(OffsetFetchRequest { require_stable: true, ..request }))[..] {
+        [Action::Reply { response: GroupResponse::OffsetFetch(response), .. }] => {
             let topic = &response.topics[0];
             let offset = topic.partitions[0].1.as_ref().map_or(-1, |committed| committed.offset);
             topic.unstable.is_empty().then_some(offset)
@@ -69,8 +69,8 @@ fn unstable_offsets_are_looked_up() {
     let one = many.topics[0].partitions[0].clone();
     many.topics[0].partitions =
         (0..10_000).map(|partition| OffsetCommitPartition { partition, ..one.clone() }).collect();
-    let transaction = InTransaction { producer_id: PRODUCER, producer_epoch: 0, guard: None };
-    h.send(Request::TxnOffsetCommit(TxnOffsetCommitRequest { commit: many, transaction }));
+    let transaction = TransactionalWrite { producer_id: PRODUCER, producer_epoch: 0, guard: None };
+    h.send(GroupRequest::TxnOffsetCommit(TxnOffsetCommitRequest { commit: many, transaction }));
     h.persisted(0);
     let requested = TopicPartitions {
         topic: "t".into(),
@@ -80,9 +80,11 @@ fn unstable_offsets_are_looked_up() {
     let fetch =
         OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![requested]), require_stable: true };
     let began = std::time::Instant::now();
-    let replies = h.send(Request::OffsetFetch(fetch));
+    let replies = h.send(GroupRequest::OffsetFetch(fetch));
     assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
-    let [Action::Reply { response: Response::OffsetFetch(response), .. }] = &replies[..] else { panic!() };
+    let [Action::Reply { response: GroupResponse::OffsetFetch(response), .. }] = &replies[..] else {
+        panic!()
+    };
     assert_eq!(response.topics[0].unstable.len(), 10_000);
 }
 
@@ -102,7 +104,7 @@ fn a_later_commit_wins() {
     h.persisted(token.0);
     let (token, _) = written(&mut h, PRODUCER + 1, 6);
     h.persisted(token.0);
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 7)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 7)));
     h.persist_all(actions);
     ended(&mut h, PRODUCER + 1, true);
     assert_eq!(fetch(&mut h), 7, "its record is behind that of the transaction");
@@ -117,7 +119,7 @@ fn another_coordinator_finds_open_transactions_in_the_log() {
         let (_, records) = written(&mut before, PRODUCER, 5);
         let mut h = Harness::loading(CoordinatorConfig::default());
         let Action::Persist { records: plain, .. } =
-            &before.send(Request::OffsetCommit(commit("", -1, 3)))[0]
+            &before.send(GroupRequest::OffsetCommit(commit("", -1, 3)))[0]
         else {
             panic!()
         };
@@ -166,8 +168,8 @@ fn a_transaction_does_not_restore_a_deleted_offset() {
     let delete_group = DeleteGroupsRequest { groups: vec![GROUP.into()] };
     let removals = [
         Event::TopicDeleted { topic: "t".into() },
-        Event::Request { id: RequestId(100), request: Request::OffsetDelete(delete_offsets) },
-        Event::Request { id: RequestId(100), request: Request::DeleteGroups(delete_group) },
+        Event::Request { id: RequestId(100), request: GroupRequest::OffsetDelete(delete_offsets) },
+        Event::Request { id: RequestId(100), request: GroupRequest::DeleteGroups(delete_group) },
     ];
     // The group's only offset is in the transaction, whose write may still be in flight.
     for (removal, is_in_flight) in removals.iter().flat_map(|removal| [(removal, false), (removal, true)]) {
@@ -179,7 +181,7 @@ fn a_transaction_does_not_restore_a_deleted_offset() {
         let actions = h.handle(removal.clone());
         h.persisted(token.0);
         let tombstone =
-            Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition: 0, value: None };
+            GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition: 0, value: None };
         assert_eq!(writes(&actions)[0].1[0], tombstone);
         h.persist_all(actions);
         assert_eq!(stable(&mut h), Some(-1));
@@ -232,7 +234,7 @@ fn offsets_of_an_earlier_topic_are_removed_after_loading() {
             commit_timestamp_ms: START_WALL_MS,
             expire_timestamp_ms: None,
         };
-        Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value: Some(value) }
+        GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value: Some(value) }
     };
     let mut h = Harness::loading(CoordinatorConfig::default());
     for (partition, topic_id) in [(0, old), (1, new), (2, Uuid::ZERO), (4, old)] {
@@ -260,7 +262,7 @@ fn an_offset_does_not_expire_while_a_transaction_may_change_it() {
         offsets_retention_check_interval_ms: 60_000,
         ..CoordinatorConfig::default()
     });
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
     let (token, _) = written(&mut h, PRODUCER, 9);
     h.persisted(token.0);
@@ -276,7 +278,7 @@ fn an_offset_does_not_expire_while_a_transaction_writes_it() {
         offsets_retention_check_interval_ms: 60_000,
         ..CoordinatorConfig::default()
     });
-    let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
+    let actions = h.send(GroupRequest::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
     let (token, _) = written(&mut h, PRODUCER, 9);
     // The scan for expired offsets runs before the write is replicated.
@@ -290,8 +292,8 @@ fn an_offset_does_not_expire_while_a_transaction_writes_it() {
 fn an_empty_group_id_is_rejected_in_transactions() {
     let mut h = Harness::new();
     let commit = OffsetCommitRequest { group_id: "".into(), ..commit("", -1, 5) };
-    let request = TxnOffsetCommitRequest { commit, transaction: InTransaction::default() };
-    let refused = h.send(Request::TxnOffsetCommit(request));
+    let request = TxnOffsetCommitRequest { commit, transaction: TransactionalWrite::default() };
+    let refused = h.send(GroupRequest::TxnOffsetCommit(request));
     assert_eq!(refused, [commit_reply(h.last(), ErrorCode::InvalidGroupId)]);
 }
 
@@ -299,9 +301,9 @@ fn an_empty_group_id_is_rejected_in_transactions() {
 fn a_member_is_checked_where_it_is_named() {
     let mut h = Harness::new();
     let request = |member: &str, generation| {
-        Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+        GroupRequest::TxnOffsetCommit(TxnOffsetCommitRequest {
             commit: commit(member, generation, 5),
-            transaction: InTransaction::default(),
+            transaction: TransactionalWrite::default(),
         })
     };
     let refused = |h: &Harness, error| [commit_reply(h.last(), error)];

@@ -2,7 +2,7 @@
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::*;
-use chronik_coordinator::{Limits, Resource};
+use chronik_coordinator::{CoordinatorResource, ResourceLimits};
 
 use crate::harness::*;
 
@@ -119,8 +119,8 @@ fn unused_ids_expire() {
 
 #[test]
 fn transactional_ids_are_limited_but_stored_ones_load() {
-    let limits = Limits::default();
-    limits.set_max(Resource::TransactionalIds, 2);
+    let limits = ResourceLimits::default();
+    limits.set_max(CoordinatorResource::TransactionalIds, 2);
     let config = TransactionConfig { limits: limits.clone(), expiration_ms: 1_000, ..Default::default() };
     let mut h = Harness::with(config);
     let init_id = |h: &mut Harness, id: &str| {
@@ -132,9 +132,9 @@ fn transactional_ids_are_limited_but_stored_ones_load() {
     assert_eq!(init_id(&mut h, &"x".repeat(256)), None);
     assert_eq!(init_id(&mut h, "third"), Some(ErrorCode::PolicyViolation));
     assert_eq!(h.coordinator.transaction("third"), None);
-    limits.set_max(Resource::TransactionalIds, 1);
+    limits.set_max(CoordinatorResource::TransactionalIds, 1);
     h.fail_over();
-    assert_eq!(limits.used(Resource::TransactionalIds), 2);
+    assert_eq!(limits.used(CoordinatorResource::TransactionalIds), 2);
     assert_eq!(h.init().epoch, 1);
     h.pass(3_600_000);
     assert_eq!(init_id(&mut h, "third"), None, "the others have expired");
@@ -142,8 +142,8 @@ fn transactional_ids_are_limited_but_stored_ones_load() {
 
 #[test]
 fn partitions_in_open_transactions_are_limited() {
-    let limits = Limits::default();
-    limits.set_max(Resource::TransactionPartitions, 2);
+    let limits = ResourceLimits::default();
+    limits.set_max(CoordinatorResource::TransactionPartitions, 2);
     let mut h = Harness::with(TransactionConfig { limits: limits.clone(), ..Default::default() });
     let producer = h.init();
     assert_eq!(h.add(producer, &[0, 1, 2]), Err(ErrorCode::PolicyViolation));
@@ -152,6 +152,6 @@ fn partitions_in_open_transactions_are_limited() {
     assert_eq!(h.add(producer, &[1]), Ok(()));
     assert_eq!(h.add(producer, &[2]), Err(ErrorCode::PolicyViolation));
     let next = h.end(producer, true).unwrap();
-    assert_eq!(limits.used(Resource::TransactionPartitions), 0);
+    assert_eq!(limits.used(CoordinatorResource::TransactionPartitions), 0);
     assert_eq!(h.add(next, &[2, 3]), Ok(()));
 }

@@ -12,7 +12,7 @@ use std::time::Instant;
 use super::Journal;
 use super::flusher::DirtySegment;
 use crate::entry::JournalPosition;
-use crate::listener::Progress;
+use crate::listener::LogProgress;
 
 /// How far everything is flushed: an entry sequence number and a journal position.
 pub(crate) type FlushPoint = (u64, JournalPosition);
@@ -33,7 +33,7 @@ pub(crate) struct BulkFlushes {
     /// The last pending flush that contains a segment of each partition, by partition serial number.
     needs: HashMap<u64, u64>,
     /// Progress to report after a flush, by flush number and partition.
-    progress: HashMap<(u64, u64), Progress>,
+    progress: HashMap<(u64, u64), LogProgress>,
     /// How far everything is flushed once the flush in progress completes.
     covers: FlushPoint,
 }
@@ -64,7 +64,7 @@ impl BulkFlushes {
 
     /// Called after a journal fsync. Takes the progress that must wait for segments, and leaves what can be reported
     /// now.
-    pub(crate) fn defer(&mut self, progress: &mut Vec<Progress>) {
+    pub(crate) fn defer(&mut self, progress: &mut Vec<LogProgress>) {
         if self.needs.is_empty() {
             return;
         }
@@ -88,7 +88,7 @@ impl BulkFlushes {
     }
 
     /// Returns the progress to report before the flush in progress, whose fsyncs have finished, counts as complete.
-    pub(crate) fn due(&mut self) -> Vec<Progress> {
+    pub(crate) fn due(&mut self) -> Vec<LogProgress> {
         let flush = self.done + 1;
         self.progress.extract_if(|(needed, _), _| *needed <= flush).map(|(_, progress)| progress).collect()
     }
@@ -109,7 +109,7 @@ impl BulkFlushes {
     }
 
     /// Drops all pending flushes. Returns the unreported progress.
-    pub(crate) fn clear(&mut self) -> Vec<Progress> {
+    pub(crate) fn clear(&mut self) -> Vec<LogProgress> {
         self.segments.clear();
         self.needs.clear();
         self.progress.drain().map(|(_, progress)| progress).collect()

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::Journal;
-use crate::listener::Progress;
+use crate::listener::LogProgress;
 use crate::partition::PartitionLog;
 use crate::queue::AppendGroup;
 use crate::storage::StorageState;
@@ -21,7 +21,7 @@ impl Journal {
         let refuse = || self.shared.queue.refuse(reason.as_str().into());
         let Some((_, waiting)) = self.storage.change(poisoned, refuse) else { return };
         tracing::error!(error = %reason, "storage failed; rejecting all writes");
-        let mut failed: Vec<Progress> = Vec::new();
+        let mut failed: Vec<LogProgress> = Vec::new();
         for progress in self.flush.fail() {
             let from = progress.0.flushed_offset();
             failed.push((progress.0, from));
@@ -46,7 +46,7 @@ impl Journal {
         let cause = format!("{what} failed: {error}");
         self.storage.note_shortage(Some(error), &cause);
         let reason = self.full_reason(&cause);
-        let mut failed: Vec<Progress> = Vec::new();
+        let mut failed: Vec<LogProgress> = Vec::new();
         let mut last_sequence = 0;
         // Accept no appends until the failures are reported, because new appends would reuse the reported offsets.
         let refusing = self.refusing.hold();

@@ -13,7 +13,7 @@ use super::mixed_load::MixedLoad;
 use crate::counters::{count, uncount};
 use crate::disk::{DiskFile, are_too_many_open};
 use crate::entry::JournalPosition;
-use crate::listener::Progress;
+use crate::listener::LogProgress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
 use crate::sync::{Lock, wait, wait_for};
@@ -41,7 +41,7 @@ pub(crate) struct DirtySegment {
 /// Data that is written but not yet flushed.
 #[derive(Default)]
 struct PendingFlush {
-    progress: Vec<Progress>,
+    progress: Vec<LogProgress>,
     journals: Vec<(u64, Arc<dyn DiskFile>)>,
     segments: Vec<DirtySegment>,
     /// Bytes written directly to the segments.
@@ -209,7 +209,7 @@ impl FlushCoordinator {
     /// Records a written group. Returns false if flushing has stopped permanently.
     pub(crate) fn note_written(
         &self,
-        progress: &[Progress],
+        progress: &[LogProgress],
         sequence: u64,
         end: JournalPosition,
         records: u64,
@@ -261,7 +261,7 @@ impl FlushCoordinator {
     }
 
     /// Stops flushing permanently. Returns the unflushed progress.
-    pub(crate) fn fail(&self) -> Vec<Progress> {
+    pub(crate) fn fail(&self) -> Vec<LogProgress> {
         let mut state = self.state.hold();
         state.failed = true;
         self.done.notify_all();
@@ -420,7 +420,7 @@ impl FlushCoordinator {
     }
 
     /// Completes the bulk flush. If this returns progress, the caller must report it and call again.
-    pub(crate) fn end_bulk(&self) -> Option<Vec<Progress>> {
+    pub(crate) fn end_bulk(&self) -> Option<Vec<LogProgress>> {
         let mut state = self.state.hold();
         let progress = state.bulk.due();
         if !progress.is_empty() {
@@ -467,7 +467,7 @@ impl Journal {
     }
 
     /// Reports that everything below these offsets is flushed.
-    pub(crate) fn notify_flushed(&self, progress: &[Progress]) {
+    pub(crate) fn notify_flushed(&self, progress: &[LogProgress]) {
         for (partition, end) in progress {
             partition.note_flushed(*end);
         }
@@ -485,7 +485,7 @@ impl Journal {
     pub(crate) fn flush_failed(&self, what: &str) {
         self.poison(what);
         // If another thread poisoned the storage first, it did not fail the appends of this flush.
-        let late: Vec<Progress> =
+        let late: Vec<LogProgress> =
             self.flush.fail().into_iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();
         if !late.is_empty() {
             self.listener.on_failed(&late, EARLIER);

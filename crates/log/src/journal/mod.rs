@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::listener::{LogListener, Progress};
+use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::storage::NodeStorage;
 use crate::sync::Lock;
@@ -37,7 +37,7 @@ pub(crate) struct Journal {
     mixed_load: MixedLoad,
     /// The progress of each group whose batches are in memory, oldest first. The batches serve tail reads and wait to
     /// be spilled.
-    tails: Mutex<VecDeque<Vec<Progress>>>,
+    tails: Mutex<VecDeque<Vec<LogProgress>>>,
     /// Bytes that crash recovery would read: the journal, plus directly written batches, which weigh less because they
     /// are only verified (see the writer).
     replay_since_checkpoint: AtomicU64,
@@ -170,7 +170,7 @@ impl Journal {
     }
 
     /// Records that a group's batches are in memory.
-    pub(crate) fn note_tails(&self, progress: Vec<Progress>) {
+    pub(crate) fn note_tails(&self, progress: Vec<LogProgress>) {
         self.tails.hold().push_back(progress);
     }
 
@@ -180,7 +180,7 @@ impl Journal {
     }
 
     /// Removes and returns the oldest group in memory.
-    pub(crate) fn take_tails(&self) -> Option<Vec<Progress>> {
+    pub(crate) fn take_tails(&self) -> Option<Vec<LogProgress>> {
         self.tails.hold().pop_front()
     }
 

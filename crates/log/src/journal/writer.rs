@@ -14,7 +14,7 @@ use crate::disk::{DiskFile, OpenMode, are_too_many_open, flush, is_full};
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, JournalPosition, encode_file_header, encode_header,
 };
-use crate::listener::Progress;
+use crate::listener::LogProgress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
 use crate::queue::{AppendGroup, DirectWrite};
@@ -131,7 +131,7 @@ impl Journal {
         self.mixed_load.note(&group, now);
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);
-        let progress: Vec<Progress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
+        let progress: Vec<LogProgress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
         self.listener.on_written(&progress);
         if self.shared.options.flush == FlushMode::Os {
             for (partition, end) in &progress {
@@ -140,7 +140,7 @@ impl Journal {
             self.listener.on_flushed(&progress);
         }
         if !self.flush.note_written(&progress, group.last_sequence, journal.at, group.records, now) {
-            let failed: Vec<Progress> =
+            let failed: Vec<LogProgress> =
                 progress.iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();
             self.listener.on_failed(&failed, TOO_LATE);
         }
@@ -168,7 +168,7 @@ impl Journal {
 
     /// Fails a group that was queued before storage failed.
     pub(super) fn fail_group(&self, group: AppendGroup<PartitionLog>) {
-        let failed: Vec<Progress> = group
+        let failed: Vec<LogProgress> = group
             .parts
             .into_iter()
             .map(|p| {

@@ -16,7 +16,7 @@ use crate::queue::{QueueItem, SegmentLocation, WritePath};
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct LogAppendInfo {
     /// Offset of the first record. For a duplicate, the originally assigned offset.
     pub base_offset: i64,
     /// Offset of the last record.
@@ -41,7 +41,7 @@ impl PartitionLog {
         batch: Bytes,
         leader_epoch: i32,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         self.append_checked(batch, leader_epoch, now_ms, None)
     }
 
@@ -52,7 +52,7 @@ impl PartitionLog {
         leader_epoch: i32,
         now_ms: i64,
         guard: Option<VerificationGuard>,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let header = BatchHeader::parse(&batch)?;
         let mut state = self.lock();
         state.usable()?;
@@ -67,7 +67,7 @@ impl PartitionLog {
         match judged? {
             SequenceVerdict::Append => {}
             SequenceVerdict::Duplicate { base_offset, last_offset } => {
-                return Ok(Appended {
+                return Ok(LogAppendInfo {
                     base_offset,
                     last_offset,
                     log_append_time,
@@ -90,7 +90,7 @@ impl PartitionLog {
             state.producers.refuse(&header, error.error_code(), now_ms);
             return Err(error);
         }
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
             log_append_time,
@@ -114,7 +114,7 @@ impl PartitionLog {
     /// # Errors
     /// A batch starts below the log end ([`AppendError::NotContiguous`]), is incomplete, or has an invalid CRC. The
     /// batches before it are appended.
-    pub fn append_follower(self: &Arc<Self>, batches: Bytes) -> Result<Appended, AppendError> {
+    pub fn append_follower(self: &Arc<Self>, batches: Bytes) -> Result<LogAppendInfo, AppendError> {
         self.append_sent(batches, i32::MAX, false)
     }
 
@@ -130,9 +130,9 @@ impl PartitionLog {
         batches: Bytes,
         leader_epoch: i32,
         is_history: bool,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let now_ms = self.shared.clock.wall_ms();
-        let mut appended: Option<Appended> = None;
+        let mut appended: Option<LogAppendInfo> = None;
         let mut rest = batches;
         while !rest.is_empty() {
             let header = {
@@ -161,7 +161,7 @@ impl PartitionLog {
                 state.forget_deletions(header.next_offset());
             }
             let first = appended.map_or(header.base_offset, |a| a.base_offset);
-            appended = Some(Appended {
+            appended = Some(LogAppendInfo {
                 base_offset: first,
                 last_offset: header.last_offset(),
                 log_append_time: -1,

@@ -37,7 +37,7 @@ use crate::sync::Lock;
 
 pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
-pub use append::Appended;
+pub use append::LogAppendInfo;
 pub(crate) use compact::{CleanableRange, CleanerProgress};
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader, EndTransaction};
 
-use super::{Appended, LogState, PartitionLog};
+use super::{LogAppendInfo, LogState, PartitionLog};
 use crate::error::AppendError;
 use crate::options::TimestampType;
 use crate::producers::guards::VerificationGuard;
@@ -64,7 +64,7 @@ impl PartitionLog {
         leader_epoch: i32,
         now_ms: i64,
         guard: Option<VerificationGuard>,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         self.append_checked(batch, leader_epoch, now_ms, guard)
     }
 
@@ -88,7 +88,7 @@ impl PartitionLog {
         transaction_version: i16,
         leader_epoch: i32,
         now_ms: i64,
-    ) -> Result<Option<Appended>, AppendError> {
+    ) -> Result<Option<LogAppendInfo>, AppendError> {
         let mut state = self.lock();
         state.usable()?;
         let of = MarkerRequest { producer_id, producer_epoch, coordinator_epoch, transaction_version };
@@ -105,7 +105,7 @@ impl PartitionLog {
             .map_err(|e| AppendError::Storage(e.to_string()))?;
         let header = BatchHeader::parse(&batch)?.with_position(state.end, leader_epoch);
         self.push(&mut state, &header, &batch, now_ms, false)?;
-        Ok(Some(Appended {
+        Ok(Some(LogAppendInfo {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
             log_append_time,

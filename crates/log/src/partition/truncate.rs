@@ -66,7 +66,7 @@ impl PartitionLog {
 
     /// Returns whether a truncation is in progress or has failed midway. The next truncation completes it, even one
     /// that would otherwise be a no-op. Until then, appends are rejected.
-    pub fn is_cut_unfinished(&self) -> bool {
+    pub fn is_truncation_pending(&self) -> bool {
         self.lock().truncating.is_some()
     }
 

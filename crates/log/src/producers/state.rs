@@ -15,7 +15,7 @@ const EXPIRE_MS: i64 = 86_400_000;
 pub struct ProducerState(PartitionProducers);
 
 /// A batch header as stored in the log, with the decoded marker if it is a control batch.
-pub type Noted = (BatchHeader, Option<EndTransaction>);
+pub type LoggedBatch = (BatchHeader, Option<EndTransaction>);
 
 impl ProducerState {
     /// Checks a client's batch. Returns `None` if it may be appended, or its last offset if it is a duplicate. `led` is
@@ -73,7 +73,7 @@ impl ProducerState {
     }
 
     /// Records an appended batch.
-    pub fn note(&mut self, (batch, marker): &Noted, now_ms: i64) {
+    pub fn note(&mut self, (batch, marker): &LoggedBatch, now_ms: i64) {
         if batch.attributes.is_control() {
             self.0.note_marker(batch, *marker, now_ms);
         } else {
@@ -82,7 +82,13 @@ impl ProducerState {
     }
 
     /// Truncates the log to `start..end`. `left` yields the remaining batches.
-    pub fn truncate(&mut self, start: i64, end: i64, left: impl Iterator<Item = Noted> + Clone, now_ms: i64) {
+    pub fn truncate(
+        &mut self,
+        start: i64,
+        end: i64,
+        left: impl Iterator<Item = LoggedBatch> + Clone,
+        now_ms: i64,
+    ) {
         self.0.truncate(end);
         if self.0.transactions.is_unsure() {
             let mut learned = Self::default();
@@ -91,8 +97,9 @@ impl ProducerState {
             self.0.learn_transactions(learned.0);
         }
         for (producer_id, first) in self.0.of_unknown_extent() {
-            let is_of =
-                |(batch, _): &Noted| batch.producer_id == producer_id && batch.attributes.is_transactional();
+            let is_of = |(batch, _): &LoggedBatch| {
+                batch.producer_id == producer_id && batch.attributes.is_transactional()
+            };
             let last = left.clone().filter(is_of).map(|(batch, _)| batch.last_offset()).max();
             self.0.note_extent(producer_id, last.unwrap_or(first));
         }

@@ -245,9 +245,9 @@ fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
         let log = manager.create_partition(key(0), options()).unwrap();
         manager.checkpoint().unwrap();
         check(&log, &last);
-        disk.limit_openings(Some(more));
+        disk.limit_open_files(Some(more));
         while manager.clean(10_000) {}
-        disk.limit_openings(None);
+        disk.limit_open_files(None);
         check(&log, &last);
         assert_eq!(log.offline(), None, "{more}");
         // The retry.

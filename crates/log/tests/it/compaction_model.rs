@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use chronik_log::{
-    CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, PartitionLog, PartitionOptions, Progress,
+    CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog, PartitionOptions,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, Compression};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -73,9 +73,9 @@ enum Standing {
 struct Copies(AtomicI64);
 
 impl LogListener for Copies {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
-    fn on_failed(&self, _: &[Progress], error: &str) {
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
+    fn on_failed(&self, _: &[LogProgress], error: &str) {
         panic!("{error}");
     }
     fn copied_from(&self, _: &Arc<PartitionLog>) -> i64 {

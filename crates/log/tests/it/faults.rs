@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::common::*;
 use chronik_base::ErrorCode;
 use chronik_log::{
-    DataDir, LogListener, LogManager, LogOptions, PartitionLog, PartitionOptions, Progress, RecoverySummary,
-    StorageState,
+    DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog, PartitionOptions,
+    RecoverySummary, StorageState,
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -111,12 +111,12 @@ fn a_flush_waits_while_too_many_files_are_open() {
     }
     manager.kick();
     until("written", || log.written_offset() == 2);
-    disk.limit_openings(Some(0));
+    disk.limit_open_files(Some(0));
     manager.request_flush();
     manager.kick();
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!((manager.state(), log.flushed_offset()), (StorageState::Writable, 0));
-    disk.limit_openings(None);
+    disk.limit_open_files(None);
     until("flushed", || log.flushed_offset() == 2);
 }
 
@@ -279,7 +279,7 @@ fn retention_waits_for_a_pending_truncation() {
     disk.set_capacity(None);
     until("writable", || manager.state() == StorageState::Writable);
     manager.maintain(0);
-    assert!(log.is_cut_unfinished() && has_first());
+    assert!(log.is_truncation_pending() && has_first());
     log.truncate_to(180).unwrap();
     manager.maintain(0);
     assert!(!has_first());
@@ -365,10 +365,10 @@ struct Freeing {
 }
 
 impl LogListener for Freeing {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
 
-    fn on_failed(&self, _: &[Progress], _: &str) {
+    fn on_failed(&self, _: &[LogProgress], _: &str) {
         self.is_refusing.store(true, Ordering::SeqCst);
         self.disk.set_capacity(None);
         std::thread::sleep(Duration::from_millis(700));
@@ -429,14 +429,14 @@ fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
             let cut = if anew { log.reset_to(500) } else { log.truncate_to(50) };
             disk.set_capacity(None);
             until("writable", || manager.state() == StorageState::Writable);
-            assert_eq!(cut.is_err(), log.is_cut_unfinished(), "{room} {anew}: {cut:?}");
+            assert_eq!(cut.is_err(), log.is_truncation_pending(), "{room} {anew}: {cut:?}");
             if cut.is_err() {
                 failed += 1;
                 assert!(log.append_leader(batch(1, 400, 1), 1, 0).is_err());
                 // Another leader would keep the log at its current length.
                 log.truncate_to(log.log_end_offset()).unwrap();
             }
-            assert!(!log.is_cut_unfinished());
+            assert!(!log.is_truncation_pending());
             assert_eq!(log.log_end_offset(), if anew { 500 } else { 50 }, "{room}");
             log.append_leader(batch(1, 400, 99), 1, 0).unwrap();
             flush(&manager, &log);

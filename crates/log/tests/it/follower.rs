@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_log::disk::Disk;
 use chronik_log::{
-    AppendError, DataDir, LogListener, LogManager, LogOptions, PartitionLog, PartitionOptions, Progress,
+    AppendError, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog, PartitionOptions,
     StorageState,
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -159,9 +159,9 @@ fn truncation_removes_directly_copied_segments() {
 struct Relief(AtomicUsize);
 
 impl LogListener for Relief {
-    fn on_written(&self, _: &[Progress]) {}
-    fn on_flushed(&self, _: &[Progress]) {}
-    fn on_failed(&self, _: &[Progress], error: &str) {
+    fn on_written(&self, _: &[LogProgress]) {}
+    fn on_flushed(&self, _: &[LogProgress]) {}
+    fn on_failed(&self, _: &[LogProgress], error: &str) {
         panic!("{error}");
     }
     fn on_pressure_relieved(&self) {

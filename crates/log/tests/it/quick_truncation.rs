@@ -153,10 +153,10 @@ fn recovery_that_cannot_checkpoint_a_truncation_rejects_writes() {
     let disk = disk.crash(Crash::Kill);
     // The disk fails at that moment only.
     let failing = disk.clone();
-    disk.before_opening("checkpoint.new", move || {
+    disk.before_open("checkpoint.new", move || {
         failing.fail_writes(true);
         let repaired = failing.clone();
-        failing.before_opening("checkpoint.new", move || repaired.fail_writes(false));
+        failing.before_open("checkpoint.new", move || repaired.fail_writes(false));
     });
     let (manager, _) = open(&disk, options());
     let state = manager.state();

@@ -159,7 +159,7 @@ fn a_checkpoint_needs_no_further_open_files() {
     append(2);
     // Once this append is flushed, the log has recorded the previous flush.
     append(3);
-    disk.limit_openings(Some(0));
+    disk.limit_open_files(Some(0));
     manager.checkpoint().unwrap();
 }
 
@@ -204,7 +204,7 @@ fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
     let [copy, other] =
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let its_manager = manager.clone();
-    disk.before_opening("-0/", move || assert!(its_manager.delete_partition(&key(0)).unwrap()));
+    disk.before_open("-0/", move || assert!(its_manager.delete_partition(&key(0)).unwrap()));
     copy.append_sent(copies(3, 100), i32::MAX, true).unwrap();
     other.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();

@@ -9,8 +9,8 @@ use crate::common::*;
 use bytes::Bytes;
 use chronik_base::{Clock, ErrorCode};
 use chronik_log::{
-    AppendError, CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, PartitionLog, PartitionOptions,
-    Progress, SequenceError, StorageState,
+    AppendError, CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog,
+    PartitionOptions, SequenceError, StorageState,
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -307,7 +307,7 @@ struct Bounded {
 }
 
 impl Bounded {
-    fn record(&self, reported: &AtomicI64, progress: &[Progress]) {
+    fn record(&self, reported: &AtomicI64, progress: &[LogProgress]) {
         for (_, end) in progress {
             let bound = self.bound.load(Ordering::SeqCst);
             assert!(*end <= bound, "news of {end}, which is above {bound}");
@@ -317,15 +317,15 @@ impl Bounded {
 }
 
 impl LogListener for Bounded {
-    fn on_written(&self, progress: &[Progress]) {
+    fn on_written(&self, progress: &[LogProgress]) {
         self.record(&self.written, progress);
     }
 
-    fn on_flushed(&self, progress: &[Progress]) {
+    fn on_flushed(&self, progress: &[LogProgress]) {
         self.record(&self.flushed, progress);
     }
 
-    fn on_failed(&self, _: &[Progress], error: &str) {
+    fn on_failed(&self, _: &[LogProgress], error: &str) {
         panic!("{error}");
     }
 }

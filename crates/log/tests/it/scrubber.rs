@@ -238,7 +238,7 @@ fn a_segment_that_is_compacted_or_removed_meanwhile_is_no_damage() {
             ..(*stored.log.options()).clone()
         }));
         let (manager, before) = (stored.manager.clone(), stored.log.size());
-        stored.disk.before_opening(".log", move || {
+        stored.disk.before_open(".log", move || {
             manager.clean(10_000);
             manager.maintain(10_000);
         });

@@ -55,7 +55,7 @@ fn a_start_that_can_not_open_a_segment_takes_no_batch_for_lost() {
     for before in 0..30 {
         let disk = disk.crash(Crash::Kill);
         // A file that can't be opened for writing is opened for reading.
-        disk.refuse_openings(before, 2);
+        disk.fail_opens(before, 2);
         refused += u32::from(try_open_on(Arc::new(disk.clone()), Path::new("/data"), options()).is_err());
         let (manager, summary) = open(&disk.crash(Crash::Kill));
         assert!(summary.offline.is_empty() && summary.cut.is_empty(), "{before}: {summary:?}");
@@ -87,14 +87,14 @@ fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     // The checkpoint that recovery requested is then complete.
     std::thread::sleep(Duration::from_millis(500));
     // There is space, but no file can be opened. The checkpoint is retried with backoff.
-    disk.limit_openings(Some(0));
+    disk.limit_open_files(Some(0));
     disk.set_capacity(None);
     let before = disk.operations();
     std::thread::sleep(Duration::from_millis(500));
     let operations = disk.operations() - before;
     assert!(operations < 200, "{operations} operations");
     assert_eq!(manager.state(), StorageState::Full);
-    disk.limit_openings(None);
+    disk.limit_open_files(None);
     until("writable", || manager.state() == StorageState::Writable);
     let log = manager.partition(&key(0)).unwrap();
     assert_eq!(log.log_end_offset(), 10);
@@ -240,7 +240,7 @@ fn a_segment_that_was_read_while_too_many_files_were_open_can_be_written_to() {
     let (manager, _) = open(&disk);
     let log = manager.partition(&key(0)).unwrap();
     // Opening it for writing fails, and opening it for reading then succeeds.
-    disk.refuse_openings(0, 1);
+    disk.fail_opens(0, 1);
     assert_eq!(read_all(&log, 10_000).len(), 1);
     log.append_leader(batch(1, 400, 1), 0, 0).unwrap();
     manager.checkpoint().unwrap();

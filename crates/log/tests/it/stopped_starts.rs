@@ -211,7 +211,7 @@ fn nothing_is_appended_behind_a_torn_end_that_no_checkpoint_covers() {
     let disk = disk.crash(Crash::Kill);
     disk.remove(&first_segment(&disk)).unwrap();
     let failing = disk.clone();
-    disk.before_opening("checkpoint.new", move || failing.fail_after(0));
+    disk.before_open("checkpoint.new", move || failing.fail_after(0));
     let node = start(&disk);
     let log = &node.logs[0];
     // The second batch would reuse the positions of the small ones in the journal.

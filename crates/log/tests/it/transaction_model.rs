@@ -15,7 +15,7 @@ use bytes::Bytes;
 use chronik_base::{Capacity, ErrorCode};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    Appended, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions, ProducerInfo,
+    CleanupPolicy, LogAppendInfo, LogManager, LogOptions, PartitionLog, PartitionOptions, ProducerInfo,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, EndTransaction};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -353,7 +353,7 @@ impl History {
         self.note_marker(marked.unwrap(), What::Marker { producer, epoch, commit });
     }
 
-    fn note_marker(&mut self, marked: Appended, what: What) {
+    fn note_marker(&mut self, marked: LogAppendInfo, what: What) {
         let (base, last) = (marked.base_offset, marked.last_offset);
         self.sent.push(Sent { base, last, what, values: Vec::new() });
     }

@@ -166,7 +166,7 @@ impl History {
         match fault {
             Fault::None => {}
             Fault::Full(after) => self.disk.fill_after(after),
-            Fault::OpenFailures(before, count) => self.disk.refuse_openings(before, count),
+            Fault::OpenFailures(before, count) => self.disk.fail_opens(before, count),
             Fault::Stop(after) => self.disk.stop_after(after),
         }
         let done = what(self);
@@ -175,7 +175,7 @@ impl History {
             std::thread::sleep(Duration::from_millis(300));
         }
         self.disk.set_capacity(None);
-        self.disk.refuse_openings(0, 0);
+        self.disk.fail_opens(0, 0);
         if matches!(fault, Fault::Stop(_)) {
             return (done, false);
         }
@@ -280,7 +280,7 @@ impl History {
             self.expected[n].unfinished = Some(cut);
         }
         if runs {
-            assert_eq!(self.logs[n].is_cut_unfinished(), done.is_err());
+            assert_eq!(self.logs[n].is_truncation_pending(), done.is_err());
         } else {
             self.restart();
         }

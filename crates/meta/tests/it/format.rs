@@ -15,8 +15,8 @@ use chronik_access::{
 };
 use chronik_base::{DATA_FORMAT_VERSION, Uuid};
 use chronik_meta::{
-    AlterPartition, CodecError, Command, DelegationToken, Endpoint, Image, Level, METADATA_LEVEL, MetaStore,
-    PartitionChange, StoreOptions,
+    AlterPartition, CodecError, Command, DelegationToken, Endpoint, FeatureLevel, Image, METADATA_LEVEL,
+    MetaStore, PartitionChange, StoreOptions,
 };
 
 fn fixtures(version: &str) -> PathBuf {
@@ -103,7 +103,7 @@ fn commands() -> Vec<Command> {
 }
 
 /// The registration of a broker that supports this metadata level.
-fn register_at(level: Level) -> Command {
+fn register_at(level: FeatureLevel) -> Command {
     Command::RegisterBroker {
         id: 1,
         rack: None,

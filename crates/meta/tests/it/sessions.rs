@@ -1,26 +1,32 @@
 //! Broker liveness from heartbeats, connection events and a simulated clock.
 
 use crate::common::cluster::Cluster;
-use chronik_meta::{Command, Heartbeat, MetaError, Sessions};
+use chronik_meta::{BrokerHeartbeat, BrokerSessions, Command, MetaError};
 
 const TIMEOUT: u64 = 1500;
 
 /// A cluster whose commands are applied as soon as they are proposed.
 struct Watch {
     cluster: Cluster,
-    sessions: Sessions,
+    sessions: BrokerSessions,
     now: u64,
 }
 
 impl Watch {
     fn new(brokers: i32) -> Self {
-        let mut watch = Self { cluster: Cluster::new(brokers), sessions: Sessions::new(TIMEOUT, 0), now: 0 };
+        let mut watch =
+            Self { cluster: Cluster::new(brokers), sessions: BrokerSessions::new(TIMEOUT, 0), now: 0 };
         assert_eq!(watch.tick(), []);
         watch
     }
 
-    fn beat_of(&self, node: i32) -> Heartbeat {
-        Heartbeat { node, epoch: self.cluster.epoch(node), offset: self.cluster.image.offset(), ready: true }
+    fn beat_of(&self, node: i32) -> BrokerHeartbeat {
+        BrokerHeartbeat {
+            node,
+            epoch: self.cluster.epoch(node),
+            offset: self.cluster.image.offset(),
+            ready: true,
+        }
     }
 
     /// Sends a heartbeat; returns true if it unfences the broker.
@@ -74,7 +80,7 @@ fn silence_ends_a_session() {
 #[test]
 fn a_new_leader_gives_every_broker_a_full_session() {
     let mut watch = Watch::new(2);
-    watch.sessions = Sessions::new(TIMEOUT, 10_000);
+    watch.sessions = BrokerSessions::new(TIMEOUT, 10_000);
     watch.now = 10_000;
     assert_eq!(watch.tick(), []);
     assert_eq!(watch.pass(3000, &[1]), [(10_000 + TIMEOUT, 2)]);
@@ -84,11 +90,11 @@ fn a_new_leader_gives_every_broker_a_full_session() {
 fn a_broker_is_unfenced_once_it_has_applied_its_registration_and_is_ready() {
     let mut watch = Watch::new(1);
     let epoch = watch.cluster.register(1, 2, 1);
-    let early = Heartbeat { node: 1, epoch, offset: epoch as u64 - 1, ready: true };
+    let early = BrokerHeartbeat { node: 1, epoch, offset: epoch as u64 - 1, ready: true };
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &early, 0), Ok(None));
-    let busy = Heartbeat { offset: epoch as u64, ready: false, ..early };
+    let busy = BrokerHeartbeat { offset: epoch as u64, ready: false, ..early };
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &busy, 0), Ok(None));
-    let good = Heartbeat { ready: true, ..busy };
+    let good = BrokerHeartbeat { ready: true, ..busy };
     let unfence = Some(Command::UnfenceBroker { id: 1, epoch });
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &good, 0), Ok(unfence.clone()));
     // The command is in flight, but may get lost.
@@ -103,7 +109,7 @@ fn an_unknown_broker_epoch_must_register_again() {
     let current = watch.cluster.register(1, 2, 1);
     let stale = MetaError::StaleBrokerEpoch { broker: 1, epoch: old.epoch, current: Some(current) };
     assert_eq!(watch.sessions.on_heartbeat(&watch.cluster.image, &old, 0), Err(stale));
-    let unknown = Heartbeat { node: 9, ..old };
+    let unknown = BrokerHeartbeat { node: 9, ..old };
     assert!(watch.sessions.on_heartbeat(&watch.cluster.image, &unknown, 0).is_err());
 }
 
@@ -180,7 +186,7 @@ fn a_leader_pause_fences_no_broker() {
 #[test]
 fn a_lost_command_is_retried() {
     let watch = Watch::new(1);
-    let mut sessions = Sessions::new(TIMEOUT, 0);
+    let mut sessions = BrokerSessions::new(TIMEOUT, 0);
     let image = &watch.cluster.image;
     let mut sent_at = Vec::new();
     for now in (0..5000).step_by(100) {

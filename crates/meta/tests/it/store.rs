@@ -228,10 +228,10 @@ fn a_new_log_that_can_not_be_opened_is_tried_again_by_the_next_commit() {
     let mut store = open();
     store.commit(&some_commands());
     // The snapshot and the new log are written, and then too many files are open.
-    disk.limit_openings(Some(2));
+    disk.limit_open_files(Some(2));
     assert!(store.snapshot().is_err());
     assert!(matches!(store.commit(&[topic(3)])[0], Err(MetaError::Storage(_))));
-    disk.limit_openings(None);
+    disk.limit_open_files(None);
     assert!(store.commit(&[topic(3)])[0].is_ok());
     assert_eq!(open().image(), store.image());
 }

@@ -365,7 +365,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             }
             Outcome::Pending(future) => PendingResponse::Pending(future),
             Outcome::Later(future) => PendingResponse::Later(future),
-            Outcome::NoAnswer => return,
+            Outcome::NoResponse => return,
             Outcome::Close(reason) => {
                 self.ending = Some(ConnectionEnd::Refused(reason));
                 return;
@@ -458,10 +458,10 @@ impl<T: Socket, S: Service> Future for Connection<T, S> {
 
 /// Throttles the client for the response's throttle time, unless it is already throttled for longer.
 fn apply_throttle(throttle_timer: &mut Option<Pin<Box<Sleep>>>, response: &Response) {
-    if response.hold_back_ms == 0 {
+    if response.throttle_ms == 0 {
         return;
     }
-    let until = Instant::now() + Duration::from_millis(response.hold_back_ms.into());
+    let until = Instant::now() + Duration::from_millis(response.throttle_ms.into());
     if throttle_timer.as_ref().is_none_or(|throttle_timer| throttle_timer.deadline() < until) {
         *throttle_timer = Some(Box::pin(tokio::time::sleep_until(until)));
     }

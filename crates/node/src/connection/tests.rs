@@ -65,10 +65,10 @@ impl Service for Echo {
                     service.handle(rest)
                 }))
             }
-            Some(b'n') => Outcome::NoAnswer,
+            Some(b'n') => Outcome::NoResponse,
             Some(b'c') => Outcome::Close(CloseReason { kind: "requested", detail: String::new() }),
             Some(b'l') => Outcome::Ready(Response { close: true, ..response(&request) }),
-            Some(b'h') => Outcome::Ready(Response { hold_back_ms: 200, ..response(&request) }),
+            Some(b'h') => Outcome::Ready(Response { throttle_ms: 200, ..response(&request) }),
             Some(b'b') => {
                 let mut body = request.to_vec();
                 body.resize(BIG, b'.');

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use chronik_auth::{Mechanism, SaslServer, Step};
+use chronik_auth::{Mechanism, SaslServer, SaslStep};
 use chronik_broker::Broker;
 use chronik_client::ScramParameters;
 use chronik_http::ApiError;
@@ -90,7 +90,7 @@ impl PendingExchanges {
         };
         let (server, step) = broker.scram_step(connection.ip(), server, data.into()).await.map_err(failed)?;
         match step {
-            Step::Challenge(data) => {
+            SaslStep::Challenge(data) => {
                 self.insert(PendingExchange { connection, sid: sid.clone(), started, server, credential });
                 Err(ApiError::new(
                     StatusCode::UNAUTHORIZED,
@@ -99,11 +99,11 @@ impl PendingExchanges {
                 )
                 .challenge(format!("{mechanism} {}", ScramParameters { sid: Some(sid), data })))
             }
-            Step::Done(done) => Ok(Authenticated {
+            SaslStep::Done(done) => Ok(Authenticated {
                 principal: done.principal.into(),
                 // Only a delegation token has an expiry.
                 credential: done.expires_ms.map_or(credential, VerifiedCredential::Until),
-                info: ScramParameters { sid: Some(sid), data: done.answer }.to_string(),
+                info: ScramParameters { sid: Some(sid), data: done.reply }.to_string(),
             }),
         }
     }

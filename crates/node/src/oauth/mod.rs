@@ -7,7 +7,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_auth::{BearerRules, Bearers, ClientTls, Source, TlsSettings, TrustStore};
+use chronik_auth::{BearerRules, Bearers, ClientTls, TlsSettings, TlsSource, TrustStore};
 use chronik_base::{Clock, text};
 use chronik_client::HttpUrl;
 use chronik_config::{NodeConfig, Settings};
@@ -82,7 +82,7 @@ impl BearerKeys {
         }
         let trust =
             config.sasl_oauthbearer_jwks_endpoint_truststore_location.as_ref().map(|path| TrustStore {
-                source: Source::File(path.into()),
+                source: TlsSource::File(path.into()),
                 password: config
                     .sasl_oauthbearer_jwks_endpoint_truststore_password
                     .as_ref()
@@ -195,7 +195,7 @@ fn read(path: &str) -> Result<Vec<u8>, String> {
 
 #[cfg(test)]
 mod tests {
-    use chronik_auth::{ClientAuth, Identity, Protocols, ServerTls, make_dev_certificates};
+    use chronik_auth::{ClientAuth, Protocols, ServerTls, TlsIdentity, make_dev_certificates};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_rustls::LazyConfigAcceptor;
     use tokio_rustls::rustls::server::Acceptor;
@@ -230,14 +230,14 @@ mod tests {
     }
 
     fn store(path: &std::path::Path) -> Option<TrustStore> {
-        Some(TrustStore { source: Source::File(path.to_owned()), password: None })
+        Some(TrustStore { source: TlsSource::File(path.to_owned()), password: None })
     }
 
     /// Starts an identity provider whose private CA is `ca.pem` in `folder`, and returns its URL.
     async fn provider(folder: &std::path::Path) -> String {
         let now_ms = SystemClock::new().wall_ms();
         let files = make_dev_certificates(folder, &[], now_ms).unwrap();
-        let identity = Identity::files(files.node, Some(files.node_key));
+        let identity = TlsIdentity::files(files.node, Some(files.node_key));
         let tls = ServerTls {
             identity,
             trust: None,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use chronik_config::Settings;
-use chronik_metrics::{Family, Kind};
+use chronik_metrics::{Family, MetricType};
 use chronik_node::{Node, metric_sections, metrics_document};
 
 fn root() -> PathBuf {
@@ -24,10 +24,10 @@ fn line_names() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for family in families() {
         match family.kind {
-            Kind::Histogram => {
+            MetricType::Histogram => {
                 names.extend(["bucket", "sum", "count"].map(|part| format!("{}_{part}", family.name)));
             }
-            Kind::Counter | Kind::Gauge => {
+            MetricType::Counter | MetricType::Gauge => {
                 names.insert(family.line_name());
             }
         }
@@ -63,7 +63,7 @@ fn families_follow_prometheus_naming() {
             assert!(!family.name.ends_with(banned), "{}", family.name);
         }
         assert!(!family.help.is_empty() && !family.help.ends_with('.'), "{}", family.name);
-        assert!(family.kind != Kind::Histogram || family.unit() == Some("seconds"), "{}", family.name);
+        assert!(family.kind != MetricType::Histogram || family.unit() == Some("seconds"), "{}", family.name);
     }
 }
 

@@ -9,7 +9,8 @@ use chronik_base::{BoxFuture, Chunk, Uuid};
 use chronik_config::Settings;
 use chronik_node::Node;
 use chronik_peer::{
-    AddressCallError, ClusterSecret, DialError, Handler, Hello, PeerInfo, PeerSettings, Peers, PeersOptions,
+    AddressCallError, ClusterSecret, DialError, Hello, PeerHandler, PeerInfo, PeerSettings, Peers,
+    PeersOptions,
 };
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use chronik_protocol::{Decode, Reader, Str, request_frame};
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct NoCalls;
 
-impl Handler for NoCalls {
+impl PeerHandler for NoCalls {
     fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(std::future::ready(Err("not served".to_owned())))
     }

@@ -9,7 +9,7 @@ use crate::common::*;
 use bytes::Bytes;
 use chronik_access::Principal;
 use chronik_auth::{
-    Identity, LinkSettings, LinkTls, Secret, Source, TlsSettings, TrustStore, make_dev_certificates,
+    LinkTls, LinkTlsSettings, Secret, TlsIdentity, TlsSettings, TlsSource, TrustStore, make_dev_certificates,
 };
 use chronik_peer::ClusterSecret;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -38,12 +38,12 @@ fn now_ms() -> i64 {
 
 /// The certificate `name` of one authority, in a cluster that trusts the first.
 fn tls(authority: usize, name: &str) -> Arc<LinkTls> {
-    let source = |authority: usize, name: &str| Source::Text {
+    let source = |authority: usize, name: &str| TlsSource::Text {
         setting: name.to_owned(),
         pem: Secret::from(&*FILES[authority][name]),
     };
-    let settings = LinkSettings {
-        identity: Identity {
+    let settings = LinkTlsSettings {
+        identity: TlsIdentity {
             certificate: source(authority, &format!("{name}.pem")),
             key: Some(source(authority, &format!("{name}.key"))),
             store_password: None,

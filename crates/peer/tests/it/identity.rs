@@ -4,15 +4,15 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chronik_base::Transport;
-use chronik_identity::{AddressBook, AddressRecord, Configured, Conflict, ConflictKind};
-use chronik_peer::{DialError, Hello, PeerEvent, Registration, Rejection};
+use chronik_identity::{AddressBook, AddressConfig, AddressRecord, Conflict, ConflictKind};
+use chronik_peer::{DialError, Hello, NodeRegistration, PeerEvent, Rejection};
 
 use crate::common::*;
 use crate::rejections::dial_error;
 
-fn registration(node: &Node, epoch: i64) -> Registration {
+fn registration(node: &Node, epoch: i64) -> NodeRegistration {
     let Hello { node_id, incarnation, directory, .. } = node.peers.hello();
-    Registration { node_id, incarnation, directory, epoch, address: Some(node.address.clone()) }
+    NodeRegistration { node_id, incarnation, directory, epoch, address: Some(node.address.clone()) }
 }
 
 async fn rejection(node: &Node) -> Rejection {
@@ -75,7 +75,8 @@ async fn a_former_address_is_dialled_only_after_its_process_has_connected() {
     let mut record = AddressRecord::default();
     record.mark_relocated();
     let peers = [(1, one.address.clone())].into();
-    let configured = Configured { node_id: 1, address: one.address.clone(), peers, ..Configured::default() };
+    let configured =
+        AddressConfig { node_id: 1, address: one.address.clone(), peers, ..AddressConfig::default() };
     let saved = Arc::new(Mutex::new(String::new()));
     let file = saved.clone();
     let persist = Box::new(move |record: &AddressRecord| *file.lock().unwrap() = record.to_string());

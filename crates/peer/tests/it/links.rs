@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::common::*;
 use bytes::Bytes;
 use chronik_base::Transport;
-use chronik_peer::{PeerEvent, PeerSettings, PeerState};
+use chronik_peer::{DialState, PeerEvent, PeerSettings};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
@@ -26,7 +26,7 @@ async fn a_node_that_comes_back_is_found_again() {
     until("the refusal", || a.recorder.events_of(2, PeerEvent::Refused) > 0).await;
     assert_eq!(a.recorder.events_of(2, PeerEvent::Disconnected), 1);
     let status = a.peers.status().remove(0);
-    assert_ne!(status.state, PeerState::Connected);
+    assert_ne!(status.state, DialState::Connected);
     assert_eq!(status.hello, Some(first), "the peer's last hello is retained");
 
     let mut listener = TcpListener::bind(address).await;
@@ -53,7 +53,7 @@ async fn each_direction_has_its_connection() {
     connected(&b, 1).await;
     until("both links", || count(&a, "accepted") == 1 && count(&b, "accepted") == 1).await;
     let status = a.peers.status().remove(0);
-    assert_eq!(status.state, PeerState::Connected);
+    assert_eq!(status.state, DialState::Connected);
     assert_eq!(status.inbound.unwrap().hello, b.peers.hello());
     for _ in 0..10 {
         assert!(a.peers.call(2, ECHO, Bytes::new(), SOON).await.is_ok());
@@ -73,7 +73,7 @@ async fn a_node_that_connects_is_dialled_at_once() {
     let address = listener.local_addr().unwrap();
     drop(listener);
     a.peers.set_addresses(vec![(2, address.to_string())]);
-    let is_waiting = || a.peers.status().iter().any(|status| status.state == PeerState::Waiting);
+    let is_waiting = || a.peers.status().iter().any(|status| status.state == DialState::Waiting);
     until("the wait of an hour", is_waiting).await;
     let b = node_on(TcpListener::bind(address).await.unwrap(), hello(2), settings());
     b.peers.set_addresses(vec![(1, a.address.clone())]);

@@ -10,7 +10,7 @@ use crate::common::*;
 use crate::secrets::{Encryption, encrypts};
 use bytes::Bytes;
 use chronik_base::{Chunk, FileRange, Transport};
-use chronik_peer::{BULK_FRAME_BYTES, InboundLink, OutFrame, PeerSettings, SendError, Source};
+use chronik_peer::{BULK_FRAME_BYTES, BulkSource, InboundLink, OutFrame, PeerSettings, SendError};
 
 /// A source with a list of frames, which counts its polls.
 #[derive(Default)]
@@ -20,7 +20,7 @@ struct List {
     given: AtomicUsize,
 }
 
-impl Source for List {
+impl BulkSource for List {
     fn next(&self) -> Option<OutFrame> {
         self.requested.fetch_add(1, Ordering::SeqCst);
         let frame = self.frames.lock().unwrap().pop_front();
@@ -254,7 +254,7 @@ struct Endless {
     given: AtomicUsize,
 }
 
-impl Source for Endless {
+impl BulkSource for Endless {
     fn next(&self) -> Option<OutFrame> {
         self.given.fetch_add(1, Ordering::SeqCst);
         Some(OutFrame::partly_checked(HELD, vec![Chunk::Bytes(self.payload.clone())], 0))

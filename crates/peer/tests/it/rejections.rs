@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::common::*;
 use bytes::Bytes;
 use chronik_base::NodeId;
-use chronik_peer::{AddressCallError, DialError, MAGIC, PeerEvent, PeerSettings, PeerState};
+use chronik_peer::{AddressCallError, DialError, DialState, MAGIC, PeerEvent, PeerSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -15,7 +15,7 @@ pub async fn dial_error(node: &Node, peer: NodeId) -> DialError {
     let find = || node.peers.status().into_iter().find(|status| status.node == peer);
     until("a dial that fails", || find().is_some_and(|status| status.failed_dials > 1)).await;
     let status = find().unwrap();
-    assert_ne!(status.state, PeerState::Connected);
+    assert_ne!(status.state, DialState::Connected);
     let error = status.dial_error.unwrap();
     assert_eq!(status.problem, Some(error.to_string()), "one line");
     assert!(!error.to_string().contains('\n'));

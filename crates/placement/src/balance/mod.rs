@@ -1,5 +1,5 @@
 //! The planner of the background balancer: re-replicates from dead nodes, moves replicas by disk use, and moves
-//! leaders by load. It has no I/O, no clock and no memory: each plan follows from one [`Snapshot`].
+//! leaders by load. It has no I/O, no clock and no memory: each plan follows from one [`BalanceSnapshot`].
 //!
 //! Every balancing step strictly lowers the variance between the nodes, so repeated plans converge.
 
@@ -14,7 +14,7 @@ use chronik_base::NodeId;
 use chronik_status::{BalanceKind, bytes, count};
 
 use crate::board::Board;
-use crate::{Move, Node, listed};
+use crate::{Move, PlacementNode, listed};
 use level::{Gap, NodeWeights};
 
 /// The maximum steps of one kind in a plan. The next plan continues from there.
@@ -43,11 +43,11 @@ pub struct Policy {
 
 /// The cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct BalanceSnapshot {
     /// All registered nodes.
     pub nodes: Vec<NodeState>,
     /// All partitions.
-    pub partitions: Vec<PartitionState>,
+    pub partitions: Vec<PartitionSnapshot>,
 }
 
 /// A node, as the planner sees it.
@@ -73,7 +73,7 @@ pub struct NodeState {
 
 /// A partition, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartitionState {
+pub struct PartitionSnapshot {
     /// The topic.
     pub topic: String,
     /// The partition's index.
@@ -102,7 +102,7 @@ pub struct PartitionState {
 
 /// One change of a partition's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct PlannedMove {
     /// The change. If a reassignment is in progress, `from` is its target.
     pub change: Move,
     /// The goal of the step.
@@ -126,9 +126,9 @@ pub struct ProjectedUsage {
 
 /// The planned steps, and the reasons for deferred work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct BalancePlan {
     /// The steps, the most urgent first. A partition has at most one.
-    pub steps: Vec<Step>,
+    pub steps: Vec<PlannedMove>,
     /// Why work is deferred, for the operator.
     pub waiting: Vec<String>,
     /// Each node's usage before the steps.
@@ -149,7 +149,7 @@ impl NodeState {
     }
 }
 
-impl PartitionState {
+impl PartitionSnapshot {
     fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
@@ -187,10 +187,14 @@ impl PartitionState {
 }
 
 /// Plans the next changes. The cost is linear in the number of replicas times the number of nodes, plus a sort.
-pub fn plan(snapshot: &Snapshot, policy: &Policy) -> Plan {
+pub fn plan(snapshot: &BalanceSnapshot, policy: &Policy) -> BalancePlan {
     let nodes = snapshot.nodes.iter();
-    let nodes: Vec<Node> = nodes
-        .map(|node| Node { id: node.id, rack: node.rack.clone(), takes_replicas: node.is_eligible() })
+    let nodes: Vec<PlacementNode> = nodes
+        .map(|node| PlacementNode {
+            id: node.id,
+            rack: node.rack.clone(),
+            takes_replicas: node.is_eligible(),
+        })
         .collect();
     let mut planner = Planner::new(snapshot, policy, &nodes);
     planner.run();
@@ -200,7 +204,7 @@ pub fn plan(snapshot: &Snapshot, policy: &Policy) -> Plan {
 /// A plan under construction, and the cluster state after its steps.
 struct Planner<'a> {
     policy: &'a Policy,
-    partitions: &'a [PartitionState],
+    partitions: &'a [PartitionSnapshot],
     nodes: BTreeMap<NodeId, &'a NodeState>,
     board: Board<'a>,
     replica_bytes: BTreeMap<NodeId, u64>,
@@ -209,11 +213,11 @@ struct Planner<'a> {
     /// The partitions that have a step.
     changed: BTreeSet<usize>,
     free_slots: usize,
-    plan: Plan,
+    plan: BalancePlan,
 }
 
 impl<'a> Planner<'a> {
-    fn new(snapshot: &'a Snapshot, policy: &'a Policy, nodes: &'a [Node]) -> Self {
+    fn new(snapshot: &'a BalanceSnapshot, policy: &'a Policy, nodes: &'a [PlacementNode]) -> Self {
         let partitions = &snapshot.partitions;
         let room = |node: &NodeState| {
             let limit = u128::from(node.disk_bytes) * u128::from(policy.disk_max_percent) / 100;
@@ -244,7 +248,7 @@ impl<'a> Planner<'a> {
             room,
             changed: BTreeSet::new(),
             free_slots: policy.max_moves.saturating_sub(busy),
-            plan: Plan { usage, ..Plan::default() },
+            plan: BalancePlan { usage, ..BalancePlan::default() },
         }
     }
 
@@ -295,7 +299,7 @@ impl<'a> Planner<'a> {
         &self,
         is_included: fn(&NodeState) -> bool,
         amount_and_capacity: impl Fn(&NodeState) -> (u64, u64),
-        weight: impl Fn(NodeId, &PartitionState) -> u64,
+        weight: impl Fn(NodeId, &PartitionSnapshot) -> u64,
     ) -> Vec<NodeWeights> {
         let scale = |node: &&NodeState| {
             let held = self.board.held_by(node.id, 0).filter_map(|at| Some((at, self.partitions.get(at)?)));
@@ -337,7 +341,7 @@ impl<'a> Planner<'a> {
 
     fn balance_leaders(&mut self) {
         let load = |id| self.plan.usage.get(&id).map_or(0, |usage| usage.load);
-        let weight = |id, one: &PartitionState| if one.leader == Some(id) { one.leader_load() } else { 0 };
+        let weight = |id, one: &PartitionSnapshot| if one.leader == Some(id) { one.leader_load() } else { 0 };
         let scales = self.scales(NodeState::is_eligible, |node| (load(node.id), 1), weight);
         let (policy, mut planned) = (self.policy, 0);
         let stuck = level::level(scales, policy.tolerance_percent, policy.min_load_gap, |at, gap| {
@@ -393,7 +397,7 @@ impl<'a> Planner<'a> {
             to: self.board.of(at).to_vec(),
         };
         self.changed.insert(at);
-        self.plan.steps.push(Step { change, kind, bytes: partition.bytes, reason, is_due });
+        self.plan.steps.push(PlannedMove { change, kind, bytes: partition.bytes, reason, is_due });
     }
 }
 

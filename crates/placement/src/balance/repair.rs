@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use chronik_base::NodeId;
 use chronik_status::{BalanceKind, count, duration};
 
-use super::{PartitionState, Planner, STEPS_MAX};
+use super::{PartitionSnapshot, Planner, STEPS_MAX};
 
 /// A copy survives a restart of its target that is shorter than this, and than [`super::Policy::dead_after_ms`].
 const TARGET_GRACE_MS: u64 = 60_000;
@@ -14,7 +14,7 @@ impl Planner<'_> {
     /// `down` are the nodes that store replicas and are down.
     pub(super) fn repair(&mut self, down: &[NodeId]) {
         self.explain(down);
-        let is_affected = |partition: &PartitionState| {
+        let is_affected = |partition: &PartitionSnapshot| {
             partition.replicas.iter().any(|id| self.dead_for(*id).is_some())
                 || partition.is_own_move && partition.copying().any(|id| self.failure(id).is_some())
         };
@@ -97,7 +97,7 @@ impl Planner<'_> {
     }
 
     /// Returns false if a dead replica has no target node.
-    fn repair_partition(&mut self, at: usize, partition: &PartitionState) -> bool {
+    fn repair_partition(&mut self, at: usize, partition: &PartitionSnapshot) -> bool {
         let mut reasons = Vec::new();
         // Only the failed copy is undone. Cancelling the whole reassignment could drop a new replica that is in
         // sync.

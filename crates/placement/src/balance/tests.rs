@@ -17,32 +17,32 @@ fn policy() -> Policy {
     }
 }
 
-fn partition(index: usize, replicas: &[NodeId], bytes: u64) -> PartitionState {
-    PartitionState {
+fn partition(index: usize, replicas: &[NodeId], bytes: u64) -> PartitionSnapshot {
+    PartitionSnapshot {
         topic: "t".to_owned(),
         partition: index as i32,
         replicas: replicas.to_vec(),
         isr: replicas.to_vec(),
         leader: replicas.first().copied(),
         bytes,
-        ..PartitionState::default()
+        ..PartitionSnapshot::default()
     }
 }
 
 /// Nodes from 1 with 100 GiB each, and partitions of 1 GiB.
-fn cluster(nodes: NodeId, replicas: &[&[NodeId]]) -> Snapshot {
+fn cluster(nodes: NodeId, replicas: &[&[NodeId]]) -> BalanceSnapshot {
     let node = |id| NodeState { id, disk_bytes: 100 * GIB, ..NodeState::default() };
     let partitions = replicas.iter().enumerate().map(|(index, replicas)| partition(index, replicas, GIB));
-    Snapshot { nodes: (1..=nodes).map(node).collect(), partitions: partitions.collect() }
+    BalanceSnapshot { nodes: (1..=nodes).map(node).collect(), partitions: partitions.collect() }
 }
 
-fn original(partition: &PartitionState) -> Vec<NodeId> {
+fn original(partition: &PartitionSnapshot) -> Vec<NodeId> {
     let staying = partition.replicas.iter().filter(|id| !partition.adding.contains(id));
     staying.chain(&partition.removing).copied().collect()
 }
 
 /// A model of the metadata and the disks.
-impl Snapshot {
+impl BalanceSnapshot {
     fn node(&mut self, id: NodeId) -> &mut NodeState {
         self.nodes.iter_mut().find(|node| node.id == id).unwrap()
     }
@@ -67,7 +67,7 @@ impl Snapshot {
         partition.is_own_move = is_own_move && partition.is_reassigned();
     }
 
-    fn execute(&mut self, plan: &Plan) {
+    fn execute(&mut self, plan: &BalancePlan) {
         for step in plan.steps.iter().filter(|step| step.is_due) {
             let at = step.change.partition as usize;
             self.reassign(at, &step.change.to, true);
@@ -91,7 +91,7 @@ impl Snapshot {
         }
         for node in &mut self.nodes {
             let is_here =
-                |one: &&PartitionState| original(one).contains(&node.id) || one.isr.contains(&node.id);
+                |one: &&PartitionSnapshot| original(one).contains(&node.id) || one.isr.contains(&node.id);
             node.disk_used_bytes = self.partitions.iter().filter(is_here).map(|one| one.bytes).sum();
         }
     }
@@ -102,12 +102,12 @@ impl Snapshot {
     }
 }
 
-fn targets(plan: &Plan) -> Vec<(BalanceKind, &[NodeId])> {
+fn targets(plan: &BalancePlan) -> Vec<(BalanceKind, &[NodeId])> {
     plan.steps.iter().map(|step| (step.kind, &step.change.to[..])).collect()
 }
 
 #[track_caller]
-fn assert_waits(snapshot: &Snapshot, policy: &Policy, text: &str) {
+fn assert_waits(snapshot: &BalanceSnapshot, policy: &Policy, text: &str) {
     let plan = plan(snapshot, policy);
     assert!(plan.steps.is_empty() && plan.waiting.iter().any(|line| line.contains(text)), "{plan:?}");
 }
@@ -241,7 +241,7 @@ impl Random {
         replicas
     }
 
-    fn cluster(&mut self, nodes: u64, partitions: usize) -> Snapshot {
+    fn cluster(&mut self, nodes: u64, partitions: usize) -> BalanceSnapshot {
         let mut snapshot = cluster(nodes as NodeId, &[]);
         let racks = self.below(5);
         for node in &mut snapshot.nodes {
@@ -252,7 +252,7 @@ impl Random {
             let count = 1 + self.below(3);
             let (replicas, bytes) = (self.replicas(nodes, count), self.below(8 * GIB) >> self.below(4));
             let (bytes_in, bytes_out) = (self.below(1 << 20) >> self.below(8), self.below(1 << 20));
-            snapshot.partitions.push(PartitionState {
+            snapshot.partitions.push(PartitionSnapshot {
                 bytes_in,
                 bytes_out,
                 ..partition(index, &replicas, bytes)
@@ -263,7 +263,7 @@ impl Random {
 }
 
 /// Asserts what must hold for every plan.
-fn check(snapshot: &Snapshot, policy: &Policy, plan: &Plan, seed: u64) {
+fn check(snapshot: &BalanceSnapshot, policy: &Policy, plan: &BalancePlan, seed: u64) {
     let mut used: BTreeMap<NodeId, u64> = snapshot.nodes.iter().map(|n| (n.id, n.disk_used_bytes)).collect();
     let (mut copying, mut seen) = (BTreeSet::new(), BTreeSet::new());
     for one in &snapshot.partitions {
@@ -305,7 +305,7 @@ fn check(snapshot: &Snapshot, policy: &Policy, plan: &Plan, seed: u64) {
 }
 
 /// Executes plans until one is empty. Asserts that the cluster is never in the same state twice.
-fn converge(snapshot: &mut Snapshot, policy: &Policy, seed: u64) {
+fn converge(snapshot: &mut BalanceSnapshot, policy: &Policy, seed: u64) {
     let mut states = BTreeSet::new();
     // Nodes that are down stay down.
     snapshot.nodes.iter_mut().filter_map(|node| node.down_ms.as_mut()).for_each(|ms| *ms += 100_000);

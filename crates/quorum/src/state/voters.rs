@@ -74,7 +74,8 @@ pub(crate) fn promotable(
     // A registration without heartbeats may be that of the node's old disk.
     let has_contact = |node: NodeId| {
         sessions.iter().any(|one| {
-            one.node == node && one.heard_ms_ago.is_some_and(|ago| u128::from(ago) < session.as_millis() / 2)
+            one.node == node
+                && one.last_heartbeat_ms_ago.is_some_and(|ago| u128::from(ago) < session.as_millis() / 2)
         })
     };
     let is_ready =

@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use chronik_meta::{Command, MetaError};
-use chronik_quorum::{Mode, QuorumError, QuorumRole};
+use chronik_quorum::{QuorumError, QuorumMode, QuorumRole};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_find_each_other_in_any_order() {
@@ -70,7 +70,7 @@ async fn lists_that_differ_are_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     done(&one, vec![topic("kept", 1, &[&[1], &[1]])]).await;
     let cluster = one.image().cluster_id();
     net.kill(1, false).await;
@@ -105,7 +105,7 @@ async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
     let offset = one.image().offset();
     net.kill(1, false).await;
     drop((one, two, three));
-    let one = net.start_as(1, Mode::Single, how).await;
+    let one = net.start_as(1, QuorumMode::Single, how).await;
     assert_eq!(one.status().role, QuorumRole::Voter);
     assert!(one.image().offset() > offset);
     assert!(one.image().topic("in-cluster").is_some());
@@ -118,7 +118,7 @@ async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_voter_learns_the_initial_generation() {
     let net = Net::new();
-    let cluster = net.start(1, Mode::Single).await.image().cluster_id();
+    let cluster = net.start(1, QuorumMode::Single).await.image().cluster_id();
     net.kill(1, false).await;
     // As if it had been promoted three times before.
     let standing = "format = 1\ngeneration = 3\ndata_generation = 3\n";
@@ -143,7 +143,7 @@ async fn a_voter_of_three_cannot_start_standalone() {
     net.kill(1, true).await;
     drop(one);
     let how = How { cluster_id: Some(cluster), ..How::new(1) };
-    let refused = net.try_start(1, Mode::Single, how).await;
+    let refused = net.try_start(1, QuorumMode::Single, how).await;
     assert!(matches!(refused, Err(QuorumError::InQuorum { ref voters }) if voters == &[1, 2]), "{refused:?}");
     let one = net.start_as(1, voters(&[1, 2]), how).await;
     all_ready(&[&one]).await;
@@ -155,7 +155,7 @@ async fn two_standalone_nodes_with_data_do_not_merge_and_report_it() {
     let net = Net::new();
     let mut ids = Vec::new();
     for node in [1, 2] {
-        let quorum = net.start(node, Mode::Single).await;
+        let quorum = net.start(node, QuorumMode::Single).await;
         done(&quorum, vec![topic("mine", 1, &[&[node]])]).await;
         ids.push(quorum.image().cluster_id());
         net.kill(node, false).await;

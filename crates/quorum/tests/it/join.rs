@@ -3,14 +3,14 @@
 use crate::common::*;
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::Endpoint;
-use chronik_quorum::{Invitation, InviteAnswer, JoinRequest, Joined, Mode, Restart, kind};
+use chronik_quorum::{Invitation, InviteResponse, JoinRequest, Joined, QuorumMode, Restart, kind};
 
 fn request(directory: u8) -> JoinRequest {
     JoinRequest {
         cluster_id: Uuid::ZERO,
         directory: uuid(directory),
         incarnation: uuid(directory + 1),
-        wanted: None,
+        requested_id: None,
         rack: Some("r1".to_owned()),
         endpoints: Vec::new(),
     }
@@ -19,7 +19,7 @@ fn request(directory: u8) -> JoinRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_are_given_once_for_each_directory() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let cluster = one.image().cluster_id();
     let joins: Vec<_> = [50, 60, 50, 70]
         .map(|directory| {
@@ -42,12 +42,12 @@ async fn ids_are_given_once_for_each_directory() {
 
     // After a restart of the voter, too.
     net.kill(1, false).await;
-    let one = net.start_as(1, Mode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
+    let one = net.start_as(1, QuorumMode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
     assert_eq!(one.join(request(60)).await.unwrap().node_id, ids[&60]);
-    assert_eq!(one.join(JoinRequest { wanted: Some(9), ..request(80) }).await.unwrap().node_id, 9);
-    let problem = one.join(JoinRequest { wanted: Some(7), ..request(60) }).await.unwrap_err();
+    assert_eq!(one.join(JoinRequest { requested_id: Some(9), ..request(80) }).await.unwrap().node_id, 9);
+    let problem = one.join(JoinRequest { requested_id: Some(7), ..request(60) }).await.unwrap_err();
     assert!(problem.contains("--node-id"), "{problem}");
-    let problem = one.join(JoinRequest { wanted: Some(1), ..request(90) }).await.unwrap_err();
+    let problem = one.join(JoinRequest { requested_id: Some(1), ..request(90) }).await.unwrap_err();
     assert!(problem.contains("in use by a live broker"), "{problem}");
     let problem = one.join(JoinRequest { cluster_id: uuid(5), ..request(90) }).await.unwrap_err();
     assert!(problem.contains("empty --data-dir"), "{problem}");
@@ -57,7 +57,7 @@ async fn ids_are_given_once_for_each_directory() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_returns_with_an_empty_disk_gets_its_old_id() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let at = |address: NodeId, directory: u8| {
         let host = format!("10.0.0.{address}");
         let endpoints = vec![Endpoint { listener: "INTERNAL".to_owned(), host, port: 9092 }];
@@ -80,12 +80,12 @@ async fn a_node_that_returns_with_an_empty_disk_gets_its_old_id() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_retried_its_join_keeps_its_id_with_a_new_disk() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     // A voter with followers repeats the request for each of them every few seconds.
     for _ in 0..3 {
         assert_eq!(one.join(request(50)).await.unwrap().node_id, 2);
     }
-    let joined = one.join(JoinRequest { wanted: Some(2), ..request(80) }).await.unwrap();
+    let joined = one.join(JoinRequest { requested_id: Some(2), ..request(80) }).await.unwrap();
     assert_eq!(joined.node_id, 2);
     assert_eq!(one.image().broker(2).unwrap().directory, uuid(80));
     net.close().await;
@@ -94,7 +94,7 @@ async fn a_node_that_retried_its_join_keeps_its_id_with_a_new_disk() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_node_accepts_a_join_request() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     let response = two.handle(-1, kind::JOIN, request(50).encode()).await.unwrap();
@@ -107,17 +107,17 @@ async fn any_node_accepts_a_join_request() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_node_follows_an_invitation_and_one_with_topics_does_not() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     done(&one, vec![topic("mine", 1, &[&[1]])]).await;
     let cluster = one.image().cluster_id();
-    let two = net.start(2, Mode::Single).await;
+    let two = net.start(2, QuorumMode::Single).await;
     let joined = one.join(JoinRequest { directory: uuid(102), ..request(50) }).await.unwrap();
     assert_eq!(joined.node_id, 2);
     let invitation =
         Invitation { cluster_id: cluster, leader: 1, leader_address: address(1), node_id: joined.node_id };
     let invite = |payload| two.handle(1, kind::INVITE, payload);
-    let response = InviteAnswer::decode(invite(invitation.encode()).await.unwrap()).unwrap();
-    assert_eq!(response, InviteAnswer::Joining);
+    let response = InviteResponse::decode(invite(invitation.encode()).await.unwrap()).unwrap();
+    assert_eq!(response, InviteResponse::Joining);
     assert_eq!(net.restarts(), [(2, Restart::Follow(invitation.clone()))]);
 
     net.kill(2, false).await;
@@ -125,23 +125,23 @@ async fn an_empty_node_follows_an_invitation_and_one_with_topics_does_not() {
     all_ready(&[&two]).await;
     all_alike(&[&one, &two]).await;
     let again = two.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    assert_eq!(InviteAnswer::decode(again).unwrap(), InviteAnswer::Member);
+    assert_eq!(InviteResponse::decode(again).unwrap(), InviteResponse::Member);
 
     // A node that was started as node 4 stays node 4, regardless of invitations.
-    let four = net.start_as(4, Mode::Single, How { keeps_id: true, ..How::new(4) }).await;
+    let four = net.start_as(4, QuorumMode::Single, How { keeps_id: true, ..How::new(4) }).await;
     let response = four.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    let InviteAnswer::Refused(problem) = InviteAnswer::decode(response).unwrap() else {
+    let InviteResponse::Refused(problem) = InviteResponse::decode(response).unwrap() else {
         panic!("it follows")
     };
     assert!(problem.contains("was started as node 4"), "{problem}");
     let own = Invitation { node_id: 4, ..invitation.clone() };
     let response = four.handle(1, kind::INVITE, own.encode()).await.unwrap();
-    assert_eq!(InviteAnswer::decode(response).unwrap(), InviteAnswer::Joining);
+    assert_eq!(InviteResponse::decode(response).unwrap(), InviteResponse::Joining);
 
-    let three = net.start(3, Mode::Single).await;
+    let three = net.start(3, QuorumMode::Single).await;
     done(&three, vec![topic("its-own", 1, &[&[3]])]).await;
     let response = three.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    let InviteAnswer::Refused(problem) = InviteAnswer::decode(response).unwrap() else {
+    let InviteResponse::Refused(problem) = InviteResponse::decode(response).unwrap() else {
         panic!("it follows")
     };
     assert!(problem.contains("has topics of its own") && problem.contains("empty --data-dir"), "{problem}");

@@ -3,7 +3,7 @@
 use crate::common::*;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Command, Image, Results};
-use chronik_quorum::{Mode, Quorum, kind};
+use chronik_quorum::{Quorum, QuorumMode, kind};
 use tokio::task::JoinHandle;
 
 /// The settings of a topic become `value`.
@@ -98,14 +98,14 @@ async fn the_next_leader_repeats_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_starts_again_repeats_nothing() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start_as(2, observer(&[1]), long_timeout(2)).await;
     all_ready(&[&two]).await;
     let submitting = change_with_lost_response(&net, &two, &one, &one).await;
     let cluster = one.image().cluster_id();
     net.kill(1, true).await;
     net.heal();
-    let one = net.start_as(1, Mode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
+    let one = net.start_as(1, QuorumMode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
     stays_as_the_other_one_left_it(submitting, &two).await;
     all_alike(&[&one, &two]).await;
     net.close().await;
@@ -114,7 +114,7 @@ async fn a_voter_that_starts_again_repeats_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrently_changed_settings_are_recomputed() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     done(&one, vec![topic("t", 1, &[&[1]])]).await;

@@ -3,13 +3,13 @@
 use crate::common::*;
 use chronik_base::NodeId;
 use chronik_meta::{Command, Reply};
-use chronik_quorum::{Invitation, InviteAnswer, Mode, Quorum, QuorumRole, kind};
+use chronik_quorum::{Invitation, InviteResponse, Quorum, QuorumMode, QuorumRole, kind};
 use std::time::{Duration, SystemTime};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_takes_over_and_the_old_voter_steps_back() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     let three = net.start(3, observer(&[1])).await;
     all_ready(&[&two, &three]).await;
@@ -34,7 +34,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
 
     // The old voter starts as it always did.
     let how = How { cluster_id: Some(cluster), ..How::new(1) };
-    let one = net.start_as(1, Mode::Single, how).await;
+    let one = net.start_as(1, QuorumMode::Single, how).await;
     until("it steps back", || one.status().role == QuorumRole::Observer && one.leader() == Some(3)).await;
     all_ready(&[&one]).await;
     all_alike(&[&one, &two, &three]).await;
@@ -48,7 +48,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
     }
     let three = net.start_as(3, observer(&[1]), How { cluster_id: Some(cluster), ..How::new(3) }).await;
     assert_eq!(three.status().role, QuorumRole::Voter);
-    let one = net.start_as(1, Mode::Single, how).await;
+    let one = net.start_as(1, QuorumMode::Single, how).await;
     assert_eq!(one.status().role, QuorumRole::Observer);
     all_ready(&[&one, &two, &three]).await;
     all_alike(&[&one, &two, &three]).await;
@@ -58,7 +58,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_voter_steps_down_too() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     net.isolate(1);
@@ -84,7 +84,7 @@ async fn producer_ids(node: &Quorum) -> i64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_producer_id_is_given_out_by_two_voters() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     let three = net.start(3, observer(&[1])).await;
     all_ready(&[&two, &three]).await;
@@ -120,7 +120,7 @@ async fn a_quorum_hands_on_its_metadata_whatever_its_voters_followed_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_that_were_promoted_at_once_one_goes_on() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     let three = net.start(3, observer(&[1])).await;
     all_ready(&[&two, &three]).await;
@@ -142,7 +142,7 @@ async fn of_two_that_were_promoted_at_once_one_goes_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_invitation_of_a_replaced_voter_is_no_problem_once_it_follows() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     net.isolate(1);
@@ -154,7 +154,7 @@ async fn the_invitation_of_a_replaced_voter_is_no_problem_once_it_follows() {
         node_id: 2,
     };
     let response = two.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    assert!(matches!(InviteAnswer::decode(response).unwrap(), InviteAnswer::Refused(_)));
+    assert!(matches!(InviteResponse::decode(response).unwrap(), InviteResponse::Refused(_)));
     let complains = || two.status().problems.iter().any(|problem| problem.contains("with the same data"));
     assert!(complains());
     net.heal();
@@ -165,7 +165,7 @@ async fn the_invitation_of_a_replaced_voter_is_no_problem_once_it_follows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn isolated_voters_assign_different_epochs() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     let three = net.start(3, observer(&[1])).await;
     let nodes = [&one, &two, &three];
@@ -209,7 +209,7 @@ async fn replace_voters(seed: u64) {
         (state >> 33) % below
     };
     let net = Net::new();
-    let mut nodes = vec![net.start(1, Mode::Single).await];
+    let mut nodes = vec![net.start(1, QuorumMode::Single).await];
     for node in [2, 3] {
         nodes.push(net.start(node, observer(&[1])).await);
     }
@@ -266,7 +266,7 @@ async fn observers_of_a_quorum_are_not_promoted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_promoted_before_a_quorum_follows_after_it() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     net.isolate(1);
@@ -308,7 +308,7 @@ async fn a_node_promoted_before_a_quorum_follows_after_it() {
     // The last voter goes on alone, though it was replaced before.
     net.kill(1, true).await;
     drop(one);
-    let one = net.start_as(1, Mode::Single, how(1)).await;
+    let one = net.start_as(1, QuorumMode::Single, how(1)).await;
     assert_eq!(one.status().role, QuorumRole::Voter);
     assert!(one.image().topic("of-both").is_some());
     net.close().await;
@@ -318,7 +318,7 @@ async fn a_node_promoted_before_a_quorum_follows_after_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_that_was_interrupted_is_completed_once() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     done(&one, vec![topic("t", 1, &[&[2, 1]])]).await;

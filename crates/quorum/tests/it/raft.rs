@@ -143,8 +143,8 @@ async fn a_silent_leader_is_replaced_and_learns_of_it() {
     let second = (first + 1) % 3;
     done(&nodes[second], vec![topic("a", 1, &[&[first_id, second as i32 + 1]])]).await;
     net.isolate(first_id);
-    until("it knows that it may be voted out", || nodes[first].is_cut_off(net.now_ms())).await;
-    assert!(!nodes[second].is_cut_off(net.now_ms()));
+    until("it knows that it may be voted out", || nodes[first].is_isolated(net.now_ms())).await;
+    assert!(!nodes[second].is_isolated(net.now_ms()));
     // A change submitted meanwhile is applied by the next leader.
     let results = nodes[second].commit(vec![topic("b", 2, &[&[second as i32 + 1]])]).await;
     assert!(results[0].is_ok(), "{results:?}");
@@ -157,7 +157,7 @@ async fn a_silent_leader_is_replaced_and_learns_of_it() {
     assert!(matches!(refused[..], [Err(MetaError::NoQuorum | MetaError::TimedOut { .. })]), "{refused:?}");
     net.heal();
     until("it is let in again", || nodes[first].not_ready().is_none()).await;
-    until("it hears of the others again", || !nodes[first].is_cut_off(net.now_ms())).await;
+    until("it hears of the others again", || !nodes[first].is_isolated(net.now_ms())).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
     net.close().await;
 }
@@ -243,7 +243,7 @@ async fn without_a_majority_changes_are_refused_soon_and_reads_go_on() {
         assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
         assert!(node.image().topic("a").is_some());
     }
-    assert!(!nodes[0].is_cut_off(net.now_ms()), "no other voter is running");
+    assert!(!nodes[0].is_isolated(net.now_ms()), "no other voter is running");
     until("no leader is known", || nodes[0].leader().is_none() && four.leader().is_none()).await;
     until("it is known for long enough", || nodes[0].status().leaderless_ms.is_some_and(|ms| ms > 2000))
         .await;

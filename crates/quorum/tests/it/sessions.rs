@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use crate::common::*;
 use chronik_meta::{AlterPartition, Command};
-use chronik_quorum::{Mode, Quorum};
+use chronik_quorum::{Quorum, QuorumMode};
 
 /// One voter and two followers. All have a partition that node 2 leads.
 async fn standalone_with_followers(net: &Net) -> [Quorum; 3] {
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     let three = net.start(3, observer(&[1])).await;
     all_ready(&[&two, &three]).await;
@@ -81,7 +81,7 @@ async fn a_broker_that_starts_again_gets_a_new_epoch() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_is_not_ready_stays_fenced() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start_as(2, observer(&[1]), How { ready: false, ..How::new(2) }).await;
     until("it is registered", || two.broker_epoch().is_some()).await;
     let offset = one.image().offset();
@@ -173,7 +173,7 @@ async fn a_broker_does_not_wait_for_voters_that_are_gone_before_it_stops() {
 async fn replicate_everything_assigns_all_partitions_to_all_brokers() {
     let net = Net::new();
     let how = How { replicate_everything: true, ..How::new(1) };
-    let one = net.start_as(1, Mode::Single, how).await;
+    let one = net.start_as(1, QuorumMode::Single, how).await;
     done(&one, vec![topic("before", 1, &[&[1], &[1]])]).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
@@ -194,7 +194,7 @@ async fn replicas_are_added_also_where_leaderships_never_go_back() {
     let net = Net::new();
     let mut how = How { replicate_everything: true, ..How::new(1) };
     how.timing.rebalance_delay = Duration::from_secs(i64::MAX.unsigned_abs());
-    let one = net.start_as(1, Mode::Single, how).await;
+    let one = net.start_as(1, QuorumMode::Single, how).await;
     done(&one, vec![topic("a", 1, &[&[1]])]).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;

@@ -5,13 +5,13 @@ use std::time::Instant;
 use crate::common::*;
 use chronik_base::ErrorCode;
 use chronik_meta::{Command, MetaError};
-use chronik_quorum::{Mode, QuorumRole, kind};
+use chronik_quorum::{QuorumMode, QuorumRole, kind};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standalone_node_commits_immediately_and_durably() {
     let net = Net::new();
     let begun = Instant::now();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let took = begun.elapsed();
     assert!(took.as_millis() < 2000, "{took:?}");
     assert_eq!(one.not_ready(), None);
@@ -24,7 +24,7 @@ async fn a_standalone_node_commits_immediately_and_durably() {
     net.kill(1, false).await;
     assert!(matches!(one.commit(vec![topic("b", 3, &[&[1]])]).await[..], [Err(MetaError::Closed)]));
 
-    let one = net.start_as(1, Mode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
+    let one = net.start_as(1, QuorumMode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
     assert_eq!(one.not_ready(), None);
     assert_eq!(one.image().cluster_id(), cluster);
     assert!(one.image().broker(1).unwrap().epoch > image.broker(1).unwrap().epoch);
@@ -38,7 +38,7 @@ async fn a_standalone_node_commits_immediately_and_durably() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_learn_by_commands_and_by_snapshot() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     done(&one, (0..20).map(|index| topic(&format!("t{index}"), index + 1, &[&[1]])).collect()).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
@@ -81,7 +81,7 @@ async fn followers_learn_by_commands_and_by_snapshot() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_has_changes_made_by_the_voter() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     done(&two, vec![topic("from-two", 1, &[&[2, 1]])]).await;
@@ -96,7 +96,7 @@ async fn a_follower_has_changes_made_by_the_voter() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_response_does_not_apply_a_change_twice() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     let first = one.image().next_producer_id();
@@ -121,7 +121,7 @@ async fn a_lost_response_does_not_apply_a_change_twice() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_cluster_stays_out() {
     let net = Net::new();
-    let one = net.start(1, Mode::Single).await;
+    let one = net.start(1, QuorumMode::Single).await;
     done(&one, vec![topic("mine", 1, &[&[1]])]).await;
     let how = How { cluster_id: Some(uuid(77)), ..How::new(2) };
     let two = net.start_as(2, observer(&[1]), how).await;

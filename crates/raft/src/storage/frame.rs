@@ -3,14 +3,14 @@
 //! A payload is a kind (one byte) and its fields.
 
 use bytes::{BufMut, Bytes};
-use chronik_files::frame::{self, Broken, Found, Marker};
+use chronik_files::frame::{self, FrameDefect, FrameMarker, FrameRead};
 use chronik_meta::CodecError;
 
 use crate::codec::{ByteReader, put_entries, put_log_id};
 use crate::types::{Entry, LogId};
 
 /// The marker at the start of each frame.
-const MARKER: Marker = *b"crf\x01";
+const MARKER: FrameMarker = *b"crf\x01";
 
 const ENTRIES: u8 = 1;
 const TRUNCATE: u8 = 2;
@@ -56,16 +56,18 @@ fn frame(fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 /// Reads the frame at `position` of the log's `bytes`; [`decode`] decodes the payload.
-pub(super) fn read(bytes: &[u8], position: usize) -> Found<'_> {
+pub(super) fn read(bytes: &[u8], position: usize) -> FrameRead<'_> {
     let rest = bytes.get(position..).unwrap_or(&[]);
     // Preallocated zeros.
     if rest.iter().all(|byte| *byte == 0) {
-        return Found::End;
+        return FrameRead::End;
     }
     match frame::read(MARKER, bytes, position) {
         // Zeros follow the log, so a header of which only the marker was written looks like an empty frame.
-        Found::Torn(Broken::Empty) => Found::Torn(Broken::Head),
-        Found::Damaged { broken: Broken::Empty, next } => Found::Damaged { broken: Broken::Head, next },
+        FrameRead::Torn(FrameDefect::Empty) => FrameRead::Torn(FrameDefect::Head),
+        FrameRead::Damaged { broken: FrameDefect::Empty, next } => {
+            FrameRead::Damaged { broken: FrameDefect::Head, next }
+        }
         found => found,
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronik_base::Capacity;
 use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
-use chronik_files::frame::Found;
+use chronik_files::frame::FrameRead;
 
 use super::frame::{self, RaftLogRecord};
 use super::{
@@ -192,24 +192,24 @@ impl LogFile {
         let mut position = SEGMENT_HEAD;
         loop {
             match frame::read(&bytes, position) {
-                Found::End => break,
-                Found::Frame { payload, end } => {
+                FrameRead::End => break,
+                FrameRead::Frame { payload, end } => {
                     let record = frame::decode(bytes.slice_ref(payload))
                         .map_err(|error| unreadable(&path, position, error))?;
                     segment.note(&record);
                     replayed.take(record).map_err(|problem| damaged(&path, position, problem))?;
                     position = end;
                 }
-                Found::Damaged { broken, next } => {
+                FrameRead::Damaged { broken, next } => {
                     let reason = broken.reason();
                     let problem = format!("{reason}, and a complete frame follows at byte {next}");
                     return Err(damaged(&path, position, problem));
                 }
-                Found::Torn(broken) if !is_last => {
+                FrameRead::Torn(broken) if !is_last => {
                     let problem = format!("{}, and a later segment exists", broken.reason());
                     return Err(damaged(&path, position, problem));
                 }
-                Found::Torn(broken) => {
+                FrameRead::Torn(broken) => {
                     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(position, |last| last + 1);
                     let truncation = end.saturating_sub(position) as u64;
                     replayed.truncation = Some(RaftLogTruncation {

@@ -1,14 +1,15 @@
 //! Diverged logs are reconciled by their leader epochs (KIP-101, KIP-279).
 
 use chronik_replica::{
-    Answer, EpochLog, Follower, FollowerAction, LeaderLog, SubscriptionRefusal, answer_subscription,
+    EpochLog, Follower, FollowerAction, LeaderLog, SubscriptionRefusal, SubscriptionResponse,
+    respond_to_subscription,
 };
 
 use crate::world::{Log, stream};
 
 /// Returns a leader of epoch 9 that has never compacted its log.
 fn leader_of(log: &Log) -> LeaderLog<'_, Log> {
-    LeaderLog { epoch: 9, high_watermark: 0, anew_below: i64::MIN, first_offset: log.log_start(), log }
+    LeaderLog { epoch: 9, high_watermark: 0, reset_below: i64::MIN, first_offset: log.log_start(), log }
 }
 
 /// Subscribes until the leader streams, truncating `follower_log` as instructed. Returns the number of truncations.
@@ -17,7 +18,9 @@ pub fn join(follower_log: &mut Log, leader_log: &Log) -> usize {
     for round in 0..100 {
         let request = follower.subscribe(stream(round), follower_log, follower_log.log_end());
         let leader = leader_of(leader_log);
-        match follower.on_answer(stream(round), answer_subscription(&request, leader), follower_log).unwrap()
+        match follower
+            .on_subscription_response(stream(round), respond_to_subscription(&request, leader), follower_log)
+            .unwrap()
         {
             FollowerAction::Stream => return round as usize,
             FollowerAction::TruncateTo(end) => {
@@ -87,6 +90,6 @@ fn another_leader_epoch_is_rejected() {
     ] {
         let request = Follower::new(1, found, 0, 0).subscribe(stream(1), &log, 1);
         let leader = leader_of(&log);
-        assert_eq!(answer_subscription(&request, leader), Answer::Refused(refusal));
+        assert_eq!(respond_to_subscription(&request, leader), SubscriptionResponse::Refused(refusal));
     }
 }

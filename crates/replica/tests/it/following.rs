@@ -1,7 +1,8 @@
 //! The messages that a follower accepts, rejects and acknowledges.
 
 use chronik_replica::{
-    Ack, Answer, Append, Follower, FollowerAction, FollowerError, FollowerState, SubscriptionRefusal,
+    Ack, Append, Follower, FollowerAction, FollowerError, FollowerState, SubscriptionRefusal,
+    SubscriptionResponse,
 };
 
 use crate::world::{Log, stream};
@@ -13,8 +14,8 @@ fn append(number: u64, base_offset: i64, end_offset: i64) -> Append {
 fn streaming(log: &Log) -> Follower {
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), log, log.epochs.len() as i64);
-    let response = Answer::Stream { high_watermark: 1, log_start: 0 };
-    assert_eq!(follower.on_answer(stream(1), response, log), Ok(FollowerAction::Stream));
+    let response = SubscriptionResponse::Stream { high_watermark: 1, log_start: 0 };
+    assert_eq!(follower.on_subscription_response(stream(1), response, log), Ok(FollowerAction::Stream));
     follower
 }
 
@@ -44,7 +45,13 @@ fn acknowledges_a_flush_that_completed_while_subscribing() {
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), &log, 1);
     assert_eq!(follower.on_flushed(3), None, "there is no stream yet");
-    follower.on_answer(stream(1), Answer::Stream { high_watermark: 0, log_start: 0 }, &log).unwrap();
+    follower
+        .on_subscription_response(
+            stream(1),
+            SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 },
+            &log,
+        )
+        .unwrap();
     assert_eq!(follower.ack(), Some(Ack { epoch: 3, stream: stream(1), flushed_end: 3 }));
     assert_eq!(follower.ack(), None);
 }
@@ -79,14 +86,17 @@ fn a_response_to_an_earlier_subscription_truncates_nothing() {
     follower.subscribe(stream(1), &log, 2);
     follower.on_disconnected();
     follower.subscribe(stream(2), &log, 2);
-    let late = Answer::Diverged { epoch: 0, end_offset: 1, log_start: 0 };
+    let late = SubscriptionResponse::Diverged { epoch: 0, end_offset: 1, log_start: 0 };
     assert_eq!(
-        follower.on_answer(stream(1), late, &log),
+        follower.on_subscription_response(stream(1), late, &log),
         Err(FollowerError::StaleStream { found: stream(1) })
     );
     assert_eq!(follower.state(), FollowerState::Subscribing);
-    assert_eq!(follower.on_answer(stream(2), late, &log), Ok(FollowerAction::TruncateTo(1)));
-    assert!(follower.on_answer(stream(2), late, &log).is_err(), "a response is accepted only once");
+    assert_eq!(follower.on_subscription_response(stream(2), late, &log), Ok(FollowerAction::TruncateTo(1)));
+    assert!(
+        follower.on_subscription_response(stream(2), late, &log).is_err(),
+        "a response is accepted only once"
+    );
 }
 
 #[test]
@@ -95,7 +105,7 @@ fn a_rejection_leaves_the_follower_idle() {
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), &log, 0);
     let refusal = SubscriptionRefusal::NotLeader;
-    let action = follower.on_answer(stream(1), Answer::Refused(refusal), &log);
+    let action = follower.on_subscription_response(stream(1), SubscriptionResponse::Refused(refusal), &log);
     assert_eq!(action, Ok(FollowerAction::Refused(refusal)));
     assert_eq!(follower.state(), FollowerState::Idle);
 }
@@ -107,7 +117,13 @@ fn truncated_offsets_are_not_committed_when_the_log_grows_again() {
     assert_eq!(follower.high_watermark(), 4);
     log.truncate(1);
     follower.subscribe(stream(1), &log, 1);
-    follower.on_answer(stream(1), Answer::Stream { high_watermark: 0, log_start: 0 }, &log).unwrap();
+    follower
+        .on_subscription_response(
+            stream(1),
+            SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 },
+            &log,
+        )
+        .unwrap();
     follower.on_append(&Append { high_watermark: 2, ..append(1, 1, 4) }).unwrap();
     assert_eq!(follower.high_watermark(), 2);
 }

@@ -101,9 +101,9 @@ impl Truth {
         }
     }
 
-    fn check_acknowledged(&mut self, who: Vec<u32>) {
-        for who in who {
-            let end = self.waiting.remove(&who).unwrap();
+    fn check_acknowledged(&mut self, requester: Vec<u32>) {
+        for requester in requester {
+            let end = self.waiting.remove(&requester).unwrap();
             assert!(end <= self.leader.high_watermark(), "acknowledged before it was committed");
         }
     }
@@ -120,10 +120,10 @@ impl Truth {
             isr: &isr,
             replication_factor: REPLICAS.len(),
         };
-        self.leader.on_partition(update, self.now, |who, how| out.push((who, how))).unwrap();
-        for (who, how) in out {
-            let end = self.waiting.remove(&who).unwrap();
-            if how == chronik_replica::Settled::Acknowledged {
+        self.leader.on_partition(update, self.now, |requester, how| out.push((requester, how))).unwrap();
+        for (requester, how) in out {
+            let end = self.waiting.remove(&requester).unwrap();
+            if how == chronik_replica::AckOutcome::Acknowledged {
                 assert!(end <= self.leader.high_watermark());
             }
         }
@@ -134,11 +134,11 @@ impl Truth {
         match *event {
             Event::Append(count) => {
                 self.written += count;
-                self.leader.on_written(self.written, |who| out.push(who));
+                self.leader.on_written(self.written, |requester| out.push(requester));
             }
             Event::Flush(count) => {
                 self.flushed = (self.flushed + count).min(self.written);
-                self.leader.on_flushed(self.flushed, |who| out.push(who));
+                self.leader.on_flushed(self.flushed, |requester| out.push(requester));
             }
             Event::Subscribe(node, end) => {
                 self.next_stream += 1;
@@ -147,7 +147,7 @@ impl Truth {
                 self.held.insert(node, flushed_end);
                 self.streams.insert(node, stream);
                 let start = StreamStart { node, epoch: 3, stream, flushed_end };
-                self.leader.on_follower_subscribed(start, self.now, |who| out.push(who)).unwrap();
+                self.leader.on_follower_subscribed(start, self.now, |requester| out.push(requester)).unwrap();
             }
             Event::Ack(node, end, stale) => {
                 if stale {
@@ -159,7 +159,9 @@ impl Truth {
                     *held = (*held).max(end.min(self.written));
                     let held = *held;
                     self.leader
-                        .on_follower_flushed(node, 3, *stream, held, self.now, |who| out.push(who))
+                        .on_follower_flushed(node, 3, *stream, held, self.now, |requester| {
+                            out.push(requester)
+                        })
                         .unwrap();
                 }
             }
@@ -184,8 +186,8 @@ impl Truth {
             Event::Pass(ms) => {
                 self.now += ms;
                 let mut failed = Vec::new();
-                self.leader.tick(self.now, |who, _| failed.push(who));
-                failed.iter().for_each(|who| assert!(self.waiting.remove(who).is_some()));
+                self.leader.tick(self.now, |requester, _| failed.push(requester));
+                failed.iter().for_each(|requester| assert!(self.waiting.remove(requester).is_some()));
             }
             Event::Propose => {
                 if let Some(proposal) = self.leader.propose(self.now, |_, _| true) {

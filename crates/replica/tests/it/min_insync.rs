@@ -1,7 +1,7 @@
 //! `min.insync.replicas`: requests are rejected before the append and fail after it, and nothing is committed below the
 //! minimum.
 
-use chronik_replica::{DISCONNECT_GRACE_MS, Leader, LeaderError, LeaderStart, PartitionUpdate, Settled};
+use chronik_replica::{AckOutcome, DISCONNECT_GRACE_MS, Leader, LeaderError, LeaderStart, PartitionUpdate};
 
 use crate::world::{ack, decide, start, stream, subscribe};
 
@@ -33,12 +33,12 @@ fn rejects_acks_all_once_too_few_isr_members_are_connected() {
     leader.on_follower_disconnected(3, stream(1), 2_000);
     let due = 2_000 + DISCONNECT_GRACE_MS;
     assert_eq!(leader.check_in_sync(due - 1), Ok(()), "a connection may break and come back");
-    leader.tick(due - 1, |who, how| failed.push((who, how)));
+    leader.tick(due - 1, |requester, how| failed.push((requester, how)));
     assert_eq!(failed, []);
     assert_eq!(leader.next_tick_ms(), Some(1_000 + DISCONNECT_GRACE_MS));
     assert_eq!(leader.check_in_sync(due), not_enough(3, 1));
-    leader.tick(due, |who, how| failed.push((who, how)));
-    assert_eq!(failed, [(9, Settled::NotEnoughReplicas)]);
+    leader.tick(due, |requester, how| failed.push((requester, how)));
+    assert_eq!(failed, [(9, AckOutcome::NotEnoughReplicas)]);
     assert!(!leader.has_waiters());
 }
 
@@ -73,7 +73,7 @@ fn a_shrink_below_the_minimum_fails_waiters_and_stops_the_high_watermark() {
     leader.on_flushed(10, |_| {});
     leader.wait_for_commit(10, 0, 60_000, 9);
     ack(&mut leader, 2, 4, 1);
-    assert_eq!(decide(&mut leader, 8, &ALL, &[1], 2), [(9, Settled::NotEnoughReplicas)]);
+    assert_eq!(decide(&mut leader, 8, &ALL, &[1], 2), [(9, AckOutcome::NotEnoughReplicas)]);
     assert_eq!(leader.high_watermark(), 4, "KIP-966: what one replica has alone is not committed");
     decide(&mut leader, 9, &ALL, &[1, 2], 3);
     assert_eq!(ack(&mut leader, 2, 10, 4), []);
@@ -133,11 +133,11 @@ fn an_isolated_leader_fails_only_waits_for_a_missing_follower() {
     leader.wait_for_write(10, 0, 60_000, 1);
     leader.wait_for_commit(10, 0, 60_000, 2);
     let mut failed_waiters = Vec::new();
-    leader.on_cut_off(5_000, |who| failed_waiters.push(who));
+    leader.on_isolated(5_000, |requester| failed_waiters.push(requester));
     assert_eq!(failed_waiters, [0; 0], "the follower is there");
     leader.on_follower_disconnected(2, stream(1), 5_000);
-    leader.on_cut_off(5_000 + DISCONNECT_GRACE_MS, |who| failed_waiters.push(who));
+    leader.on_isolated(5_000 + DISCONNECT_GRACE_MS, |requester| failed_waiters.push(requester));
     assert_eq!(failed_waiters, [2]);
-    leader.on_written(10, |who| failed_waiters.push(who));
+    leader.on_written(10, |requester| failed_waiters.push(requester));
     assert_eq!(failed_waiters, [2, 1], "acks=1 is acknowledged regardless");
 }

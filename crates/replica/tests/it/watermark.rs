@@ -12,10 +12,10 @@ fn a_sole_replica_commits_what_it_flushed() {
     assert_eq!(leader.wait_for_commit(12, 0, 10, 2), None);
     assert!(leader.wants_flush());
     let mut out = Vec::new();
-    leader.on_written(12, |who| out.push(who));
+    leader.on_written(12, |requester| out.push(requester));
     assert_eq!(out, [1]);
     assert_eq!(leader.high_watermark(), 10, "written is not flushed");
-    let progress = leader.on_flushed(12, |who| out.push(who));
+    let progress = leader.on_flushed(12, |requester| out.push(requester));
     assert_eq!(progress, WatermarkProgress { high_watermark: 12, advanced: true });
     assert_eq!(out, [1, 2]);
     assert_eq!(leader.wait_for_commit(12, 0, 10, 3), Some(3));
@@ -93,7 +93,7 @@ fn an_older_decision_changes_nothing() {
 fn truncation_discards_unwritten_records() {
     let mut leader = leader(&[1], &[1], 10);
     leader.on_written(20, |_| {});
-    leader.on_cut(15);
+    leader.on_truncated(15);
     assert_eq!(leader.wait_for_write(16, 0, 10, 1), None);
     assert!(leader.has_waiters());
 }

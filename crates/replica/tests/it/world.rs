@@ -2,7 +2,7 @@
 
 use chronik_base::NodeId;
 use chronik_replica::{
-    EpochLog, IsrProposal, Leader, LeaderStart, PartitionUpdate, Settled, StreamId, StreamStart,
+    AckOutcome, EpochLog, IsrProposal, Leader, LeaderStart, PartitionUpdate, StreamId, StreamStart,
 };
 
 pub const LAG_MS: u64 = 10_000;
@@ -41,7 +41,7 @@ pub fn subscribe(leader: &mut Leader<u32>, node: NodeId, flushed_end: i64, now_m
 /// Acknowledges on the first stream. Returns the waiters that completed.
 pub fn ack(leader: &mut Leader<u32>, node: NodeId, end: i64, now_ms: u64) -> Vec<u32> {
     let mut out = Vec::new();
-    leader.on_follower_flushed(node, 3, stream(1), end, now_ms, |who| out.push(who)).unwrap();
+    leader.on_follower_flushed(node, 3, stream(1), end, now_ms, |requester| out.push(requester)).unwrap();
     out
 }
 
@@ -52,7 +52,7 @@ pub fn decide(
     replicas: &[NodeId],
     isr: &[NodeId],
     now_ms: u64,
-) -> Vec<(u32, Settled)> {
+) -> Vec<(u32, AckOutcome)> {
     let mut out = Vec::new();
     let update = PartitionUpdate {
         leader_epoch: 3,
@@ -61,7 +61,7 @@ pub fn decide(
         isr,
         replication_factor: replicas.len(),
     };
-    leader.on_partition(update, now_ms, |who, how| out.push((who, how))).unwrap();
+    leader.on_partition(update, now_ms, |requester, how| out.push((requester, how))).unwrap();
     out
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{ClientError, EARLIEST, LATEST};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Operation, Path, Routes};
+use chronik_http::{ApiError, Operation, Path, Requester, Routes};
 use serde::Serialize;
 
 use super::{MEDIA_TYPE, Typed, V2State, error, refusal};
@@ -50,29 +50,29 @@ struct PartitionOffsetRange {
 }
 
 pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
-    let get = |path, id, about| Operation::get(path, id, about).for_the_served().numbers_errors();
+    let get = |path, id, about| Operation::get(path, id, about).for_authenticated().numbers_errors();
     routes
         .add(
             get("/brokers", "rest_brokers", "Lists the broker ids")
-                .answers_as::<Brokers>(MEDIA_TYPE, "The ids"),
+                .responds_as::<Brokers>(MEDIA_TYPE, "The ids"),
             brokers,
         )
         .add(
             get("/topics", "rest_topics", "Lists the topic names")
-                .answers_as::<Vec<String>>(MEDIA_TYPE, "The names"),
+                .responds_as::<Vec<String>>(MEDIA_TYPE, "The names"),
             topics,
         )
         .add(
             get("/topics/{topic}", "rest_topic", "Describes a topic with its configs and partitions")
                 .path::<String>("topic", TOPIC)
-                .answers_as::<V2Topic>(MEDIA_TYPE, "The topic")
+                .responds_as::<V2Topic>(MEDIA_TYPE, "The topic")
                 .refuses(404, NO_TOPIC),
             topic,
         )
         .add(
             get("/topics/{topic}/partitions", "rest_partitions", "Lists the partitions of a topic")
                 .path::<String>("topic", TOPIC)
-                .answers_as::<Vec<V2Partition>>(MEDIA_TYPE, "The partitions")
+                .responds_as::<Vec<V2Partition>>(MEDIA_TYPE, "The partitions")
                 .refuses(404, NO_TOPIC),
             partitions,
         )
@@ -80,7 +80,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
             get("/topics/{topic}/partitions/{partition}", "rest_partition", "Describes a partition")
                 .path::<String>("topic", TOPIC)
                 .path::<i32>("partition", PARTITION)
-                .answers_as::<V2Partition>(MEDIA_TYPE, "The partition")
+                .responds_as::<V2Partition>(MEDIA_TYPE, "The partition")
                 .refuses(404, NO_TOPIC),
             partition,
         )
@@ -92,18 +92,18 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
             )
             .path::<String>("topic", TOPIC)
             .path::<i32>("partition", PARTITION)
-            .answers_as::<PartitionOffsetRange>(MEDIA_TYPE, "The offsets")
+            .responds_as::<PartitionOffsetRange>(MEDIA_TYPE, "The offsets")
             .refuses(404, NO_TOPIC),
             offsets,
         )
 }
 
-async fn brokers(requester: Asker) -> Result<Typed<Brokers>, ApiError> {
+async fn brokers(requester: Requester) -> Result<Typed<Brokers>, ApiError> {
     let metadata = client_of(&requester).metadata(Some(&[]), false).await.map_err(refusal)?;
     Ok(Typed(MEDIA_TYPE, Brokers { brokers: metadata.brokers.iter().map(|broker| broker.node_id).collect() }))
 }
 
-async fn topics(requester: Asker) -> Result<Typed<Vec<String>>, ApiError> {
+async fn topics(requester: Requester) -> Result<Typed<Vec<String>>, ApiError> {
     let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut names: Vec<String> =
         metadata.topics.iter().filter_map(|topic| topic.name.as_ref()).map(ToString::to_string).collect();
@@ -111,7 +111,7 @@ async fn topics(requester: Asker) -> Result<Typed<Vec<String>>, ApiError> {
     Ok(Typed(MEDIA_TYPE, names))
 }
 
-async fn topic(requester: Asker, Path(name): Path<String>) -> Result<Typed<V2Topic>, ApiError> {
+async fn topic(requester: Requester, Path(name): Path<String>) -> Result<Typed<V2Topic>, ApiError> {
     let partitions = partitions_of(&requester, &name).await?;
     let configs = client_of(&requester).topic_configs(&name, None).await.unwrap_or_default();
     let configs =
@@ -119,12 +119,15 @@ async fn topic(requester: Asker, Path(name): Path<String>) -> Result<Typed<V2Top
     Ok(Typed(MEDIA_TYPE, V2Topic { configs: configs.collect(), name, partitions }))
 }
 
-async fn partitions(requester: Asker, Path(name): Path<String>) -> Result<Typed<Vec<V2Partition>>, ApiError> {
+async fn partitions(
+    requester: Requester,
+    Path(name): Path<String>,
+) -> Result<Typed<Vec<V2Partition>>, ApiError> {
     Ok(Typed(MEDIA_TYPE, partitions_of(&requester, &name).await?))
 }
 
 async fn partition(
-    requester: Asker,
+    requester: Requester,
     Path((name, index)): Path<(String, i32)>,
 ) -> Result<Typed<V2Partition>, ApiError> {
     let found = partitions_of(&requester, &name).await?.into_iter().find(|one| one.partition == index);
@@ -135,7 +138,7 @@ pub(super) fn no_partition() -> ApiError {
     error(404, 40_402, "Partition not found.")
 }
 
-async fn partitions_of(requester: &Asker, name: &str) -> Result<Vec<V2Partition>, ApiError> {
+async fn partitions_of(requester: &Requester, name: &str) -> Result<Vec<V2Partition>, ApiError> {
     let metadata = client_of(requester).metadata(Some(&[name]), false).await.map_err(refusal)?;
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
@@ -157,7 +160,7 @@ impl From<&MetadataResponsePartition> for V2Partition {
 }
 
 async fn offsets(
-    requester: Asker,
+    requester: Requester,
     Path((name, index)): Path<(String, i32)>,
 ) -> Result<Typed<PartitionOffsetRange>, ApiError> {
     if !partitions_of(&requester, &name).await?.iter().any(|one| one.partition == index) {

@@ -6,9 +6,9 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, header};
 use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Exact, Json, Operation, Path, Routes};
+use chronik_http::{ApiError, Exact, Json, Operation, Path, Requester, Routes};
 use chronik_records::RecordPart;
-use chronik_schema_registry::{Registry, SubjectSchema, Which};
+use chronik_schema_registry::{Registry, SchemaSelector, SubjectSchema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
             .body_as::<V2ProduceRequest>(JSON_SCHEMA, "The records in JSON, to be encoded with JSON Schemas")
             .body_as::<V2ProduceRequest>(PROTOBUF, "The records in JSON, to be encoded with Protobuf schemas")
             .body_limit(BODY_BYTES_MAX)
-            .answers_as::<V2ProduceResponse>(MEDIA_TYPE, "The partition and offset of each record")
+            .responds_as::<V2ProduceResponse>(MEDIA_TYPE, "The partition and offset of each record")
             .refuses(404, NO_TOPIC)
             .refuses(422, "Invalid key, value or schema")
     };
@@ -91,7 +91,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 
 async fn write_to_topic(
     State(registry): State<Arc<Registry>>,
-    requester: Asker,
+    requester: Requester,
     Path(topic): Path<String>,
     headers: HeaderMap,
     Json(records): Json<V2ProduceRequest>,
@@ -101,7 +101,7 @@ async fn write_to_topic(
 
 async fn write_to_partition(
     State(registry): State<Arc<Registry>>,
-    requester: Asker,
+    requester: Requester,
     Path((topic, partition)): Path<(String, i32)>,
     headers: HeaderMap,
     Json(records): Json<V2ProduceRequest>,
@@ -111,7 +111,7 @@ async fn write_to_partition(
 
 async fn respond(
     registry: &Arc<Registry>,
-    requester: &Asker,
+    requester: &Requester,
     place: (&str, Option<i32>),
     headers: &HeaderMap,
     records: V2ProduceRequest,
@@ -123,7 +123,7 @@ async fn respond(
 
 async fn write_records(
     schemas: &mut SchemaResolver<'_>,
-    requester: &Asker,
+    requester: &Requester,
     (topic, partition): (&str, Option<i32>),
     headers: &HeaderMap,
     body: V2ProduceRequest,
@@ -202,7 +202,7 @@ async fn schema_of(
     let EmbeddedFormat::BySchema(kind) = format else { return Ok(None) };
     let choice = match (id, text) {
         (None, None) => return Ok(None),
-        (Some(id), None) => SchemaChoice::Known(Which::Id(id)),
+        (Some(id), None) => SchemaChoice::Known(SchemaSelector::Id(id)),
         (None, Some(text)) => SchemaChoice::Text(kind, text),
         (Some(_), Some(_)) => {
             let name = part.name();

@@ -3,7 +3,7 @@
 use chronik_access::{
     AclFilter as Filter, Operation as Right, Pattern, PatternFilter, Permission, Principal, ResourceKind,
 };
-use chronik_client::{Acl, AclFilter};
+use chronik_client::{AclBinding, AclBindingFilter};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Query, Routes};
@@ -61,24 +61,24 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .path::<String>("cluster_id", CLUSTER)
     };
     routes
-        .add(filtered(get(path, "v3_acls", "Lists ACLs")).answers::<List>("The ACLs"), list)
+        .add(filtered(get(path, "v3_acls", "Lists ACLs")).responds::<List>("The ACLs"), list)
         .add(
             change(Method::POST, path, "v3_create_acl", "Creates an ACL")
                 .body::<AclSpec>("The ACL")
-                .answers_nothing(201, "The ACL was created")
+                .responds_empty(201, "The ACL was created")
                 .refuses(404, "Unknown cluster id"),
             create,
         )
         .add(
             change(Method::POST, several, "v3_create_acls", "Creates several ACLs")
                 .body::<AclBatch>("The ACLs")
-                .answers_nothing(204, "The ACLs were created")
+                .responds_empty(204, "The ACLs were created")
                 .refuses(404, "Unknown cluster id"),
             create_several,
         )
         .add(
             filtered(change(Method::DELETE, path, "v3_delete_acls", "Deletes ACLs"))
-                .answers::<List>("The deleted ACLs"),
+                .responds::<List>("The deleted ACLs"),
             delete,
         )
 }
@@ -134,9 +134,9 @@ impl AclSpec {
     }
 
     /// Converts to an ACL. All fields except the host are required.
-    fn acl(&self) -> Result<Acl, ApiError> {
+    fn acl(&self) -> Result<AclBinding, ApiError> {
         let missing = |name: &'static str| move || error(400, 400, format!("{name} is missing"));
-        Ok(Acl {
+        Ok(AclBinding {
             permission: self.permission()?.ok_or_else(missing("permission"))?,
             principal: self.principal.clone().ok_or_else(missing("principal"))?,
             operation: self.operation()?.ok_or_else(missing("operation"))?,
@@ -186,10 +186,10 @@ impl AclSpec {
 
 /// Returns the ACLs that match a filter. Filters locally, because the client's filters specify a resource fully or not
 /// at all, whereas here each part is optional.
-async fn find(cluster: &ClusterContext, filter: &Filter) -> Result<Vec<Acl>, ApiError> {
-    let mut acls = cluster.client.acls(&[AclFilter::default()]).await.map_err(refusal)?;
+async fn find(cluster: &ClusterContext, filter: &Filter) -> Result<Vec<AclBinding>, ApiError> {
+    let mut acls = cluster.client.acls(&[AclBindingFilter::default()]).await.map_err(refusal)?;
     acls.retain(|acl| {
-        let Acl { permission, principal, operation, kind, pattern, host } = acl.clone();
+        let AclBinding { permission, principal, operation, kind, pattern, host } = acl.clone();
         principal.parse::<Principal>().is_ok_and(|principal| {
             filter.finds(&chronik_access::Acl { kind, pattern, principal, host, operation, permission })
         })
@@ -197,7 +197,7 @@ async fn find(cluster: &ClusterContext, filter: &Filter) -> Result<Vec<Acl>, Api
     Ok(acls)
 }
 
-fn acl_of(cluster: &ClusterContext, acl: &Acl) -> V3Resource {
+fn acl_of(cluster: &ClusterContext, acl: &AclBinding) -> V3Resource {
     let fields = json!({
         "resource_type": in_capitals(&acl.kind.to_string()),
         "resource_name": acl.pattern.name(),
@@ -231,7 +231,7 @@ async fn create_several(
 
 /// Creates these ACLs, or none if any is invalid.
 async fn create_all(cluster: &ClusterContext, spec: &[AclSpec]) -> Result<(), ApiError> {
-    let acls = spec.iter().map(AclSpec::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
+    let acls = spec.iter().map(AclSpec::acl).collect::<Result<Vec<AclBinding>, ApiError>>()?;
     match cluster.client.create_acls(acls).await.map_err(refusal)?.rejections.into_iter().next() {
         Some(refused) => Err(refusal(refused)),
         None => Ok(()),
@@ -248,7 +248,8 @@ async fn delete(cluster: ClusterContext, Query(spec): Query<AclSpec>) -> Result<
     if (Filter { pattern: PatternFilter::Any, ..filter.clone() }) == Filter::EVERYTHING {
         return Err(error(400, 400, "a filter is required: without one, all ACLs would be deleted"));
     }
-    let filters: Vec<AclFilter> = find(&cluster, &filter).await?.iter().map(Acl::as_filter).collect();
+    let filters: Vec<AclBindingFilter> =
+        find(&cluster, &filter).await?.iter().map(AclBinding::as_filter).collect();
     let removed = cluster.client.delete_acls(&filters).await.map_err(refusal)?;
     if let Some(refused) = removed.rejections.into_iter().next() {
         return Err(refusal(refused));

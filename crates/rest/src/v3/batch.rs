@@ -6,7 +6,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Operation, Path, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -100,7 +100,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
 
 async fn respond(
     State(registry): State<V3State>,
-    requester: Asker,
+    requester: Requester,
     cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
     Json(ProduceBatchRequest { entries }): Json<ProduceBatchRequest>,

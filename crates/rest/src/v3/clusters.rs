@@ -10,9 +10,9 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes
         .add(
             Operation::get("/v3/clusters", "v3_clusters", "Lists the clusters (always one)")
-                .for_the_served()
+                .for_authenticated()
                 .numbers_errors()
-                .answers::<List>("One cluster"),
+                .responds::<List>("One cluster"),
             async |cluster: ClusterContext| {
                 let own = of(&cluster);
                 let mut list = cluster.list("KafkaClusterList", "", vec![own]);
@@ -23,13 +23,13 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
         )
         .add(
             get("/v3/clusters/{cluster_id}", "v3_cluster", "Describes the cluster")
-                .answers::<V3Resource>("The cluster")
+                .responds::<V3Resource>("The cluster")
                 .refuses(404, "Unknown cluster id"),
             async |cluster: ClusterContext| Json(of(&cluster)),
         )
         .add(
             get("/v3/clusters/{cluster_id}/brokers", "v3_brokers", "Lists the brokers")
-                .answers::<List>("The brokers")
+                .responds::<List>("The brokers")
                 .refuses(404, "Unknown cluster id"),
             async |cluster: ClusterContext| {
                 let brokers = cluster.metadata.brokers.iter().map(|one| broker_of(&cluster, one)).collect();
@@ -39,7 +39,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
         .add(
             get("/v3/clusters/{cluster_id}/brokers/{broker_id}", "v3_broker", "Describes a broker")
                 .path::<i32>("broker_id", "The broker id")
-                .answers::<V3Resource>("The broker")
+                .responds::<V3Resource>("The broker")
                 .refuses(404, "The broker does not exist"),
             broker,
         )

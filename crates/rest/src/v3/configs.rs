@@ -102,11 +102,11 @@ struct AlterConfigEntry {
 pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     let path = "/v3/clusters/{cluster_id}/brokers/-/configs";
     let of_each = get(path, "v3_configs_of_each_broker", "Lists the configs of all brokers")
-        .answers::<List>("The configs")
+        .responds::<List>("The configs")
         .refuses(404, "Unknown cluster id");
     let path = "/v3/clusters/{cluster_id}/topics/-/configs";
     let of_topics = get(path, "v3_configs_of_each_topic", "Lists the configs of all topics")
-        .answers::<List>("The configs, by topic")
+        .responds::<List>("The configs, by topic")
         .refuses(404, "Unknown cluster id");
     let routes = routes.add(of_each, list_of_each_broker).add(of_topics, list_of_each_topic);
     [OF_TOPIC, OF_BROKER, OF_ALL_BROKERS].into_iter().fold(routes, |routes, settings| settings.add(routes))
@@ -123,23 +123,23 @@ impl ConfigRoutes {
         };
         let setting = |operation: Operation| operation.path::<String>("name", "The config name");
         routes
-            .add(get(all, list_id, about).answers::<List>("The configs"), list)
-            .add(setting(get(one, show_id, "Describes a config")).answers::<V3Resource>("The config"), show)
+            .add(get(all, list_id, about).responds::<List>("The configs"), list)
+            .add(setting(get(one, show_id, "Describes a config")).responds::<V3Resource>("The config"), show)
             .add(
                 setting(change(Method::PUT, one, set_id, "Sets a config"))
                     .body::<NewValue>("The new value")
-                    .answers_nothing(204, "The config was set"),
+                    .responds_empty(204, "The config was set"),
                 set,
             )
             .add(
                 setting(change(Method::DELETE, one, unset_id, "Resets a config to its default"))
-                    .answers_nothing(204, "The config was reset"),
+                    .responds_empty(204, "The config was reset"),
                 unset,
             )
             .add(
                 change(Method::POST, altered, alter_id, "Alters several configs")
                     .body::<AlterConfigBatch>("The changes")
-                    .answers_nothing(204, "The changes were applied"),
+                    .responds_empty(204, "The changes were applied"),
                 alter,
             )
     }

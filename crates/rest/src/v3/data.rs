@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Exact};
 use chronik_records::{RecordPart, written_by};
-use chronik_schema_registry::{SchemaType, SubjectSchema, Which};
+use chronik_schema_registry::{SchemaSelector, SchemaType, SubjectSchema};
 use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -122,11 +122,11 @@ impl Data {
     }
 
     /// Selects an existing schema.
-    fn named(&self) -> Result<Which, ApiError> {
+    fn named(&self) -> Result<SchemaSelector, ApiError> {
         match (self.schema_id, self.schema_version, &self.schema) {
-            (Some(id), None, None) => Ok(Which::Id(id)),
-            (None, Some(version), None) => Ok(Which::Version(version)),
-            (None, None, None) => Ok(Which::Latest),
+            (Some(id), None, None) => Ok(SchemaSelector::Id(id)),
+            (None, Some(version), None) => Ok(SchemaSelector::Version(version)),
+            (None, None, None) => Ok(SchemaSelector::Latest),
             _ => Err(error(400, 400, TYPES)),
         }
     }

@@ -31,18 +31,18 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes
         .add(
             get("/v3/clusters/{cluster_id}/consumer-groups", "v3_groups", "Lists the consumer groups")
-                .answers::<List>("The groups")
+                .responds::<List>("The groups")
                 .refuses(404, "Unknown cluster id"),
             list,
         )
-        .add(below(one, "v3_group", "Describes a consumer group").answers::<V3Resource>("The group"), show)
+        .add(below(one, "v3_group", "Describes a consumer group").responds::<V3Resource>("The group"), show)
         .add(
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/consumers",
                 "v3_group_consumers",
                 "Lists the members of a group",
             )
-            .answers::<List>("The members"),
+            .responds::<List>("The members"),
             consumers,
         )
         .add(
@@ -52,13 +52,13 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "Describes a group member",
             )
             .path::<String>("consumer_id", MEMBER)
-            .answers::<V3Resource>("The member"),
+            .responds::<V3Resource>("The member"),
             consumer,
         )
         .add(
             below(assignments_path, "v3_group_assignments", "Lists the partitions assigned to a member")
                 .path::<String>("consumer_id", MEMBER)
-                .answers::<List>("The partitions"),
+                .responds::<List>("The partitions"),
             assignments,
         )
         .add(
@@ -66,7 +66,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 .path::<String>("consumer_id", MEMBER)
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<V3Resource>("The partition"),
+                .responds::<V3Resource>("The partition"),
             assignment,
         )
         .add(
@@ -75,14 +75,14 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "v3_group_lags",
                 "Lists the lag of a group by partition",
             )
-            .answers::<List>("The lags"),
+            .responds::<List>("The lags"),
             lags,
         )
         .add(
             below(lag_path, "v3_group_lag", "Returns the lag of a group in one partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<V3Resource>("The lag"),
+                .responds::<V3Resource>("The lag"),
             lag,
         )
         .add(
@@ -91,7 +91,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "v3_group_lag_summary",
                 "Returns the lag summary of a group",
             )
-            .answers::<V3Resource>("The lag"),
+            .responds::<V3Resource>("The lag"),
             lag_summary,
         )
 }

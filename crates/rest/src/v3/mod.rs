@@ -19,7 +19,7 @@ use chronik_http::axum::extract::FromRequestParts;
 use chronik_http::axum::http::header;
 use chronik_http::axum::http::request::Parts;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Operation, Routes};
+use chronik_http::{ApiError, Operation, Requester, Routes};
 use chronik_schema_registry::Registry;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -113,7 +113,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let requester = Asker::from_request_parts(parts, state).await?;
+        let requester = Requester::from_request_parts(parts, state).await?;
         let client = client_of(&requester);
         let metadata = client.metadata(Some(&[]), false).await.map_err(refusal)?;
         let id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -135,7 +135,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
 
 /// Declares a read-only operation.
 fn get(path: &'static str, id: &'static str, about: &'static str) -> Operation {
-    Operation::get(path, id, about).for_the_served().numbers_errors().path::<String>("cluster_id", CLUSTER)
+    Operation::get(path, id, about).for_authenticated().numbers_errors().path::<String>("cluster_id", CLUSTER)
 }
 
 /// Maps a cluster error to a REST Proxy error.

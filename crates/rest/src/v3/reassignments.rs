@@ -20,7 +20,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "v3_reassignments",
                 "Lists the ongoing reassignments",
             )
-            .answers::<List>("The reassignments")
+            .responds::<List>("The reassignments")
             .refuses(404, "Unknown cluster id"),
             async |cluster: ClusterContext| {
                 let moving = moving(&cluster, None).await?;
@@ -34,7 +34,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "Lists the ongoing reassignments of a topic",
             )
             .path::<String>("topic_name", TOPIC)
-            .answers::<List>("The reassignments")
+            .responds::<List>("The reassignments")
             .refuses(404, NO_TOPIC),
             of_topic,
         )
@@ -46,7 +46,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<V3Resource>("The reassignment")
+            .responds::<V3Resource>("The reassignment")
             .refuses(404, "The partition does not exist, or is not being reassigned"),
             of_partition,
         )

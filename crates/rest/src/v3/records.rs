@@ -7,7 +7,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::header;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, ErrorBody, Operation, Path, Routes, check_value_count};
+use chronik_http::{ApiError, ErrorBody, Operation, Path, Requester, Routes, check_value_count};
 use chronik_records::RecordPart;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -79,7 +79,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .path::<String>("topic_name", "The topic")
             .body::<V3ProduceRequest>("A record")
             .body_limit(BODY_BYTES_MAX)
-            .answers::<V3ProduceResponse>("The result for the record")
+            .responds::<V3ProduceResponse>("The result for the record")
             .refuses(404, "Unknown cluster id, or the topic does not exist")
             .refuses(422, "No record is valid, or no schema is usable"),
         respond,
@@ -119,7 +119,7 @@ async fn encode(
 
 async fn respond(
     State(registry): State<V3State>,
-    requester: Asker,
+    requester: Requester,
     cluster: ClusterContext,
     Path((_, topic)): Path<(String, String)>,
     body: Bytes,

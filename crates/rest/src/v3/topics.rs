@@ -62,7 +62,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes
         .add(
             get(all, "v3_topics", "Lists the topics")
-                .answers::<List>("The topics")
+                .responds::<List>("The topics")
                 .refuses(404, "Unknown cluster id"),
             list,
         )
@@ -70,7 +70,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             change(Method::POST, all, "v3_create_topic", "Creates a topic")
                 .body::<V3CreateTopicRequest>("The topic")
                 .responds_with::<V3Resource>(201, "application/json", "The topic")
-                .answers::<V3Resource>("The request is valid (validate_only)")
+                .responds::<V3Resource>("The request is valid (validate_only)")
                 .refuses(404, "Unknown cluster id"),
             create,
         )
@@ -78,7 +78,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             get(one, "v3_topic", "Describes a topic")
                 .path::<String>("topic_name", TOPIC)
                 .query::<bool>("include_authorized_operations", "Include the caller's authorized operations")
-                .answers::<V3Resource>("The topic")
+                .responds::<V3Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             show,
         )
@@ -86,21 +86,21 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             change(Method::PATCH, one, "v3_alter_topic", "Adds partitions")
                 .path::<String>("topic_name", TOPIC)
                 .body::<PartitionsToHave>("The new partition count")
-                .answers::<V3Resource>("The topic")
+                .responds::<V3Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             alter,
         )
         .add(
             change(Method::DELETE, one, "v3_delete_topic", "Deletes a topic and its records")
                 .path::<String>("topic_name", TOPIC)
-                .answers_nothing(204, "The topic was deleted")
+                .responds_empty(204, "The topic was deleted")
                 .refuses(404, NO_TOPIC),
             delete,
         )
         .add(
             get(partitions, "v3_partitions", "Lists the partitions of a topic")
                 .path::<String>("topic_name", TOPIC)
-                .answers::<List>("The partitions")
+                .responds::<List>("The partitions")
                 .refuses(404, NO_TOPIC),
             partitions_of_topic,
         )
@@ -108,7 +108,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             get(partition, "v3_partition", "Describes a partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .answers::<V3Resource>("The partition")
+                .responds::<V3Resource>("The partition")
                 .refuses(404, NO_TOPIC),
             one_partition,
         )
@@ -120,7 +120,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<V3Resource>("The offsets")
+            .responds::<V3Resource>("The offsets")
             .refuses(404, NO_TOPIC),
             offsets,
         )
@@ -132,7 +132,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<List>("The replicas")
+            .responds::<List>("The replicas")
             .refuses(404, NO_TOPIC),
             replicas,
         )
@@ -141,7 +141,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
                 .path::<i32>("broker_id", "The id of the replica's broker")
-                .answers::<V3Resource>("The replica")
+                .responds::<V3Resource>("The replica")
                 .refuses(404, NO_TOPIC),
             replica,
         )
@@ -152,7 +152,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
                 "Lists the replicas on a broker",
             )
             .path::<i32>("broker_id", "The broker id")
-            .answers::<List>("The replicas")
+            .responds::<List>("The replicas")
             .refuses(404, "The broker does not exist"),
             replicas_of_broker,
         )

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::contract::{
     Metadata, Reference, RuleSet, merge_metadata, merge_rules, object, objects, or_default,
 };
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{DEFAULT_CONTEXT, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::schema::Schema;
@@ -65,12 +65,12 @@ impl SchemaRequest {
         config: &Config,
         previous: Option<&SchemaVersion>,
         version: Option<i32>,
-    ) -> Result<Schema, Refusal> {
+    ) -> Result<Schema, RegistryError> {
         let before = previous.map(|version| &*version.schema);
         let (kind, text, references) = match (self.text(), before) {
             (Some(text), _) => (self.kind()?, text, self.references.clone()),
             (None, Some(before)) => (before.kind, &*before.text, before.references.to_vec()),
-            (None, None) => return Err(Refusal::invalid("the schema is empty")),
+            (None, None) => return Err(RegistryError::invalid("the schema is empty")),
         };
         let own = self.metadata.clone().or_else(|| Some(*before?.metadata.clone()?));
         let metadata =
@@ -86,8 +86,8 @@ impl SchemaRequest {
     }
 
     /// Returns the schema as it was sent.
-    pub(super) fn plain(&self) -> Result<Schema, Refusal> {
-        let text = self.text().ok_or_else(|| Refusal::invalid("the schema is empty"))?;
+    pub(super) fn plain(&self) -> Result<Schema, RegistryError> {
+        let text = self.text().ok_or_else(|| RegistryError::invalid("the schema is empty"))?;
         Ok(Schema::new(
             self.kind()?,
             text,
@@ -97,11 +97,11 @@ impl SchemaRequest {
         ))
     }
 
-    fn kind(&self) -> Result<SchemaType, Refusal> {
+    fn kind(&self) -> Result<SchemaType, RegistryError> {
         match self.schema_type.as_deref() {
             None | Some("") => Ok(SchemaType::default()),
             Some(name) => SchemaType::from_name(name).ok_or_else(|| {
-                Refusal::invalid(format!("unknown schema type {name}: expected AVRO, JSON or PROTOBUF"))
+                RegistryError::invalid(format!("unknown schema type {name}: expected AVRO, JSON or PROTOBUF"))
             }),
         }
     }
@@ -122,7 +122,7 @@ impl CandidateSchema {
         mut sent: Schema,
         normalize: bool,
         age: ParseStrictness,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RegistryError> {
         // Pin references to the latest version, so that a new version of the target cannot change this schema.
         if sent.references.iter().any(|reference| reference.version == -1) {
             sent = rewritten(&sent, &sent.text, numbered(state, subject, &sent.references));
@@ -130,7 +130,7 @@ impl CandidateSchema {
         let parsed = parser.parse(state, subject, &sent, age)?;
         if normalize {
             if age == ParseStrictness::New {
-                parsed.check_defaults().map_err(Refusal::invalid)?;
+                parsed.check_defaults().map_err(RegistryError::invalid)?;
             }
             let schema = rewritten(&sent, &parsed.normalized(), sorted(&sent.references));
             let parsed = parser.parse(state, subject, &schema, age)?;
@@ -152,7 +152,7 @@ impl CandidateSchema {
         sent: Schema,
         normalize: bool,
         config: &Config,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RegistryError> {
         let age = if config.validate_new_schemas == Some(false) {
             ParseStrictness::Stored
         } else {
@@ -160,7 +160,7 @@ impl CandidateSchema {
         };
         let candidate = Self::read(state, parser, subject, sent, normalize, age)?;
         if config.validate_new_schemas == Some(true) {
-            candidate.parsed.check_defaults().map_err(Refusal::invalid)?;
+            candidate.parsed.check_defaults().map_err(RegistryError::invalid)?;
         }
         Ok(candidate)
     }
@@ -253,7 +253,7 @@ pub(crate) fn lookup<'s>(
     request: &SchemaRequest,
     normalize: bool,
     deleted: DeletedFilter,
-) -> Result<(String, &'s SchemaVersion), Refusal> {
+) -> Result<(String, &'s SchemaVersion), RegistryError> {
     let found = state.in_any_context(subject, |subject| {
         let config = state.config_in_scope(subject);
         let normalize = normalize || config.normalize == Some(true);
@@ -279,7 +279,7 @@ pub(crate) fn lookup<'s>(
     });
     found.unwrap_or_else(|| {
         let is_known = state.has_any(subject, deleted);
-        Err(if is_known { Refusal::no_schema() } else { Refusal::no_subject(subject) })
+        Err(if is_known { RegistryError::no_schema() } else { RegistryError::no_subject(subject) })
     })
 }
 

@@ -1,7 +1,7 @@
 //! Checks a schema's compatibility with earlier versions.
 
 use super::candidate::{CandidateSchema, SchemaRequest};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::settings::{Compatibility, Config};
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
@@ -64,14 +64,14 @@ pub(crate) fn check(
     version: Option<i32>,
     request: &SchemaRequest,
     normalize: bool,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, RegistryError> {
     let previous: Vec<&SchemaVersion> = match version {
         None => state.versions(subject).iter().filter(|version| !version.deleted).collect(),
         Some(number) => match state.version(subject, number, DeletedFilter::Hidden) {
             Some(version) => vec![version],
             // The first version is always compatible.
             None if number == -1 => Vec::new(),
-            None => return Err(Refusal::no_version(number)),
+            None => return Err(RegistryError::no_version(number)),
         },
     };
     let config = state.config_in_scope(subject);
@@ -89,7 +89,7 @@ pub(super) fn incompatibility(
     config: &Config,
     candidate: &CandidateSchema,
     mut previous: Vec<&SchemaVersion>,
-) -> Result<Option<Incompatibility>, Refusal> {
+) -> Result<Option<Incompatibility>, RegistryError> {
     let level = config.compatibility_level.unwrap_or_default();
     if let Some(group) = &config.compatibility_group {
         let of = |schema: &crate::schema::Schema| schema.metadata.as_ref()?.properties.get(group).cloned();
@@ -103,7 +103,7 @@ pub(super) fn incompatibility(
         }
         let old =
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored).map_err(|rejection| {
-                Refusal::invalid(format!(
+                RegistryError::invalid(format!(
                     "cannot compare the schema with version {}: {rejection}",
                     version.version
                 ))

@@ -3,7 +3,7 @@
 
 use super::register::{read_only, schema_value};
 use super::{RegistryDecision, persist_ids};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::join;
 use crate::record::{DeleteSubjectValue, RegistryKey, RegistryValue};
 use crate::state::{DeletedFilter, RegistryState};
@@ -14,22 +14,26 @@ pub(crate) fn delete_version(
     subject: &str,
     version: i32,
     permanent: bool,
-) -> Result<RegistryDecision<i32>, Refusal> {
+) -> Result<RegistryDecision<i32>, RegistryError> {
     let Some(found) = state.version(subject, version, DeletedFilter::Shown) else {
         let is_known = state.has_any(subject, DeletedFilter::Shown);
-        return Err(if is_known { Refusal::no_version(version) } else { Refusal::no_subject(subject) });
+        return Err(if is_known {
+            RegistryError::no_version(version)
+        } else {
+            RegistryError::no_subject(subject)
+        });
     };
     let number = found.version;
     match (found.deleted, permanent) {
-        (true, false) => return Err(Refusal::version_is_deleted(subject, number)),
-        (false, true) => return Err(Refusal::version_is_not_deleted(subject, number)),
+        (true, false) => return Err(RegistryError::version_is_deleted(subject, number)),
+        (false, true) => return Err(RegistryError::version_is_not_deleted(subject, number)),
         _ => {}
     }
     if state.mode_in_scope(subject).is_readonly() {
         return Err(read_only(subject));
     }
     if !state.referrers(subject, number, DeletedFilter::shown(permanent)).is_empty() {
-        return Err(Refusal::referenced(subject, number));
+        return Err(RegistryError::referenced(subject, number));
     }
     let key = RegistryKey::Schema { subject: subject.to_owned(), version: number };
     if !permanent {
@@ -51,13 +55,13 @@ pub(crate) fn delete_subject(
     state: &RegistryState,
     subject: &str,
     permanent: bool,
-) -> Result<RegistryDecision<Vec<i32>>, Refusal> {
+) -> Result<RegistryDecision<Vec<i32>>, RegistryError> {
     let versions = state.versions(subject);
     if versions.is_empty() {
-        return Err(Refusal::no_subject(subject));
+        return Err(RegistryError::no_subject(subject));
     }
     if !permanent && versions.iter().all(|version| version.deleted) {
-        return Err(Refusal::subject_is_deleted(subject));
+        return Err(RegistryError::subject_is_deleted(subject));
     }
     if state.mode_in_scope(subject).is_readonly() {
         return Err(read_only(subject));
@@ -67,10 +71,10 @@ pub(crate) fn delete_subject(
     let mut numbers = Vec::new();
     for version in concerned {
         if state.is_referred_from_outside(subject, version.version, deleted) {
-            return Err(Refusal::referenced(subject, version.version));
+            return Err(RegistryError::referenced(subject, version.version));
         }
         if permanent && !version.deleted {
-            return Err(Refusal::subject_is_not_deleted(subject));
+            return Err(RegistryError::subject_is_not_deleted(subject));
         }
         numbers.push(version.version);
     }
@@ -106,9 +110,12 @@ fn settings_of(state: &RegistryState, subject: &str) -> Vec<(RegistryKey, Option
 }
 
 /// Deletes an empty context.
-pub(crate) fn delete_context(state: &RegistryState, context: &str) -> Result<RegistryDecision<()>, Refusal> {
+pub(crate) fn delete_context(
+    state: &RegistryState,
+    context: &str,
+) -> Result<RegistryDecision<()>, RegistryError> {
     if state.has_any(&join(context, ""), DeletedFilter::Shown) {
-        return Err(Refusal::context_is_used(context));
+        return Err(RegistryError::context_is_used(context));
     }
     let key = RegistryKey::Context { context: context.to_owned() };
     Ok(RegistryDecision { response: (), records: vec![(key, None)] })

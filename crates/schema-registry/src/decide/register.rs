@@ -3,7 +3,7 @@
 use super::candidate::{CandidateSchema, SchemaRequest};
 use super::{RegistryDecision, compatibility};
 use crate::contract::RuleSet;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{is_valid, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::record::{ContextValue, RegistryKey, RegistryValue, SchemaValue};
@@ -32,12 +32,12 @@ pub(crate) fn register(
     request: &SchemaRequest,
     normalize: bool,
     force: bool,
-) -> Result<RegistryDecision<RegisteredVersion>, Refusal> {
+) -> Result<RegistryDecision<RegisteredVersion>, RegistryError> {
     if !is_valid(subject, false) {
-        return Err(Refusal::subject(subject));
+        return Err(RegistryError::subject(subject));
     }
     if let Some(problem) = request.rule_set.as_ref().and_then(|rules| RuleSet::check(rules).err()) {
-        return Err(Refusal::rules(&problem));
+        return Err(RegistryError::rules(&problem));
     }
     let (config, mode) = (state.config_in_scope(subject), state.mode_in_scope(subject));
     let normalize = (normalize || config.normalize == Some(true)) && !mode.imports();
@@ -83,14 +83,14 @@ pub(crate) fn register(
         if let Some(incompatibility) =
             compatibility::incompatibility(state, parser, subject, &config, &candidate, previous)?
         {
-            return Err(Refusal::incompatible(subject, incompatibility));
+            return Err(RegistryError::incompatible(subject, incompatibility));
         }
     }
     let version = match request.version {
         ..=0 => next,
         number if number == next || mode.imports() => number,
         number => {
-            return Err(Refusal::invalid(format!(
+            return Err(RegistryError::invalid(format!(
                 "version {number} was requested, but the next version is {next}"
             )));
         }
@@ -102,16 +102,16 @@ pub(crate) fn register(
 }
 
 /// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.
-fn check_mode(state: &RegistryState, subject: &str, requested: Option<i32>) -> Result<(), Refusal> {
+fn check_mode(state: &RegistryState, subject: &str, requested: Option<i32>) -> Result<(), RegistryError> {
     let mode = state.mode_in_scope(subject);
     if mode.is_readonly() {
         return Err(read_only(subject));
     }
     match (requested, mode.imports()) {
-        (Some(_), false) => Err(Refusal::not_permitted(format!(
+        (Some(_), false) => Err(RegistryError::not_permitted(format!(
             "subject '{subject}' is not in IMPORT mode, which is required to register a schema with an id"
         ))),
-        (None, true) => Err(Refusal::not_permitted(format!(
+        (None, true) => Err(RegistryError::not_permitted(format!(
             "subject '{subject}' is in IMPORT mode, which requires a schema id; use READWRITE mode to \
              have ids assigned"
         ))),
@@ -120,8 +120,8 @@ fn check_mode(state: &RegistryState, subject: &str, requested: Option<i32>) -> R
 }
 
 /// Returns the error for a change to a read-only subject.
-pub(super) fn read_only(subject: &str) -> Refusal {
-    Refusal::not_permitted(format!("subject '{subject}' is in READONLY mode"))
+pub(super) fn read_only(subject: &str) -> RegistryError {
+    RegistryError::not_permitted(format!("subject '{subject}' is in READONLY mode"))
 }
 
 /// Returns the schema's existing id in the context, or the id to assign.
@@ -130,7 +130,7 @@ fn id_for(
     subject: &str,
     schema: &Schema,
     requested: Option<i32>,
-) -> Result<i32, Refusal> {
+) -> Result<i32, RegistryError> {
     let context = split(subject).0;
     let known = state.id_of(context, schema.kind, schema.guid);
     if let Some(id) = known.filter(|id| requested.is_none_or(|requested| requested == *id)) {
@@ -138,10 +138,11 @@ fn id_for(
     }
     let Some(id) = requested else {
         let next = state.last_id(context).checked_add(1);
-        return next.ok_or_else(|| Refusal::store(format!("context {context} has run out of schema ids")));
+        return next
+            .ok_or_else(|| RegistryError::store(format!("context {context} has run out of schema ids")));
     };
     match state.uses(id, context).next() {
-        Some((_, other)) if *other.schema != *schema => Err(Refusal::not_permitted(format!(
+        Some((_, other)) if *other.schema != *schema => Err(RegistryError::not_permitted(format!(
             "id {id} already belongs to another schema in context {context}"
         ))),
         _ => Ok(id),

@@ -4,7 +4,7 @@ use serde_json::{Map, Value as Json};
 
 use super::register::read_only;
 use super::{RegistryDecision, persist_ids};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{is_valid, split};
 use crate::record::{ClearSubjectValue, ConfigValue, ModeValue, RegistryKey, RegistryValue};
 use crate::settings::{Config, Mode};
@@ -15,9 +15,9 @@ pub(crate) fn set_config(
     state: &RegistryState,
     name: &str,
     request: Map<String, Json>,
-) -> Result<RegistryDecision<Config>, Refusal> {
+) -> Result<RegistryDecision<Config>, RegistryError> {
     if !is_valid(name, true) {
-        return Err(Refusal::subject(name));
+        return Err(RegistryError::subject(name));
     }
     if state.mode_in_scope(name).is_readonly() {
         return Err(read_only(name));
@@ -29,8 +29,11 @@ pub(crate) fn set_config(
 }
 
 /// Deletes a config so that the parent's applies, and returns the old one.
-pub(crate) fn delete_config(state: &RegistryState, name: &str) -> Result<RegistryDecision<Config>, Refusal> {
-    let old = state.config(name).ok_or_else(|| Refusal::no_subject(name))?;
+pub(crate) fn delete_config(
+    state: &RegistryState,
+    name: &str,
+) -> Result<RegistryDecision<Config>, RegistryError> {
+    let old = state.config(name).ok_or_else(|| RegistryError::no_subject(name))?;
     if state.mode_in_scope(name).is_readonly() {
         return Err(read_only(name));
     }
@@ -46,14 +49,14 @@ pub(crate) fn set_mode(
     name: &str,
     mode: Option<Mode>,
     force: bool,
-) -> Result<RegistryDecision<()>, Refusal> {
+) -> Result<RegistryDecision<()>, RegistryError> {
     if !is_valid(name, true) {
-        return Err(Refusal::subject(name));
+        return Err(RegistryError::subject(name));
     }
     let mut records = Vec::new();
     if mode == Some(Mode::Import) && state.mode_in_scope(name) != Mode::Import && !force {
         if state.has_any(name, DeletedFilter::Hidden) {
-            return Err(Refusal::not_permitted(format!(
+            return Err(RegistryError::not_permitted(format!(
                 "cannot start importing because subjects exist under '{name}': delete them, or set \
                  force=true"
             )));
@@ -61,7 +64,7 @@ pub(crate) fn set_mode(
         records.push(persist_ids(state));
         for (subject, version) in state.deleted_below(name) {
             if !state.referrers(&subject, version, DeletedFilter::Shown).is_empty() {
-                return Err(Refusal::referenced(&subject, version));
+                return Err(RegistryError::referenced(&subject, version));
             }
             records.push((RegistryKey::Schema { subject, version }, None));
         }
@@ -82,10 +85,10 @@ pub(crate) fn delete_mode(
     state: &RegistryState,
     name: &str,
     below: bool,
-) -> Result<RegistryDecision<Option<Mode>>, Refusal> {
+) -> Result<RegistryDecision<Option<Mode>>, RegistryError> {
     let old = state.mode(name);
     if old.is_none() && !below {
-        return Err(Refusal::no_subject(name));
+        return Err(RegistryError::no_subject(name));
     }
     let (context, subject) = split(name);
     let others = if below && subject.is_empty() { state.modes_below(context) } else { Vec::new() };

@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::record::RegistryKey;
 use crate::settings::Mode;
@@ -17,7 +17,7 @@ struct Registry {
 
 impl Registry {
     /// Applies the records of a decision.
-    fn done<T>(&mut self, decided: Result<RegistryDecision<T>, Refusal>) -> Result<T, u32> {
+    fn done<T>(&mut self, decided: Result<RegistryDecision<T>, RegistryError>) -> Result<T, u32> {
         let RegistryDecision { response, records } = decided.map_err(|rejection| rejection.code())?;
         for (key, value) in records {
             self.state.apply(&key.write(), value.map(|value| value.write()).as_deref(), 0).unwrap();

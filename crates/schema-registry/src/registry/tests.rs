@@ -18,7 +18,7 @@ struct Topic {
     id: u8,
     exists: bool,
     /// The errors that the next calls return.
-    errors: Vec<LogError>,
+    errors: Vec<SchemaLogError>,
     is_unreadable: bool,
 }
 
@@ -29,8 +29,8 @@ struct InMemory {
 }
 
 impl Topic {
-    fn position(&self, offset: i64) -> Position {
-        Position { topic: chronik_base::Uuid([self.id; 16]), epoch: 0, offset }
+    fn position(&self, offset: i64) -> SchemaLogPosition {
+        SchemaLogPosition { topic: chronik_base::Uuid([self.id; 16]), epoch: 0, offset }
     }
 
     fn end(&self) -> i64 {
@@ -47,23 +47,29 @@ impl Topic {
 }
 
 impl Log for InMemory {
-    fn read(&self, from: Position) -> BoxFuture<Result<Read, LogError>> {
+    fn read(&self, from: SchemaLogPosition) -> BoxFuture<Result<SchemaLogRead, SchemaLogError>> {
         self.reads.fetch_add(1, Ordering::SeqCst);
         let topic = self.topic.lock().unwrap();
         if topic.is_unreadable {
-            return Box::pin(async { Err(LogError::Unavailable("the topic has no leader".to_owned())) });
+            return Box::pin(async {
+                Err(SchemaLogError::Unavailable("the topic has no leader".to_owned()))
+            });
         }
         let read = if !topic.exists {
-            Read::Missing
+            SchemaLogRead::Missing
         } else if from.offset > 0 && from.topic != topic.position(0).topic {
-            Read::Changed
+            SchemaLogRead::Changed
         } else {
             // Return a limited number of batches, as a real topic does.
             let first = topic.batches.partition_point(|(_, end)| *end <= from.offset);
             let news: Vec<&(Bytes, i64)> = topic.batches[first..].iter().take(1_000).collect();
             let next = news.last().map_or(from.offset, |(_, end)| *end);
             let bytes: Vec<u8> = news.iter().flat_map(|(bytes, _)| bytes.to_vec()).collect();
-            Read::Batches { bytes: bytes.into(), next: topic.position(next), at_end: next == topic.end() }
+            SchemaLogRead::Batches {
+                bytes: bytes.into(),
+                next: topic.position(next),
+                at_end: next == topic.end(),
+            }
         };
         Box::pin(async move {
             tokio::task::yield_now().await;
@@ -71,7 +77,7 @@ impl Log for InMemory {
         })
     }
 
-    fn append(&self, at: Position, batch: Bytes) -> BoxFuture<Result<(), LogError>> {
+    fn append(&self, at: SchemaLogPosition, batch: Bytes) -> BoxFuture<Result<(), SchemaLogError>> {
         let mut topic = self.topic.lock().unwrap();
         let response = match topic.errors.pop() {
             Some(error) => Err(error),
@@ -79,12 +85,12 @@ impl Log for InMemory {
                 topic.append(&batch);
                 Ok(())
             }
-            None => Err(LogError::Overtaken),
+            None => Err(SchemaLogError::Overtaken),
         };
         Box::pin(std::future::ready(response))
     }
 
-    fn create(&self) -> BoxFuture<Result<(), LogError>> {
+    fn create(&self) -> BoxFuture<Result<(), SchemaLogError>> {
         self.topic.lock().unwrap().exists = true;
         Box::pin(std::future::ready(Ok(())))
     }
@@ -139,15 +145,16 @@ async fn topic_errors_are_reported_or_retried() {
     assert!(!log.topic.lock().unwrap().exists, "a read does not create the topic");
     let fails_with = |error| log.topic.lock().unwrap().errors.push(error);
     let text = || "why".to_owned();
-    fails_with(LogError::Unavailable(text()));
+    fails_with(SchemaLogError::Unavailable(text()));
     assert_eq!(add(&registry, "s", 1).await, Ok(1), "the write is retried");
-    fails_with(LogError::Undecided(text()));
+    fails_with(SchemaLogError::Undecided(text()));
     assert_eq!(add(&registry, "s", 2).await.unwrap_err().code(), 50002);
-    fails_with(LogError::Refused(text()));
+    fails_with(SchemaLogError::Refused(text()));
     assert_eq!(add(&registry, "s", 2).await.unwrap_err().code(), 42209);
     assert_eq!(add(&registry, "s", 2).await, Ok(2));
-    let get =
-        |id| registry.read(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(Refusal::no_schema));
+    let get = |id| {
+        registry.read(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(RegistryError::no_schema))
+    };
     log.topic.lock().unwrap().is_unreadable = true;
     assert_eq!(get(2).await, Ok(()), "served from the cache");
     assert_eq!(get(3).await.unwrap_err().code(), 50001, "another node may have registered it");
@@ -171,8 +178,9 @@ async fn immutable_lookups_are_served_from_memory() {
     let registry = Arc::new(Registry::new(Box::new(log.clone())));
     add(&registry, "s", 1).await.unwrap();
     let get = |id| {
-        registry
-            .read_immutable(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(Refusal::no_schema))
+        registry.read_immutable(move |state, _| {
+            state.by_id(id, "").map(|_| ()).ok_or_else(RegistryError::no_schema)
+        })
     };
     assert_eq!(get(1).await, Ok(()));
     let reads = log.reads.load(Ordering::SeqCst);
@@ -249,7 +257,7 @@ async fn a_hundred_thousand_schemas() {
         let began = Instant::now();
         let look = move |state: &RegistryState, _: &CachingParser| {
             let version = state.version(&format!("s{number}-value"), -1, DeletedFilter::Hidden);
-            version.map(|version| version.id).ok_or_else(Refusal::no_schema)
+            version.map(|version| version.id).ok_or_else(RegistryError::no_schema)
         };
         registry.read(look).await.unwrap();
         times.push(began.elapsed());

@@ -11,7 +11,7 @@ use super::options::{SubjectQuery, of_subject, of_version, with_schema};
 use super::response::CompatibilityResponse;
 use super::{RegistryRequest, aliased, with_response};
 use crate::decide::{self, SchemaRequest};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
 use crate::state::RegistryState;
@@ -57,7 +57,7 @@ async fn check_version(
 async fn fits(
     Shared(registry): Shared<Arc<Registry>>,
     incoming: RegistryRequest,
-    version: Option<Result<i32, Refusal>>,
+    version: Option<Result<i32, RegistryError>>,
     Query(SubjectQuery { normalize, verbose, .. }): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {

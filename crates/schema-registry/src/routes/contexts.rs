@@ -31,7 +31,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         .add(
             common(Operation::new(Method::DELETE, "/contexts/{context}", "contexts_delete", delete_about))
                 .path::<String>("context", "The context name")
-                .answers_nothing(204, "The context was deleted")
+                .responds_empty(204, "The context was deleted")
                 .refuses(422, "The context is not empty (42211)")
                 .writes_data(),
             delete,

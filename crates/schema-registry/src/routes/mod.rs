@@ -17,13 +17,13 @@ use chronik_http::axum::http::request::Parts;
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Operation, Path, Routes, What};
+use chronik_http::{ApiError, AuditDetail, Operation, Path, Requester, Routes};
 use chronik_schemas::SchemaType;
 use serde::de::{Deserializer, Error};
 use serde::{Deserialize, Serialize};
 
 use crate::authorization::SubjectAuthorizer;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names;
 use crate::registry::Registry;
 use crate::state::RegistryState;
@@ -57,18 +57,18 @@ pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
 
 /// Adds the description that all operations share.
 fn common(operation: Operation) -> Operation {
-    operation.for_the_served().numbers_errors().body_limit(BODY_BYTES_MAX)
+    operation.for_authenticated().numbers_errors().body_limit(BODY_BYTES_MAX)
 }
 
 /// Declares an operation's response body, in each content type.
 fn with_response<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
-    TYPES.into_iter().fold(operation, |operation, media_type| operation.answers_as::<T>(media_type, about))
+    TYPES.into_iter().fold(operation, |operation, media_type| operation.responds_as::<T>(media_type, about))
 }
 
 /// Declares a response of schema text, which is JSON except for Protobuf.
 fn text(operation: Operation) -> Operation {
     with_response::<serde_json::Value>(operation, "The schema text")
-        .answers_as::<String>(PLAIN, "The schema text")
+        .responds_as::<String>(PLAIN, "The schema text")
 }
 
 /// Declares an operation's request body, in each content type.
@@ -96,7 +96,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RegistryRequest {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let rights = SubjectAuthorizer(Asker::from_request_parts(parts, state).await?);
+        let rights = SubjectAuthorizer(Requester::from_request_parts(parts, state).await?);
         let Path(mut path_params): Path<RegistryPath> = Path::from_request_parts(parts, state).await?;
         if let Some(written) = &path_params.context {
             let context = names::context(written).ok_or_else(|| {
@@ -132,25 +132,25 @@ impl RegistryRequest {
     }
 
     /// Returns the version in the path; -1 for the latest.
-    fn version(&self) -> Result<i32, Refusal> {
+    fn version(&self) -> Result<i32, RegistryError> {
         let written = self.path_params.version.as_deref().unwrap_or_default().trim();
         if written.eq_ignore_ascii_case("latest") {
             return Ok(-1);
         }
         let number = written.parse().ok().filter(|number| *number > 0 || *number == -1);
-        number.ok_or_else(|| Refusal::version(written))
+        number.ok_or_else(|| RegistryError::version(written))
     }
 
-    fn respond(&self, found: Result<impl Serialize, Refusal>) -> Response {
+    fn respond(&self, found: Result<impl Serialize, RegistryError>) -> Response {
         match found.map(|body| serde_json::to_vec(&body)) {
             Ok(Ok(json)) => ([(header::CONTENT_TYPE, self.media_type)], json).into_response(),
-            Ok(Err(error)) => rejected(&Refusal::store(error)),
+            Ok(Err(error)) => rejected(&RegistryError::store(error)),
             Err(rejection) => rejected(&rejection),
         }
     }
 
     /// Responds with the raw schema text.
-    fn text(&self, found: Result<(SchemaType, String), Refusal>) -> Response {
+    fn text(&self, found: Result<(SchemaType, String), RegistryError>) -> Response {
         match found {
             Ok((SchemaType::Protobuf, text)) => ([(header::CONTENT_TYPE, PLAIN)], text).into_response(),
             Ok((_, text)) => ([(header::CONTENT_TYPE, self.media_type)], text).into_response(),
@@ -160,10 +160,10 @@ impl RegistryRequest {
 
     /// Responds to a mutating request, and attaches a description of the change for the audit log. An empty description
     /// means no change.
-    fn changed<T: Serialize>(&self, found: Result<(T, String), Refusal>) -> Response {
+    fn changed<T: Serialize>(&self, found: Result<(T, String), RegistryError>) -> Response {
         let what = match &found {
-            Ok((_, what)) if what.is_empty() => What::Nothing,
-            Ok((_, what)) => What::This(what.clone()),
+            Ok((_, what)) if what.is_empty() => AuditDetail::Nothing,
+            Ok((_, what)) => AuditDetail::This(what.clone()),
             Err(rejection) => rejection.recorded(),
         };
         let mut response = self.respond(found.map(|(body, _)| body));
@@ -172,7 +172,7 @@ impl RegistryRequest {
     }
 }
 
-fn rejected(rejection: &Refusal) -> Response {
+fn rejected(rejection: &RegistryError) -> Response {
     let status = StatusCode::from_u16(rejection.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     ApiError::new(status, &rejection.code().to_string(), rejection.to_string()).into_response()
 }

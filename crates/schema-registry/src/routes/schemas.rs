@@ -13,7 +13,7 @@ use super::options::{DELETED, FORMAT, SubjectQuery, paged};
 use super::response::{ContextId, SchemaResponse, SubjectVersionPair};
 use super::{Pagination, RegistryRequest, aliased, common, flag, text, with_response};
 use crate::authorization::SubjectAuthorizer;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::{Prefix, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::registry::Registry;
@@ -171,7 +171,7 @@ pub(super) fn formatted(
     subject: &str,
     schema: &Schema,
     format: &str,
-) -> Result<String, Refusal> {
+) -> Result<String, RegistryError> {
     if format.is_empty() {
         return Ok(schema.text.to_string());
     }
@@ -194,7 +194,7 @@ pub(super) fn shown(
     subject: &str,
     version: &SchemaVersion,
     options: &SubjectQuery,
-) -> Result<SchemaResponse, Refusal> {
+) -> Result<SchemaResponse, RegistryError> {
     let mut response = SchemaResponse::of_version(subject, version);
     response.schema = formatted(state, parser, subject, &version.schema, &options.format)?;
     qualify(&mut response, subject, &options.reference_format);
@@ -228,7 +228,7 @@ async fn list(
         let schemas = page.of(all, SCHEMAS_MAX).into_iter();
         let bytes: usize = schemas.clone().map(|(_, version)| version.schema.size).sum();
         if bytes > LIST_BYTES_MAX {
-            return Err(Refusal::too_large(format!(
+            return Err(RegistryError::too_large(format!(
                 "the schemas total {bytes} bytes, which exceeds the list limit of {LIST_BYTES_MAX}: \
                  page through them with offset and limit"
             )));
@@ -252,7 +252,7 @@ async fn get_by_id(
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name.clone());
         let (subject, version) =
-            rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
+            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         let mut response = SchemaResponse::of_id(version);
         response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         if !query.subject.is_empty() {
@@ -274,7 +274,7 @@ async fn get_text(
     let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) =
-            rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
+            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         Ok((version.schema.kind, formatted(state, parser, subject, &version.schema, &query.format)?))
     };
     incoming.text(registry.read_immutable(look).await)
@@ -286,11 +286,12 @@ async fn uses<T: Send + 'static>(
     id: i32,
     query: SchemaUsesQuery,
     shown: impl Fn(&str, &SchemaVersion) -> T + Send + 'static,
-) -> Result<Vec<T>, Refusal> {
+) -> Result<Vec<T>, RegistryError> {
     let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
-        let (subject, _) = rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
+        let (subject, _) =
+            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         let deleted = DeletedFilter::shown(query.deleted);
         let uses = state.uses(id, split(subject).0);
         let uses = uses.filter(|(subject, version)| deleted.admits(version.deleted) && rights.sees(subject));
@@ -331,7 +332,7 @@ fn seen_by_guid<'s>(
     state: &'s RegistryState,
     rights: &SubjectAuthorizer,
     guid: &str,
-) -> impl Iterator<Item = Result<(&'s str, &'s SchemaVersion), Refusal>> {
+) -> impl Iterator<Item = Result<(&'s str, &'s SchemaVersion), RegistryError>> {
     let ids = SchemaGuid::parse(guid).into_iter().flat_map(move |guid| state.ids_of_guid(guid));
     let found = ids.filter_map(move |(context, id)| state.uses(id, context).next());
     found.map(move |found| rights.visible(state, found))
@@ -346,7 +347,7 @@ async fn get_by_guid(
     let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let found = seen_by_guid(state, &rights, &guid).reduce(Result::or);
-        let (subject, version) = found.ok_or_else(Refusal::no_schema)??;
+        let (subject, version) = found.ok_or_else(RegistryError::no_schema)??;
         let mut response = SchemaResponse::of_id(version);
         response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         Ok(response)

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use super::{RegistryRequest, common, flag, takes, with_response};
 use crate::authorization::SubjectAuthorizer;
 use crate::decide;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::topic;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
@@ -145,7 +145,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 }
 
 /// Authorizes reading a config or mode. Any principal may read the global ones.
-fn check_visible(rights: &SubjectAuthorizer, name: &str) -> Result<(), Refusal> {
+fn check_visible(rights: &SubjectAuthorizer, name: &str) -> Result<(), RegistryError> {
     if topic(name).is_empty() { Ok(()) } else { rights.check(Right::Describe, name) }
 }
 
@@ -159,7 +159,7 @@ async fn get_config(
         check_visible(&rights, &name)?;
         match options.default_to_global {
             true => Ok(state.config_in_scope(&name)),
-            false => state.config(&name).ok_or_else(|| Refusal::no_config(&name)),
+            false => state.config(&name).ok_or_else(|| RegistryError::no_config(&name)),
         }
     };
     incoming.respond(registry.read(look).await)
@@ -199,7 +199,7 @@ async fn get_mode(
         check_visible(&rights, &name)?;
         let mode =
             if options.default_to_global { Some(state.mode_in_scope(&name)) } else { state.mode(&name) };
-        mode.map(|mode| ModeResponse { mode: Some(mode) }).ok_or_else(|| Refusal::no_mode(&name))
+        mode.map(|mode| ModeResponse { mode: Some(mode) }).ok_or_else(|| RegistryError::no_mode(&name))
     };
     incoming.respond(registry.read(look).await)
 }
@@ -213,7 +213,9 @@ async fn set_mode(
     let (name, rights) = (incoming.name(), incoming.rights.clone());
     let mode = match request.mode.as_deref().filter(|mode| !mode.is_empty()) {
         None => Ok(None),
-        Some(written) => Mode::from_name(written, &name).map(Some).ok_or_else(|| Refusal::mode(written)),
+        Some(written) => {
+            Mode::from_name(written, &name).map(Some).ok_or_else(|| RegistryError::mode(written))
+        }
     };
     let what = format!("set schema mode of '{name}': {}", request.mode.as_deref().unwrap_or("none"));
     let done = registry.write(move |state, _| {

@@ -12,7 +12,7 @@ use super::response::SchemaResponse;
 use super::schemas::shown;
 use super::{RegistryRequest, aliased, common, with_response};
 use crate::decide::{self, SchemaRequest};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::names::Prefix;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
@@ -146,8 +146,8 @@ async fn by_metadata(
         let versions = state.versions(&name).iter().rev().filter(|version| deleted.admits(version.deleted));
         match versions.clone().find(has) {
             Some(version) => shown(state, parser, &name, version, &options),
-            None if versions.count() == 0 => Err(Refusal::no_subject(&name)),
-            None => Err(Refusal::no_schema()),
+            None if versions.count() == 0 => Err(RegistryError::no_subject(&name)),
+            None => Err(RegistryError::no_schema()),
         }
     };
     incoming.respond(registry.read(look).await)

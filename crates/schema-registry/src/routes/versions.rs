@@ -15,7 +15,7 @@ use super::schemas::{formatted, shown};
 use super::{RegistryRequest, aliased, text, with_response};
 use crate::authorization::SubjectAuthorizer;
 use crate::decide::{self, RegistryDecision, SchemaRequest};
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
@@ -95,7 +95,7 @@ async fn list(
         rights.check(Right::Describe, &name)?;
         let deleted = if options.deleted_as_negative { DeletedFilter::Shown } else { options.deleted() };
         if !state.has_any(&name, DeletedFilter::shown(options.deleted || options.deleted_only)) {
-            return Err(Refusal::no_subject(&name));
+            return Err(RegistryError::no_subject(&name));
         }
         let versions = state.versions(&name).iter().filter(|version| deleted.admits(version.deleted));
         let number = |one: &SchemaVersion| {
@@ -142,7 +142,7 @@ async fn register(
 /// The subject and version that a request names.
 struct RequestedVersion {
     name: String,
-    version: Result<i32, Refusal>,
+    version: Result<i32, RegistryError>,
     rights: SubjectAuthorizer,
 }
 
@@ -157,7 +157,7 @@ fn find(
     state: &RegistryState,
     requested: &RequestedVersion,
     deleted: bool,
-) -> Result<(String, SchemaVersion), Refusal> {
+) -> Result<(String, SchemaVersion), RegistryError> {
     let (name, deleted) = (&*aliased(state, requested.name.clone()), DeletedFilter::shown(deleted));
     requested.rights.check(Right::Describe, name)?;
     let version = requested.version.clone()?;
@@ -166,7 +166,7 @@ fn find(
     });
     found.ok_or_else(|| {
         let is_known = state.has_any(name, deleted);
-        if is_known { Refusal::no_version(version) } else { Refusal::no_subject(name) }
+        if is_known { RegistryError::no_version(version) } else { RegistryError::no_subject(name) }
     })
 }
 

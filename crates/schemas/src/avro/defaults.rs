@@ -4,14 +4,14 @@
 use serde_json::Value;
 
 use super::types::{AvroKind, AvroTypeId, Types};
-use crate::Invalid;
+use crate::InvalidSchema;
 use crate::json_text::{self, short};
 
 /// The maximum number of default checks, including those of nested records whose fields have defaults.
 const MAX_CHECKS: usize = 100_000;
 
 /// Rejects the first default that does not match its field's type.
-pub(super) fn check(types: &Types) -> Result<(), Invalid> {
+pub(super) fn check(types: &Types) -> Result<(), InvalidSchema> {
     let mut checks = 0;
     for each in types.iter() {
         let AvroKind::Record(_, fields) = &each.kind else { continue };
@@ -21,13 +21,15 @@ pub(super) fn check(types: &Types) -> Result<(), Invalid> {
                 continue;
             }
             if checks > MAX_CHECKS {
-                return Err(Invalid(
+                return Err(InvalidSchema(
                     "too many defaults to validate: records have nested record defaults".to_owned(),
                 ));
             }
             let word = types.get(field.of).kind.tag();
             let (name, default) = (&field.name, short(default));
-            return Err(Invalid(format!("the default of field {name}, {default}, is not a valid {word}")));
+            return Err(InvalidSchema(format!(
+                "the default of field {name}, {default}, is not a valid {word}"
+            )));
         }
     }
     Ok(())

@@ -29,7 +29,7 @@ use serde_json::Value;
 
 use self::parse::AvroParser;
 use self::types::{AvroKind, AvroTypeId, Types};
-use crate::{Invalid, JsonForm, Misfit, Referred};
+use crate::{InvalidSchema, JsonForm, ReferencedSchema, SchemaMismatch};
 
 /// An Apache Avro schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -45,21 +45,21 @@ struct AvroSchemaInner {
 }
 
 impl AvroSchema {
-    pub(crate) fn parse(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         Self::read(text, references, true)
     }
 
-    pub(crate) fn parse_stored(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(crate) fn parse_stored(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         Self::read(text, references, false)
     }
 
-    fn read(text: &str, references: &[Referred], strict: bool) -> Result<Self, Invalid> {
+    fn read(text: &str, references: &[ReferencedSchema], strict: bool) -> Result<Self, InvalidSchema> {
         let mut parser = AvroParser::new(strict);
         let mut known = HashSet::new();
         for each in references {
             let id = parser
                 .read(&each.text)
-                .map_err(|error| Invalid(format!("invalid reference {}: {error}", each.name)))?;
+                .map_err(|error| InvalidSchema(format!("invalid reference {}: {error}", each.name)))?;
             known.extend(parser.types.get(id).kind.named().map(|named| named.name.full()));
         }
         let root = parser.read(text)?;
@@ -68,7 +68,7 @@ impl AvroSchema {
         Ok(AvroSchema(Arc::new(AvroSchemaInner { types, root, known, canonical })))
     }
 
-    pub(crate) fn check_defaults(&self) -> Result<(), Invalid> {
+    pub(crate) fn check_defaults(&self) -> Result<(), InvalidSchema> {
         defaults::check(&self.0.types)
     }
 
@@ -93,11 +93,11 @@ impl AvroSchema {
         compare::problems((&self.0.types, self.0.root), (&writer.0.types, writer.0.root))
     }
 
-    pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, Misfit> {
+    pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
         Ok(decode::decode(&self.0.types, self.0.root, bytes, form)?)
     }
 
-    pub(crate) fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
         Ok(encode::encode(&self.0.types, self.0.root, value, form)?)
     }
 

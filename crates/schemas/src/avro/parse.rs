@@ -9,7 +9,7 @@ use super::logical::Logical;
 use super::types::{
     AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Symbols, Types,
 };
-use crate::Invalid;
+use crate::InvalidSchema;
 use crate::json_text::{self, short};
 
 /// The reserved attributes of a type, which are not custom properties.
@@ -42,7 +42,7 @@ impl AvroParser {
     }
 
     /// Parses a whole schema.
-    pub(super) fn read(&mut self, text: &str) -> Result<AvroTypeId, Invalid> {
+    pub(super) fn read(&mut self, text: &str) -> Result<AvroTypeId, InvalidSchema> {
         let json = json_text::read(text)?;
         let read = self.any(&json, "")?;
         self.link()?;
@@ -51,7 +51,7 @@ impl AvroParser {
         Ok(name.and_then(|name| self.names.get(&name).copied()).unwrap_or(read))
     }
 
-    fn any(&mut self, json: &Value, space: &str) -> Result<AvroTypeId, Invalid> {
+    fn any(&mut self, json: &Value, space: &str) -> Result<AvroTypeId, InvalidSchema> {
         match json {
             Value::String(name) => self.named(name, space),
             Value::Object(object) => self.object(object, space),
@@ -60,7 +60,7 @@ impl AvroParser {
                     branches.iter().map(|branch| self.any(branch, space)).collect::<Result<_, _>>()?;
                 Ok(self.types.add(AvroKind::Union(branches).into()))
             }
-            other => Err(Invalid(format!(
+            other => Err(InvalidSchema(format!(
                 "a type must be a name, an object or an array, but found {}",
                 short(other)
             ))),
@@ -68,7 +68,7 @@ impl AvroParser {
     }
 
     /// Resolves a type name in this namespace, or else in the null namespace.
-    fn named(&mut self, name: &str, space: &str) -> Result<AvroTypeId, Invalid> {
+    fn named(&mut self, name: &str, space: &str) -> Result<AvroTypeId, InvalidSchema> {
         if let Some(primitive) = AvroKind::primitive(name) {
             return Ok(self.types.add(primitive.into()));
         }
@@ -82,15 +82,15 @@ impl AvroParser {
     }
 
     /// Charges a name against the budget.
-    fn make_room(&mut self, name: &str, space: &str) -> Result<(), Invalid> {
+    fn make_room(&mut self, name: &str, space: &str) -> Result<(), InvalidSchema> {
         let room = self.room.checked_sub(name.len() + space.len());
         self.room = room.ok_or_else(|| {
-            Invalid(format!("the full names exceed {MAX_NAMES} bytes in total; use shorter namespaces"))
+            InvalidSchema(format!("the full names exceed {MAX_NAMES} bytes in total; use shorter namespaces"))
         })?;
         Ok(())
     }
 
-    fn object(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
+    fn object(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, InvalidSchema> {
         let word = text(object, "type").ok_or_else(|| lacks(object, "a \"type\" that is a name"))?;
         let kind = match word {
             "record" | "error" => return self.record(object, space, word == "error"),
@@ -118,7 +118,7 @@ impl AvroParser {
         object: &Map<String, Value>,
         space: &str,
         is_error: bool,
-    ) -> Result<AvroTypeId, Invalid> {
+    ) -> Result<AvroTypeId, InvalidSchema> {
         let mut named = self.head(object, space)?;
         named.is_error = is_error;
         let Some(Value::Array(list)) = object.get("fields") else {
@@ -129,16 +129,24 @@ impl AvroParser {
         for json in list {
             let field = self.field(json, &named.name)?;
             if !seen.insert(field.name.clone()) {
-                return Err(Invalid(format!("{} has two fields named {:?}", named.name.full(), field.name)));
+                return Err(InvalidSchema(format!(
+                    "{} has two fields named {:?}",
+                    named.name.full(),
+                    field.name
+                )));
             }
             fields.push(field);
         }
         self.define(object, AvroKind::Record(Box::new(named), fields))
     }
 
-    fn field(&mut self, json: &Value, record: &AvroName) -> Result<AvroField, Invalid> {
+    fn field(&mut self, json: &Value, record: &AvroName) -> Result<AvroField, InvalidSchema> {
         let object = json.as_object().ok_or_else(|| {
-            Invalid(format!("a field of {} must be an object, but found {}", record.full(), short(json)))
+            InvalidSchema(format!(
+                "a field of {} must be an object, but found {}",
+                record.full(),
+                short(json)
+            ))
         })?;
         let name = text(object, "name").ok_or_else(|| lacks(object, "a \"name\""))?;
         self.check_name(name, "field name")?;
@@ -150,7 +158,7 @@ impl AvroParser {
                 Some("descending") => FieldOrder::Descending,
                 Some("ignore") => FieldOrder::Ignore,
                 _ => {
-                    return Err(Invalid(format!(
+                    return Err(InvalidSchema(format!(
                         "invalid \"order\" of field {name}: {}; expected ascending, descending or ignore",
                         short(value)
                     )));
@@ -161,10 +169,9 @@ impl AvroParser {
         if let (AvroKind::Float | AvroKind::Double, Some(Value::String(text))) =
             (&self.types.get(of).kind, &default)
         {
-            default =
-                Some(number(text).ok_or_else(|| {
-                    Invalid(format!("the default of field {name}, {text:?}, is not a number"))
-                })?);
+            default = Some(number(text).ok_or_else(|| {
+                InvalidSchema(format!("the default of field {name}, {text:?}, is not a number"))
+            })?);
         }
         Ok(AvroField {
             name: name.to_owned(),
@@ -177,7 +184,7 @@ impl AvroParser {
         })
     }
 
-    fn symbols(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
+    fn symbols(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, InvalidSchema> {
         let named = self.head(object, space)?;
         let Some(Value::Array(list)) = object.get("symbols") else {
             return Err(lacks(object, "\"symbols\""));
@@ -188,13 +195,16 @@ impl AvroParser {
             let symbol = json.as_str().unwrap_or_default();
             self.check_name(symbol, "enum symbol")?;
             if !seen.insert(symbol) {
-                return Err(Invalid(format!("{} has a duplicate symbol {symbol:?}", named.name.full())));
+                return Err(InvalidSchema(format!(
+                    "{} has a duplicate symbol {symbol:?}",
+                    named.name.full()
+                )));
             }
             symbols.push(symbol.to_owned());
         }
         let default = text(object, "default").map(str::to_owned);
         if let Some(default) = default.as_deref().filter(|default| !seen.contains(default)) {
-            return Err(Invalid(format!(
+            return Err(InvalidSchema(format!(
                 "the default of {}, {default:?}, is not one of its symbols",
                 named.name.full()
             )));
@@ -202,7 +212,7 @@ impl AvroParser {
         self.define(object, AvroKind::Enum(Box::new(named), Symbols { list: symbols, default }))
     }
 
-    fn fixed(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
+    fn fixed(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, InvalidSchema> {
         let named = self.head(object, space)?;
         let size = object.get("size").and_then(Value::as_i64).filter(|size| (0..=MAX_FIXED).contains(size));
         let size = size.and_then(|size| usize::try_from(size).ok());
@@ -211,7 +221,7 @@ impl AvroParser {
     }
 
     /// Parses the attributes that all named types share.
-    fn head(&mut self, object: &Map<String, Value>, space: &str) -> Result<NamedType, Invalid> {
+    fn head(&mut self, object: &Map<String, Value>, space: &str) -> Result<NamedType, InvalidSchema> {
         let name = text(object, "name").ok_or_else(|| lacks(object, "a \"name\""))?;
         let name = AvroName::new(name, text(object, "namespace").unwrap_or(space));
         self.make_room(&name.name, &name.space)?;
@@ -221,7 +231,7 @@ impl AvroParser {
         }
         let full = name.full();
         if AvroKind::primitive(&full).is_some() {
-            return Err(Invalid(format!("cannot redefine the primitive type {full}")));
+            return Err(InvalidSchema(format!("cannot redefine the primitive type {full}")));
         }
         let mut others = Vec::new();
         let mut seen = HashSet::new();
@@ -239,7 +249,7 @@ impl AvroParser {
     }
 
     /// Adds a named type.
-    fn define(&mut self, object: &Map<String, Value>, kind: AvroKind) -> Result<AvroTypeId, Invalid> {
+    fn define(&mut self, object: &Map<String, Value>, kind: AvroKind) -> Result<AvroTypeId, InvalidSchema> {
         let reserved =
             TYPE_WORDS.iter().copied().chain(matches!(kind, AvroKind::Enum(..)).then_some("default"));
         let properties = properties(object, &reserved.collect::<Vec<_>>());
@@ -248,7 +258,7 @@ impl AvroParser {
         let id = self.types.add(AvroType { kind, properties, logical });
         match self.names.get(&name) {
             Some(known) if !equal(&self.types, *known, id) => {
-                Err(Invalid(format!("{name} is defined twice")))
+                Err(InvalidSchema(format!("{name} is defined twice")))
             }
             Some(_) => Ok(id),
             None => {
@@ -259,12 +269,12 @@ impl AvroParser {
     }
 
     /// Resolves forward references, and runs the checks that depend on them.
-    fn link(&mut self) -> Result<(), Invalid> {
+    fn link(&mut self) -> Result<(), InvalidSchema> {
         let mut later = HashMap::new();
         for (id, each) in self.types.iter().enumerate().skip(self.linked) {
             if let AvroKind::Later(name) = &each.kind {
                 let known = self.names.get(name);
-                later.insert(id, *known.ok_or_else(|| Invalid(format!("type {name} is not defined")))?);
+                later.insert(id, *known.ok_or_else(|| InvalidSchema(format!("type {name} is not defined")))?);
             }
         }
         self.types.replace_uses(self.linked, |id| later.get(&id).copied().unwrap_or(id));
@@ -277,23 +287,23 @@ impl AvroParser {
         Ok(())
     }
 
-    fn check_union(&self, branches: &[AvroTypeId]) -> Result<(), Invalid> {
+    fn check_union(&self, branches: &[AvroTypeId]) -> Result<(), InvalidSchema> {
         let mut seen = HashSet::new();
         for branch in branches {
             let kind = &self.types.get(*branch).kind;
             if matches!(kind, AvroKind::Union(_)) {
-                return Err(Invalid("a union cannot directly contain another union".to_owned()));
+                return Err(InvalidSchema("a union cannot directly contain another union".to_owned()));
             }
             let tag = kind.tag();
             if seen.contains(&tag) {
-                return Err(Invalid(format!("duplicate type {tag} in a union")));
+                return Err(InvalidSchema(format!("duplicate type {tag} in a union")));
             }
             seen.insert(tag);
         }
         Ok(())
     }
 
-    fn check_name(&self, name: &str, what: &str) -> Result<(), Invalid> {
+    fn check_name(&self, name: &str, what: &str) -> Result<(), InvalidSchema> {
         let strict = self.strict;
         let letter = |each: char| {
             each == '_' || if strict { each.is_ascii_alphabetic() } else { each.is_alphabetic() }
@@ -301,7 +311,7 @@ impl AvroParser {
         let digit = |each: char| if strict { each.is_ascii_digit() } else { each.is_numeric() };
         let good = name.starts_with(letter) && name.chars().all(|each| letter(each) || digit(each));
         let rule = "Names consist of letters, digits and _, and must not start with a digit";
-        if good { Ok(()) } else { Err(Invalid(format!("invalid {what} {name:?}. {rule}"))) }
+        if good { Ok(()) } else { Err(InvalidSchema(format!("invalid {what} {name:?}. {rule}"))) }
     }
 }
 
@@ -317,7 +327,7 @@ fn number(text: &str) -> Option<Value> {
     }
 }
 
-fn aliases(object: &Map<String, Value>) -> Result<Vec<String>, Invalid> {
+fn aliases(object: &Map<String, Value>) -> Result<Vec<String>, InvalidSchema> {
     let Some(json) = object.get("aliases") else {
         return Ok(Vec::new());
     };
@@ -342,6 +352,6 @@ fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
     object.get(name)?.as_str()
 }
 
-fn lacks(object: &Map<String, Value>, what: &str) -> Invalid {
-    Invalid(format!("{} must have {what}", short(&Value::Object(object.clone()))))
+fn lacks(object: &Map<String, Value>, what: &str) -> InvalidSchema {
+    InvalidSchema(format!("{} must have {what}", short(&Value::Object(object.clone()))))
 }

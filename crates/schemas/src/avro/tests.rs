@@ -1,6 +1,6 @@
 //! Canonical forms and compatibility of Avro schemas. Apache Avro 1.12 and Confluent's registry give the same results.
 
-use crate::{ParsedSchema, Referred, SchemaType};
+use crate::{ParsedSchema, ReferencedSchema, SchemaType};
 
 fn read(text: &str) -> Result<ParsedSchema, String> {
     ParsedSchema::parse(SchemaType::Avro, text, &[]).map_err(|error| error.0)
@@ -64,8 +64,8 @@ fn types_are_printed_once_and_then_referenced_by_name() {
 #[test]
 fn referenced_types_are_printed_by_name() {
     let references = [
-        Referred { name: "x.Id".into(), text: r#"{"type":"fixed","name":"x.Id","size":4}"#.into() },
-        Referred {
+        ReferencedSchema { name: "x.Id".into(), text: r#"{"type":"fixed","name":"x.Id","size":4}"#.into() },
+        ReferencedSchema {
             name: "x.User".into(),
             text: r#"{"type":"record","name":"x.User","fields":[{"name":"id","type":"Id"}]}"#.into(),
         },

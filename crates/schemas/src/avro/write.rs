@@ -7,7 +7,7 @@ use serde_json::{Map, Number, Value};
 
 use super::logical::Logical;
 use super::types::{AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Types};
-use crate::Invalid;
+use crate::InvalidSchema;
 use crate::json_text::{self, sorted};
 
 /// The type keywords. A type with one of these names must be qualified with its namespace.
@@ -23,7 +23,7 @@ pub(super) fn write(
     root: AvroTypeId,
     known: HashSet<String>,
     normal: bool,
-) -> Result<String, Invalid> {
+) -> Result<String, InvalidSchema> {
     let mut writer = AvroPrinter { types, known, normal, places: HashMap::new(), out: String::new() };
     writer.any(root, "", 0)?;
     Ok(writer.out)
@@ -39,9 +39,9 @@ struct AvroPrinter<'a> {
 }
 
 impl<'a> AvroPrinter<'a> {
-    fn any(&mut self, id: AvroTypeId, space: &str, depth: usize) -> Result<(), Invalid> {
+    fn any(&mut self, id: AvroTypeId, space: &str, depth: usize) -> Result<(), InvalidSchema> {
         if depth >= json_text::MAX_DEPTH {
-            return Err(Invalid(format!(
+            return Err(InvalidSchema(format!(
                 "the schema's types nest deeper than {} levels of JSON; move some of them to referenced \
                  schemas",
                 json_text::MAX_DEPTH
@@ -110,7 +110,7 @@ impl<'a> AvroPrinter<'a> {
         Ok(())
     }
 
-    fn field(&mut self, field: &AvroField, space: &str, depth: usize) -> Result<(), Invalid> {
+    fn field(&mut self, field: &AvroField, space: &str, depth: usize) -> Result<(), InvalidSchema> {
         self.out.push_str("{\"name\":");
         json_text::write_string(&mut self.out, &field.name);
         self.key("type");

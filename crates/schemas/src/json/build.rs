@@ -11,7 +11,7 @@ use super::model::{
     StringRules,
 };
 use super::pattern::LazyRegex;
-use crate::Invalid;
+use crate::InvalidSchema;
 use crate::json_text::short;
 
 const OF_NUMBERS: &[&str] = &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"];
@@ -41,7 +41,7 @@ const OF_OBJECTS: &[&str] = &[
 ];
 
 /// Adds the rules of a schema to a model.
-pub(super) fn build(documents: &SchemaDocuments, model: &mut Model) -> Result<RuleId, Invalid> {
+pub(super) fn build(documents: &SchemaDocuments, model: &mut Model) -> Result<RuleId, InvalidSchema> {
     let index = documents.index()?;
     let draft = JsonSchemaDraft::of(documents.root().value);
     let mut builder =
@@ -65,7 +65,7 @@ struct ModelBuilder<'a> {
 }
 
 impl<'a> ModelBuilder<'a> {
-    fn schema(&mut self, location: DocumentLocation<'a>) -> Result<RuleId, Invalid> {
+    fn schema(&mut self, location: DocumentLocation<'a>) -> Result<RuleId, InvalidSchema> {
         let (id, new) = self.id_of(location);
         if new {
             self.fill(id, location)?;
@@ -84,13 +84,13 @@ impl<'a> ModelBuilder<'a> {
         (id, true)
     }
 
-    fn fill(&mut self, id: RuleId, location: DocumentLocation<'a>) -> Result<(), Invalid> {
+    fn fill(&mut self, id: RuleId, location: DocumentLocation<'a>) -> Result<(), InvalidSchema> {
         let kind = match location.value {
             Value::Bool(true) => Constraint::Anything,
             Value::Bool(false) => Constraint::Nothing,
             Value::Object(object) => self.object(location, object)?,
             other => {
-                return Err(Invalid(format!(
+                return Err(InvalidSchema(format!(
                     "a schema must be an object, true or false, but found {}",
                     short(other)
                 )));
@@ -127,7 +127,7 @@ impl<'a> ModelBuilder<'a> {
         &mut self,
         location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
-    ) -> Result<Constraint, Invalid> {
+    ) -> Result<Constraint, InvalidSchema> {
         let mut parts = Vec::new();
         for word in ["$ref", "$dynamicRef", "$recursiveRef"] {
             let Some(reference) = object.get(word) else { continue };
@@ -223,7 +223,7 @@ impl<'a> ModelBuilder<'a> {
         object: &'a Map<String, Value>,
         name: &str,
         only: bool,
-    ) -> Result<Constraint, Invalid> {
+    ) -> Result<Constraint, InvalidSchema> {
         let number = |word: &str| match object.get(word) {
             None => Ok(None),
             Some(value) => value.as_f64().map(Some).ok_or_else(|| wrong(word, "a number", value)),
@@ -239,7 +239,7 @@ impl<'a> ModelBuilder<'a> {
                 };
                 let multiple_of = number("multipleOf")?;
                 if multiple_of == Some(0.0) {
-                    return Err(Invalid("\"multipleOf\" must not be 0".to_owned()));
+                    return Err(InvalidSchema("\"multipleOf\" must not be 0".to_owned()));
                 }
                 let switch = |word: &str| object.get(word) == Some(&Value::Bool(true));
                 Constraint::Number(Box::new(NumberRules {
@@ -294,7 +294,7 @@ impl<'a> ModelBuilder<'a> {
                 Constraint::Object(Box::new(objects))
             }
             _ => {
-                return Err(Invalid(format!(
+                return Err(InvalidSchema(format!(
                     "unknown type {name:?}: expected null, boolean, number, integer, string, array or \
                      object"
                 )));
@@ -307,7 +307,7 @@ impl<'a> ModelBuilder<'a> {
         location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         lists: &mut ArrayRules,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), InvalidSchema> {
         let (first, others) = match (object.get("items"), object.get("prefixItems")) {
             (others, Some(first)) if self.draft == JsonSchemaDraft::Of2020 => (Some(first), others),
             (Some(first @ Value::Array(_)), _) if self.draft < JsonSchemaDraft::Of2020 => {
@@ -344,7 +344,7 @@ impl<'a> ModelBuilder<'a> {
         location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         into: &mut ObjectRules,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), InvalidSchema> {
         into.properties = self.schemas(location, object, "properties")?;
         let patterns = self.schemas(location, object, "patternProperties")?;
         into.patterns = patterns.into_iter().map(|(text, id)| (LazyRegex::new(&text), id)).collect();
@@ -383,7 +383,7 @@ impl<'a> ModelBuilder<'a> {
         location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         word: &str,
-    ) -> Result<BTreeMap<String, RuleId>, Invalid> {
+    ) -> Result<BTreeMap<String, RuleId>, InvalidSchema> {
         let Some(all) = object.get(word) else { return Ok(BTreeMap::new()) };
         let all = all.as_object().ok_or_else(|| wrong(word, "an object", all))?;
         all.iter().map(|(name, schema)| Ok((name.clone(), self.schema(location.at(schema))?))).collect()
@@ -393,7 +393,7 @@ impl<'a> ModelBuilder<'a> {
         &mut self,
         location: DocumentLocation<'a>,
         schema: Option<&'a Value>,
-    ) -> Result<Option<RuleId>, Invalid> {
+    ) -> Result<Option<RuleId>, InvalidSchema> {
         schema.map(|schema| self.schema(location.at(schema))).transpose()
     }
 
@@ -401,7 +401,7 @@ impl<'a> ModelBuilder<'a> {
         &mut self,
         location: DocumentLocation<'a>,
         schema: Option<&'a Value>,
-    ) -> Result<AdditionalRule, Invalid> {
+    ) -> Result<AdditionalRule, InvalidSchema> {
         Ok(match schema {
             None => AdditionalRule::Free,
             Some(Value::Bool(true)) => AdditionalRule::Allowed,
@@ -411,17 +411,17 @@ impl<'a> ModelBuilder<'a> {
     }
 }
 
-fn list<'a>(word: &str, value: &'a Value) -> Result<&'a Vec<Value>, Invalid> {
+fn list<'a>(word: &str, value: &'a Value) -> Result<&'a Vec<Value>, InvalidSchema> {
     value.as_array().ok_or_else(|| wrong(word, "an array", value))
 }
 
-fn names_in<T: FromIterator<String>>(word: &str, value: &Value) -> Result<T, Invalid> {
+fn names_in<T: FromIterator<String>>(word: &str, value: &Value) -> Result<T, InvalidSchema> {
     let names = list(word, value)?
         .iter()
         .map(|name| name.as_str().map(str::to_owned).ok_or_else(|| wrong(word, "names", name)));
     names.collect()
 }
 
-fn wrong(word: &str, what: &str, value: &Value) -> Invalid {
-    Invalid(format!("{word:?} must be {what}, but found {}", short(value)))
+fn wrong(word: &str, what: &str, value: &Value) -> InvalidSchema {
+    InvalidSchema(format!("{word:?} must be {what}, but found {}", short(value)))
 }

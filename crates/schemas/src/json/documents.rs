@@ -9,7 +9,7 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use super::draft::JsonSchemaDraft;
-use crate::{Invalid, Referred, json_text};
+use crate::{InvalidSchema, ReferencedSchema, json_text};
 
 /// The base URI of a schema that has none.
 const HOME: &str = "mem://input/";
@@ -47,7 +47,7 @@ pub(super) struct ReferenceIndex<'a> {
 }
 
 impl SchemaDocuments {
-    pub(super) fn read(root: Value, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(super) fn read(root: Value, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         let draft = JsonSchemaDraft::of(&root);
         let home = resolve(HOME, id(&root, draft).unwrap_or_default());
         if home.len().saturating_mul(references.len()) > MAX_ADDRESSES {
@@ -56,7 +56,7 @@ impl SchemaDocuments {
         let mut list = vec![(home.clone(), root)];
         for each in references {
             let value = json_text::read(&each.text)
-                .map_err(|error| Invalid(format!("invalid reference {}: {error}", each.name)))?;
+                .map_err(|error| InvalidSchema(format!("invalid reference {}: {error}", each.name)))?;
             list.push((resolve(&home, &each.name), value));
         }
         Ok(SchemaDocuments { list })
@@ -67,7 +67,7 @@ impl SchemaDocuments {
         DocumentLocation { value: self.list.first().map_or(&NOTHING, |(_, value)| value), document: 0 }
     }
 
-    pub(super) fn index(&self) -> Result<ReferenceIndex<'_>, Invalid> {
+    pub(super) fn index(&self) -> Result<ReferenceIndex<'_>, InvalidSchema> {
         let mut index = ReferenceIndex {
             documents: self,
             named: HashMap::new(),
@@ -97,7 +97,7 @@ impl<'a> ReferenceIndex<'a> {
         base: &Rc<str>,
         draft: JsonSchemaDraft,
         by_name: bool,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), InvalidSchema> {
         let mut base = base.clone();
         match location.value {
             Value::Object(object) => {
@@ -139,7 +139,7 @@ impl<'a> ReferenceIndex<'a> {
     }
 
     /// Resolves `reference` against `base`.
-    fn resolve(&self, base: &str, reference: &str) -> Result<String, Invalid> {
+    fn resolve(&self, base: &str, reference: &str) -> Result<String, InvalidSchema> {
         let left = self.left.get().checked_sub(base.len() + reference.len());
         self.left.set(left.ok_or_else(too_long)?);
         Ok(resolve(base, reference))
@@ -150,7 +150,7 @@ impl<'a> ReferenceIndex<'a> {
         &self,
         from: DocumentLocation<'a>,
         reference: &str,
-    ) -> Result<Option<DocumentLocation<'a>>, Invalid> {
+    ) -> Result<Option<DocumentLocation<'a>>, InvalidSchema> {
         let base = self.bases.get(&std::ptr::from_ref(from.value));
         let address = self.resolve(base.map_or(HOME, |base| base), reference)?;
         if JsonSchemaDraft::of_address(&address).is_some() {
@@ -158,7 +158,7 @@ impl<'a> ReferenceIndex<'a> {
             return Ok(None);
         }
         let missing = || {
-            Invalid(format!(
+            InvalidSchema(format!(
                 "cannot resolve $ref {reference:?}: the target must be in the schema itself, or in a \
                  reference named {:?}",
                 without_fragment(reference)
@@ -197,8 +197,10 @@ fn id(value: &Value, draft: JsonSchemaDraft) -> Option<&str> {
     value.get(if draft == JsonSchemaDraft::Four { "id" } else { "$id" })?.as_str()
 }
 
-fn too_long() -> Invalid {
-    Invalid(format!("the URIs in the schema exceed {MAX_ADDRESSES} bytes in total; use shorter \"$id\"s"))
+fn too_long() -> InvalidSchema {
+    InvalidSchema(format!(
+        "the URIs in the schema exceed {MAX_ADDRESSES} bytes in total; use shorter \"$id\"s"
+    ))
 }
 
 fn without_fragment(address: &str) -> &str {

@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::{Invalid, json_text};
+use crate::{InvalidSchema, json_text};
 
 const MARK: char = '\0';
 
@@ -16,7 +16,7 @@ pub(super) struct LosslessJson {
 }
 
 /// Parses a schema for reprinting.
-pub(super) fn read(text: &str) -> Result<LosslessJson, Invalid> {
+pub(super) fn read(text: &str) -> Result<LosslessJson, InvalidSchema> {
     let plain = || json_text::read(text).map(|value| LosslessJson { value, marked: false });
     if text.contains("\\u0000") {
         // A string could be misread as a marked number.

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use self::documents::SchemaDocuments;
 use self::model::{Model, RuleId};
-use crate::{Invalid, Misfit, Referred, json_text};
+use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
 
 /// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ struct JsonSchemaInner {
 }
 
 impl JsonSchema {
-    pub(crate) fn parse(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         let canonical = exact::read(text)?.write();
         let documents = SchemaDocuments::read(json_text::parse(&canonical)?, references)?;
         build::build(&documents, &mut Model::default())?;
@@ -62,11 +62,12 @@ impl JsonSchema {
         }
     }
 
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Value, Misfit> {
-        serde_json::from_slice(bytes).map_err(|error| Misfit(format!("the value is not valid JSON: {error}")))
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
+        serde_json::from_slice(bytes)
+            .map_err(|error| SchemaMismatch(format!("the value is not valid JSON: {error}")))
     }
 
-    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
         self.check(value)?;
         Ok(value.to_string().into_bytes())
     }
@@ -79,7 +80,7 @@ impl JsonSchema {
     ///
     /// # Errors
     /// The first violation and its location.
-    pub fn check(&self, value: &Value) -> Result<(), Misfit> {
+    pub fn check(&self, value: &Value) -> Result<(), SchemaMismatch> {
         let built = self.0.checked.get_or_init(|| {
             let mut model = Model::default();
             let root = build::build(&self.0.documents, &mut model).ok()?;
@@ -87,7 +88,7 @@ impl JsonSchema {
         });
         match built {
             Some((model, root)) => Ok(check::check(model, *root, value)?),
-            None => Err(Misfit("cannot parse the schema".to_owned())),
+            None => Err(SchemaMismatch("cannot parse the schema".to_owned())),
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::{ParsedSchema, Referred, SchemaType};
+use crate::{ParsedSchema, ReferencedSchema, SchemaType};
 
 fn read(schema: &Value, references: &[(&str, Value)]) -> Result<ParsedSchema, String> {
-    let references: Vec<Referred> = references
+    let references: Vec<ReferencedSchema> = references
         .iter()
-        .map(|(name, text)| Referred { name: (*name).to_owned(), text: text.to_string() })
+        .map(|(name, text)| ReferencedSchema { name: (*name).to_owned(), text: text.to_string() })
         .collect();
     ParsedSchema::parse(SchemaType::Json, &schema.to_string(), &references).map_err(|error| error.0)
 }

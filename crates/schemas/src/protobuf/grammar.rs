@@ -10,7 +10,7 @@ use super::file::{
     ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
 };
 use super::reader::{DEEPEST, ProtoLexer};
-use crate::Invalid;
+use crate::InvalidSchema;
 
 /// The largest field number.
 pub(super) const GREATEST_NUMBER: i32 = 536_870_911;
@@ -22,7 +22,7 @@ const MOST_REPEATED: usize = 4 << 20;
 ///
 /// # Errors
 /// The syntax error and its position.
-pub(super) fn parse(text: &str) -> Result<ProtoFile, Invalid> {
+pub(super) fn parse(text: &str) -> Result<ProtoFile, InvalidSchema> {
     let mut parser = ProtoParser { reader: ProtoLexer::new(text), is_proto3: false, scope: 0, repeated: 0 };
     parser.file()
 }
@@ -36,7 +36,7 @@ struct ProtoParser<'a> {
 }
 
 impl ProtoParser<'_> {
-    fn file(&mut self) -> Result<ProtoFile, Invalid> {
+    fn file(&mut self) -> Result<ProtoFile, InvalidSchema> {
         let mut file = ProtoFile::default();
         let mut names = HashSet::new();
         let mut is_first = true;
@@ -84,21 +84,23 @@ impl ProtoParser<'_> {
         Ok(file)
     }
 
-    fn syntax(&mut self) -> Result<Syntax, Invalid> {
+    fn syntax(&mut self) -> Result<Syntax, InvalidSchema> {
         self.reader.expect(b'=')?;
         let name = self.reader.quoted()?;
         let syntax = match name.as_str() {
             "proto2" => Syntax::Proto2,
             "proto3" => Syntax::Proto3,
             _ => {
-                return Err(self.reader.error_here(format_args!("expected proto2 or proto3, found '{name}'")));
+                return Err(self
+                    .reader
+                    .error_here(format_args!("expected proto2 or proto3, found '{name}'")));
             }
         };
         self.reader.expect(b';')?;
         Ok(syntax)
     }
 
-    fn import(&mut self, file: &mut ProtoFile) -> Result<(), Invalid> {
+    fn import(&mut self, file: &mut ProtoFile) -> Result<(), InvalidSchema> {
         let how = if matches!(self.reader.peek()?, b'"' | b'\'') { "" } else { self.reader.word()? };
         let name = self.reader.quoted()?;
         match how {
@@ -112,13 +114,13 @@ impl ProtoParser<'_> {
     }
 
     /// Parses what follows the `option` keyword.
-    fn option(&mut self) -> Result<ProtoOption, Invalid> {
+    fn option(&mut self) -> Result<ProtoOption, InvalidSchema> {
         let setting = self.reader.setting(b'=')?;
         self.reader.expect(b';')?;
         Ok(setting)
     }
 
-    fn message(&mut self) -> Result<ProtoMessage, Invalid> {
+    fn message(&mut self) -> Result<ProtoMessage, InvalidSchema> {
         let mut message = ProtoMessage { name: self.reader.name()?, ..ProtoMessage::default() };
         self.reader.enter()?;
         let outer = self.scope;
@@ -148,13 +150,13 @@ impl ProtoParser<'_> {
         Ok(message)
     }
 
-    fn extend(&mut self) -> Result<Extend, Invalid> {
+    fn extend(&mut self) -> Result<Extend, InvalidSchema> {
         let name = self.reader.full_name()?;
         Ok(Extend { name, fields: self.fields()? })
     }
 
     /// Parses fields between braces.
-    fn fields(&mut self) -> Result<Vec<ProtoField>, Invalid> {
+    fn fields(&mut self) -> Result<Vec<ProtoField>, InvalidSchema> {
         let mut fields = Vec::new();
         self.reader.expect(b'{')?;
         while !self.reader.take(b'}')? {
@@ -171,7 +173,7 @@ impl ProtoParser<'_> {
     }
 
     /// Parses a field or group that starts with this word.
-    fn member(&mut self, word: &str) -> Result<MessageMember, Invalid> {
+    fn member(&mut self, word: &str) -> Result<MessageMember, InvalidSchema> {
         let label = match word {
             "optional" => Some(Label::Optional),
             "repeated" => Some(Label::Repeated),
@@ -199,7 +201,7 @@ impl ProtoParser<'_> {
     }
 
     /// Parses the rest of a field whose type starts with this word.
-    fn field(&mut self, label: Option<Label>, word: &str) -> Result<ProtoField, Invalid> {
+    fn field(&mut self, label: Option<Label>, word: &str) -> Result<ProtoField, InvalidSchema> {
         let kind = if word == "map" && self.reader.peek()? == b'<' {
             self.reader.expect(b'<')?;
             let key = self.reader.name()?;
@@ -224,7 +226,7 @@ impl ProtoParser<'_> {
     }
 
     /// Removes a pseudo-option, which belongs to the field itself.
-    fn take_out(&self, options: &mut Vec<ProtoOption>, name: &str) -> Result<Option<String>, Invalid> {
+    fn take_out(&self, options: &mut Vec<ProtoOption>, name: &str) -> Result<Option<String>, InvalidSchema> {
         let mut found = None;
         for option in options.extract_if(.., |option| !option.custom && option.name == name) {
             let Some(value) = option.value.plain() else {
@@ -237,14 +239,14 @@ impl ProtoParser<'_> {
         Ok(found)
     }
 
-    fn group(&mut self, label: Option<Label>) -> Result<ProtoGroup, Invalid> {
+    fn group(&mut self, label: Option<Label>) -> Result<ProtoGroup, InvalidSchema> {
         let name = self.reader.name()?;
         self.reader.expect(b'=')?;
         let number = self.reader.number()?;
         Ok(ProtoGroup { label, name, number, fields: self.fields()? })
     }
 
-    fn oneof(&mut self) -> Result<Oneof, Invalid> {
+    fn oneof(&mut self) -> Result<Oneof, InvalidSchema> {
         let name = self.reader.name()?;
         let mut oneof = Oneof { name, options: Vec::new(), fields: Vec::new(), groups: Vec::new() };
         self.reader.expect(b'{')?;
@@ -258,7 +260,7 @@ impl ProtoParser<'_> {
         Ok(oneof)
     }
 
-    fn one_enum(&mut self) -> Result<Enum, Invalid> {
+    fn one_enum(&mut self) -> Result<Enum, InvalidSchema> {
         let name = self.reader.name()?;
         let mut one = Enum { name, reserved: Vec::new(), options: Vec::new(), constants: Vec::new() };
         self.reader.expect(b'{')?;
@@ -282,7 +284,7 @@ impl ProtoParser<'_> {
         Ok(one)
     }
 
-    fn reserved(&mut self, greatest: i32) -> Result<Vec<Range>, Invalid> {
+    fn reserved(&mut self, greatest: i32) -> Result<Vec<Range>, InvalidSchema> {
         let mut ranges = Vec::new();
         loop {
             ranges.push(match self.reader.peek()? {
@@ -296,7 +298,7 @@ impl ProtoParser<'_> {
         }
     }
 
-    fn extensions(&mut self) -> Result<Extensions, Invalid> {
+    fn extensions(&mut self) -> Result<Extensions, InvalidSchema> {
         let mut ranges = vec![self.range(GREATEST_NUMBER)?];
         while self.reader.take(b',')? {
             ranges.push(self.range(GREATEST_NUMBER)?);
@@ -312,7 +314,7 @@ impl ProtoParser<'_> {
     }
 
     /// Parses `5`, `5 to 9` or `5 to max`, where `max` is `greatest`.
-    fn range(&mut self, greatest: i32) -> Result<Range, Invalid> {
+    fn range(&mut self, greatest: i32) -> Result<Range, InvalidSchema> {
         let first = self.reader.number()?;
         if matches!(self.reader.peek()?, b',' | b';' | b'[') {
             return Ok(Range::Number(first));
@@ -329,7 +331,7 @@ impl ProtoParser<'_> {
         Ok(Range::Numbers(first, last))
     }
 
-    fn service(&mut self) -> Result<ProtoService, Invalid> {
+    fn service(&mut self) -> Result<ProtoService, InvalidSchema> {
         let mut service = ProtoService { name: self.reader.name()?, options: Vec::new(), calls: Vec::new() };
         self.reader.expect(b'{')?;
         while !self.reader.take(b'}')? {
@@ -347,7 +349,7 @@ impl ProtoParser<'_> {
         Ok(service)
     }
 
-    fn call(&mut self) -> Result<Rpc, Invalid> {
+    fn call(&mut self) -> Result<Rpc, InvalidSchema> {
         let name = self.reader.name()?;
         let (request, request_streams) = self.message_of_call()?;
         let word = self.reader.word()?;
@@ -375,7 +377,7 @@ impl ProtoParser<'_> {
     }
 
     /// Parses the type in parentheses, and whether it is a stream.
-    fn message_of_call(&mut self) -> Result<(String, bool), Invalid> {
+    fn message_of_call(&mut self) -> Result<(String, bool), InvalidSchema> {
         self.reader.expect(b'(')?;
         let word = self.reader.word()?;
         let streams = word == "stream" && self.reader.peek()? != b')';

@@ -7,7 +7,7 @@ use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptio
 use serde_json::{Map, Number, Value as Json};
 
 use super::cost;
-use crate::{JsonForm, Misfit};
+use crate::{JsonForm, SchemaMismatch};
 
 /// The maximum message nesting depth, including within `google.protobuf.Any`.
 const DEEPEST: usize = 100;
@@ -15,17 +15,17 @@ const DEEPEST: usize = 100;
 const VALUE: usize = 64;
 
 /// Converts the message to JSON. Unset fields get their defaults, unless there are too many for a record of this size.
-pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Result<Json, Misfit> {
+pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Result<Json, SchemaMismatch> {
     let room = size.saturating_mul(256).saturating_add(1 << 20).min(cost::MEMORY_MAX);
     match (ProtoJsonWriter { defaults: true, room, decoding_room: cost::MEMORY_MAX, form })
         .message(message, 0)
     {
         Err(Stop::Room) => {}
-        other => return other.map_err(Misfit::from),
+        other => return other.map_err(SchemaMismatch::from),
     }
     ProtoJsonWriter { defaults: false, room, decoding_room: cost::MEMORY_MAX, form }
         .message(message, 0)
-        .map_err(Misfit::from)
+        .map_err(SchemaMismatch::from)
 }
 
 enum Stop {
@@ -36,9 +36,9 @@ enum Stop {
     Value(String),
 }
 
-impl From<Stop> for Misfit {
+impl From<Stop> for SchemaMismatch {
     fn from(stop: Stop) -> Self {
-        Misfit(match stop {
+        SchemaMismatch(match stop {
             Stop::Room => "too many values for the size of the record".to_owned(),
             Stop::Depth => format!("messages nest deeper than {DEEPEST} levels"),
             Stop::Value(error) => format!("cannot convert the message to JSON: {error}"),

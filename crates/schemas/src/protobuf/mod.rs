@@ -23,7 +23,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::DescriptorPool;
 
-use crate::{Invalid, Misfit, Referred};
+use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch};
 use compare::ComparedSchema;
 use file::ProtoFile;
 use names::NameResolver;
@@ -38,11 +38,11 @@ pub struct ProtobufSchema {
     /// The imported files, by import name.
     imported: Arc<[(String, ProtoFile)]>,
     canonical: Arc<str>,
-    pool: Arc<OnceLock<Result<DescriptorPool, Misfit>>>,
+    pool: Arc<OnceLock<Result<DescriptorPool, SchemaMismatch>>>,
 }
 
 impl ProtobufSchema {
-    pub(crate) fn parse(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         let schema = Self::parse_stored(text, references)?;
         // Normalization resolves every type name.
         normalize::normalize(&schema.file, &schema.names())?;
@@ -50,14 +50,14 @@ impl ProtobufSchema {
     }
 
     /// Parses a schema that may have unresolved types, which registries did not always check for.
-    pub(crate) fn parse_stored(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
+    pub(crate) fn parse_stored(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
         let file = read(text)?;
         let imported = references.iter().map(|reference| {
             let file = read(&reference.text);
-            let file = file.map_err(|error| Invalid(format!("in '{}': {error}", reference.name)))?;
+            let file = file.map_err(|error| InvalidSchema(format!("in '{}': {error}", reference.name)))?;
             Ok((reference.name.clone(), file))
         });
-        let imported = imported.collect::<Result<Arc<[_]>, Invalid>>()?;
+        let imported = imported.collect::<Result<Arc<[_]>, InvalidSchema>>()?;
         let canonical = printer::print(&file).into();
         Ok(ProtobufSchema { file: Arc::new(file), imported, canonical, pool: Arc::default() })
     }
@@ -95,9 +95,9 @@ impl ProtobufSchema {
 }
 
 /// Parses a file from its text or from its base64 descriptor.
-fn read(text: &str) -> Result<ProtoFile, Invalid> {
+fn read(text: &str) -> Result<ProtoFile, InvalidSchema> {
     if text.len() > LONGEST {
-        return Err(Invalid(format!(
+        return Err(InvalidSchema(format!(
             "the schema has {} bytes, which exceeds the limit of {LONGEST}",
             text.len()
         )));
@@ -111,5 +111,5 @@ fn read(text: &str) -> Result<ProtoFile, Invalid> {
     // A descriptor may contain arbitrary names. A round trip through text validates them.
     let text = printer::print(&file);
     grammar::parse(&text)
-        .map_err(|error| Invalid(format!("cannot parse the text of this descriptor: {error}\n{text}")))
+        .map_err(|error| InvalidSchema(format!("cannot parse the text of this descriptor: {error}\n{text}")))
 }

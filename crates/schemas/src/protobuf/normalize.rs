@@ -9,7 +9,7 @@ use super::file::{
 };
 use super::names::{NameResolver, TypeDefinition, within};
 use super::printer::own_settings;
-use crate::Invalid;
+use crate::InvalidSchema;
 
 /// The maximum number of option parts merged for one element. The cost is quadratic.
 const MOST_JOINED: usize = 200;
@@ -18,7 +18,7 @@ const MOST_JOINED: usize = 200;
 ///
 /// # Errors
 /// A type cannot be resolved.
-pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoFile, Invalid> {
+pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoFile, InvalidSchema> {
     let normalizer = Normalizer { names };
     let scope = file.package.as_deref().unwrap_or("");
     let sorted = |names: &Vec<String>| {
@@ -39,7 +39,10 @@ pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoF
     })
 }
 
-fn all<T, U>(items: &[T], change: impl FnMut(&T) -> Result<U, Invalid>) -> Result<Vec<U>, Invalid> {
+fn all<T, U>(
+    items: &[T],
+    change: impl FnMut(&T) -> Result<U, InvalidSchema>,
+) -> Result<Vec<U>, InvalidSchema> {
     items.iter().map(change).collect()
 }
 
@@ -49,17 +52,17 @@ struct Normalizer<'a> {
 
 impl Normalizer<'_> {
     /// Returns the full name of a type, with a leading dot.
-    fn resolve(&self, scope: &str, name: &str) -> Result<String, Invalid> {
+    fn resolve(&self, scope: &str, name: &str) -> Result<String, InvalidSchema> {
         match self.names.find(scope, name) {
             Some((full, _)) => Ok(format!(".{full}")),
-            None => Err(Invalid(format!(
+            None => Err(InvalidSchema(format!(
                 "type '{name}' in '{scope}' is not defined in this schema or its references"
             ))),
         }
     }
 
     /// Normalizes types. Map entries are omitted, because the map fields describe them.
-    fn types(&self, scope: &str, types: &[ProtoType]) -> Result<Vec<ProtoType>, Invalid> {
+    fn types(&self, scope: &str, types: &[ProtoType]) -> Result<Vec<ProtoType>, InvalidSchema> {
         let mut normalized = Vec::with_capacity(types.len());
         for one in types {
             let scope = within(scope, one.name());
@@ -74,7 +77,7 @@ impl Normalizer<'_> {
         Ok(normalized)
     }
 
-    fn message(&self, scope: &str, message: &ProtoMessage) -> Result<ProtoMessage, Invalid> {
+    fn message(&self, scope: &str, message: &ProtoMessage) -> Result<ProtoMessage, InvalidSchema> {
         let mut oneofs = all(&message.oneofs, |oneof| self.oneof(scope, oneof))?;
         oneofs.retain(|oneof| !oneof.fields.is_empty());
         oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
@@ -98,7 +101,7 @@ impl Normalizer<'_> {
         })
     }
 
-    fn oneof(&self, scope: &str, oneof: &Oneof) -> Result<Oneof, Invalid> {
+    fn oneof(&self, scope: &str, oneof: &Oneof) -> Result<Oneof, InvalidSchema> {
         Ok(Oneof {
             name: oneof.name.clone(),
             options: self.settings(scope, &oneof.options),
@@ -107,7 +110,7 @@ impl Normalizer<'_> {
         })
     }
 
-    fn groups(&self, scope: &str, groups: &[ProtoGroup]) -> Result<Vec<ProtoGroup>, Invalid> {
+    fn groups(&self, scope: &str, groups: &[ProtoGroup]) -> Result<Vec<ProtoGroup>, InvalidSchema> {
         let mut groups = all(groups, |group| {
             Ok(ProtoGroup { fields: self.fields(scope, &group.fields)?, ..group.clone() })
         })?;
@@ -115,13 +118,13 @@ impl Normalizer<'_> {
         Ok(groups)
     }
 
-    fn fields(&self, scope: &str, fields: &[ProtoField]) -> Result<Vec<ProtoField>, Invalid> {
+    fn fields(&self, scope: &str, fields: &[ProtoField]) -> Result<Vec<ProtoField>, InvalidSchema> {
         let mut fields = all(fields, |field| self.field(scope, field))?;
         fields.sort_by_key(|field| field.number);
         Ok(fields)
     }
 
-    fn field(&self, scope: &str, field: &ProtoField) -> Result<ProtoField, Invalid> {
+    fn field(&self, scope: &str, field: &ProtoField) -> Result<ProtoField, InvalidSchema> {
         let kind = match &field.kind {
             ProtoFieldType::Named(name) if is_scalar(name) => field.kind.clone(),
             ProtoFieldType::Named(name) => match self.map_of(scope, name) {
@@ -178,7 +181,7 @@ impl Normalizer<'_> {
     }
 
     /// Groups extension fields by the message that they extend.
-    fn extends(&self, scope: &str, extends: &[Extend]) -> Result<Vec<Extend>, Invalid> {
+    fn extends(&self, scope: &str, extends: &[Extend]) -> Result<Vec<Extend>, InvalidSchema> {
         let mut normalized: Vec<Extend> = Vec::new();
         let mut places = HashMap::new();
         for extend in extends.iter().filter(|extend| !extend.fields.is_empty()) {
@@ -194,7 +197,7 @@ impl Normalizer<'_> {
         Ok(normalized)
     }
 
-    fn service(&self, scope: &str, service: &ProtoService) -> Result<ProtoService, Invalid> {
+    fn service(&self, scope: &str, service: &ProtoService) -> Result<ProtoService, InvalidSchema> {
         let calls = all(&service.calls, |call| {
             Ok(Rpc {
                 request: self.resolve(scope, &call.request)?,

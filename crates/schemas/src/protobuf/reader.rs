@@ -1,6 +1,6 @@
 //! The lexer for `.proto` files: words, numbers and quoted strings.
 
-use crate::Invalid;
+use crate::InvalidSchema;
 
 /// The maximum nesting depth of messages, and of option values. Descriptor decoders allow 100 for both together, and
 /// this also bounds the stack depth.
@@ -27,15 +27,15 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Returns an error at the current position.
-    pub(super) fn error_here(&self, what: impl std::fmt::Display) -> Invalid {
+    pub(super) fn error_here(&self, what: impl std::fmt::Display) -> InvalidSchema {
         let before = self.text.get(..self.at).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
-        Invalid(format!("line {line}, column {column}: {what}"))
+        InvalidSchema(format!("line {line}, column {column}: {what}"))
     }
 
     /// Enters a recursive construct. Call [`leave`](Self::leave) after parsing it.
-    pub(super) fn enter(&mut self) -> Result<(), Invalid> {
+    pub(super) fn enter(&mut self) -> Result<(), InvalidSchema> {
         self.depth += 1;
         if self.depth > DEEPEST {
             return Err(self.error_here(format_args!("nesting exceeds {DEEPEST} levels")));
@@ -56,7 +56,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Skips whitespace and comments.
-    fn skip(&mut self) -> Result<(), Invalid> {
+    fn skip(&mut self) -> Result<(), InvalidSchema> {
         loop {
             let rest = self.rest();
             let trimmed = rest.trim_start_matches([' ', '\t', '\r', '\n']);
@@ -73,26 +73,26 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Returns whether only whitespace and comments remain.
-    pub(super) fn is_at_end(&mut self) -> Result<bool, Invalid> {
+    pub(super) fn is_at_end(&mut self) -> Result<bool, InvalidSchema> {
         self.skip()?;
         Ok(self.rest().is_empty())
     }
 
     /// Returns the next character without consuming it.
-    pub(super) fn peek(&mut self) -> Result<u8, Invalid> {
+    pub(super) fn peek(&mut self) -> Result<u8, InvalidSchema> {
         self.skip()?;
         self.byte().ok_or_else(|| self.error_here("unexpected end of input"))
     }
 
     /// Consumes this character if it is next.
-    pub(super) fn take(&mut self, expected: u8) -> Result<bool, Invalid> {
+    pub(super) fn take(&mut self, expected: u8) -> Result<bool, InvalidSchema> {
         let found = self.peek()? == expected;
         self.at += usize::from(found);
         Ok(found)
     }
 
     /// Consumes this character, which must be next.
-    pub(super) fn expect(&mut self, expected: u8) -> Result<(), Invalid> {
+    pub(super) fn expect(&mut self, expected: u8) -> Result<(), InvalidSchema> {
         if self.take(expected)? {
             return Ok(());
         }
@@ -101,7 +101,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads letters, digits, `_` and `-`, and dots if they are allowed.
-    fn letters(&mut self, dots: bool) -> Result<&'a str, Invalid> {
+    fn letters(&mut self, dots: bool) -> Result<&'a str, InvalidSchema> {
         self.skip()?;
         let rest = self.rest();
         let fits = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-' || (dots && c == '.');
@@ -116,19 +116,19 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads a word, which may contain dots.
-    pub(super) fn word(&mut self) -> Result<&'a str, Invalid> {
+    pub(super) fn word(&mut self) -> Result<&'a str, InvalidSchema> {
         self.letters(true)
     }
 
     /// Reads a name without dots.
-    pub(super) fn name(&mut self) -> Result<String, Invalid> {
+    pub(super) fn name(&mut self) -> Result<String, InvalidSchema> {
         let word = self.word()?;
         self.check_name(word)?;
         Ok(word.to_owned())
     }
 
     /// Checks that a name is a valid identifier for generated code.
-    pub(super) fn check_name(&self, word: &str) -> Result<(), Invalid> {
+    pub(super) fn check_name(&self, word: &str) -> Result<(), InvalidSchema> {
         let starts = word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
         if starts && word.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_') {
             return Ok(());
@@ -139,13 +139,13 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads a dotted name.
-    pub(super) fn full_name(&mut self) -> Result<String, Invalid> {
+    pub(super) fn full_name(&mut self) -> Result<String, InvalidSchema> {
         let first = self.word()?;
         self.full_name_after(first)
     }
 
     /// Reads the dotted name that starts with this word. It may have a leading dot.
-    pub(super) fn full_name_after(&mut self, first: &str) -> Result<String, Invalid> {
+    pub(super) fn full_name_after(&mut self, first: &str) -> Result<String, InvalidSchema> {
         let mut name = first.to_owned();
         while self.take(b'.')? {
             name.push('.');
@@ -157,7 +157,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Checks the length of a fully qualified name.
-    pub(super) fn check_length(&self, length: usize) -> Result<(), Invalid> {
+    pub(super) fn check_length(&self, length: usize) -> Result<(), InvalidSchema> {
         if length <= LONGEST_NAME {
             return Ok(());
         }
@@ -165,7 +165,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads an option name: `name`, `(name)` or `[name]`. Returns the bare name and the opening bracket, if any.
-    pub(super) fn option_name(&mut self, dots: bool) -> Result<(&'a str, Option<u8>), Invalid> {
+    pub(super) fn option_name(&mut self, dots: bool) -> Result<(&'a str, Option<u8>), InvalidSchema> {
         let close = match self.peek()? {
             b'(' => b')',
             b'[' => b']',
@@ -179,7 +179,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads a decimal or hexadecimal integer.
-    pub(super) fn number(&mut self) -> Result<i32, Invalid> {
+    pub(super) fn number(&mut self) -> Result<i32, InvalidSchema> {
         let word = self.word()?;
         let hexadecimal = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
         let number = match hexadecimal {
@@ -190,7 +190,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads a quoted string. Adjacent strings are concatenated.
-    pub(super) fn quoted(&mut self) -> Result<String, Invalid> {
+    pub(super) fn quoted(&mut self) -> Result<String, InvalidSchema> {
         let mut text = String::new();
         loop {
             let quote = self.peek()?;
@@ -206,7 +206,7 @@ impl<'a> ProtoLexer<'a> {
         }
     }
 
-    fn until(&mut self, quote: char, text: &mut String) -> Result<(), Invalid> {
+    fn until(&mut self, quote: char, text: &mut String) -> Result<(), InvalidSchema> {
         loop {
             let rest = self.rest();
             let end = rest.find([quote, '\\']).ok_or_else(|| self.error_here("unterminated string"))?;
@@ -220,7 +220,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Reads the escape sequence after a backslash.
-    fn escaped(&mut self) -> Result<char, Invalid> {
+    fn escaped(&mut self) -> Result<char, InvalidSchema> {
         let c = self.rest().chars().next().ok_or_else(|| self.error_here("unterminated string"))?;
         if c.is_digit(8) {
             return self.code(8, 3);
@@ -239,7 +239,7 @@ impl<'a> ProtoLexer<'a> {
         })
     }
 
-    fn code(&mut self, radix: u32, longest: usize) -> Result<char, Invalid> {
+    fn code(&mut self, radix: u32, longest: usize) -> Result<char, InvalidSchema> {
         let digits = self.rest().chars().take(longest).map_while(|c| c.to_digit(radix)).collect::<Vec<_>>();
         if digits.is_empty() {
             return Err(self.error_here("expected digits after \\x"));

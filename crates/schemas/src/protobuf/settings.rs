@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use super::file::{Literal, ProtoOption};
 use super::reader::ProtoLexer;
-use crate::Invalid;
+use crate::InvalidSchema;
 
 impl ProtoLexer<'_> {
     /// Parses a field's options in square brackets, if there are any.
-    pub(super) fn settings(&mut self) -> Result<Vec<ProtoOption>, Invalid> {
+    pub(super) fn settings(&mut self) -> Result<Vec<ProtoOption>, InvalidSchema> {
         let mut settings = Vec::new();
         if !self.take(b'[')? {
             return Ok(settings);
@@ -23,7 +23,7 @@ impl ProtoLexer<'_> {
     }
 
     /// Parses `name = value`, or `name: value` within a value.
-    pub(super) fn setting(&mut self, between: u8) -> Result<ProtoOption, Invalid> {
+    pub(super) fn setting(&mut self, between: u8) -> Result<ProtoOption, InvalidSchema> {
         let (name, around) = self.option_name(true)?;
         let name = if around == Some(b'[') { format!("[{name}]") } else { name.to_owned() };
         let mut parts = Vec::new();
@@ -45,7 +45,7 @@ impl ProtoLexer<'_> {
         Ok(ProtoOption { name, custom: around == Some(b'('), value })
     }
 
-    fn literal(&mut self) -> Result<Literal, Invalid> {
+    fn literal(&mut self) -> Result<Literal, InvalidSchema> {
         Ok(match self.peek()? {
             b'{' => {
                 self.enter()?;
@@ -65,7 +65,7 @@ impl ProtoLexer<'_> {
         })
     }
 
-    fn map(&mut self) -> Result<Vec<(String, Literal)>, Invalid> {
+    fn map(&mut self) -> Result<Vec<(String, Literal)>, InvalidSchema> {
         self.expect(b'{')?;
         let mut entries: Vec<(String, Literal)> = Vec::new();
         let mut places = HashMap::new();
@@ -81,7 +81,7 @@ impl ProtoLexer<'_> {
         Ok(entries)
     }
 
-    fn list(&mut self) -> Result<Vec<Literal>, Invalid> {
+    fn list(&mut self) -> Result<Vec<Literal>, InvalidSchema> {
         self.expect(b'[')?;
         let mut items = Vec::new();
         while !self.take(b']')? {

@@ -11,7 +11,7 @@ use super::file::{ProtoFile, ProtoMessage, ProtoType, messages};
 use super::names::within;
 use super::{ProtobufSchema, cost, json, known};
 use crate::json_text::short;
-use crate::{JsonForm, Misfit};
+use crate::{JsonForm, SchemaMismatch};
 
 /// The maximum number of messages that are tried for a value.
 const MOST_TRIED: usize = 100;
@@ -19,17 +19,21 @@ const MOST_TRIED: usize = 100;
 const DEEPEST: usize = 100;
 
 impl ProtobufSchema {
-    pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<serde_json::Value, Misfit> {
+    pub(crate) fn decode_as(
+        &self,
+        form: JsonForm,
+        bytes: &[u8],
+    ) -> Result<serde_json::Value, SchemaMismatch> {
         let (indexes, bytes) = indexes(bytes)?;
         let kind = self.message(&indexes)?;
         if cost::of_decoding(&kind, bytes) > cost::MEMORY_MAX {
             let most = cost::MEMORY_MAX >> 20;
-            return Err(Misfit(format!(
+            return Err(SchemaMismatch(format!(
                 "the message has too many fields: decoding it takes more than {most} MiB"
             )));
         }
         let message = DynamicMessage::decode(kind, bytes)
-            .map_err(|error| Misfit(format!("the bytes do not match the message type: {error}")))?;
+            .map_err(|error| SchemaMismatch(format!("the bytes do not match the message type: {error}")))?;
         json::write(&message, bytes.len(), form)
     }
 
@@ -42,7 +46,7 @@ impl ProtobufSchema {
     }
 
     /// Encodes the value as the first top-level message that it matches.
-    pub(crate) fn encode(&self, value: &serde_json::Value) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn encode(&self, value: &serde_json::Value) -> Result<Vec<u8>, SchemaMismatch> {
         let mut first_error = None;
         for index in 0..self.effective().messages().count().clamp(1, MOST_TRIED) {
             let message = self.message(&[index])?;
@@ -63,7 +67,7 @@ impl ProtobufSchema {
                 }
             }
         }
-        Err(Misfit(first_error.unwrap_or_default()))
+        Err(SchemaMismatch(first_error.unwrap_or_default()))
     }
 
     /// Returns the file that message indexes refer to. A file that only imports another stands for that one.
@@ -80,30 +84,31 @@ impl ProtobufSchema {
     }
 
     /// Returns the message at these indexes.
-    fn message(&self, indexes: &[usize]) -> Result<MessageDescriptor, Misfit> {
+    fn message(&self, indexes: &[usize]) -> Result<MessageDescriptor, SchemaMismatch> {
         let file = self.effective();
         let mut name = file.package.clone().unwrap_or_default();
         let mut types = &file.types;
         for index in indexes {
             let message: &ProtoMessage = messages(types)
                 .nth(*index)
-                .ok_or_else(|| Misfit(format!("the schema has no message at indexes {indexes:?}")))?;
+                .ok_or_else(|| SchemaMismatch(format!("the schema has no message at indexes {indexes:?}")))?;
             name = within(&name, &message.name);
             types = &message.types;
         }
         let pool = self.pool.get_or_init(|| self.build()).as_ref().map_err(Clone::clone)?;
-        pool.get_message_by_name(&name).ok_or_else(|| Misfit(format!("the schema has no message '{name}'")))
+        pool.get_message_by_name(&name)
+            .ok_or_else(|| SchemaMismatch(format!("the schema has no message '{name}'")))
     }
 
     /// Builds the descriptor pool for decoding. Called for the first value.
-    fn build(&self) -> Result<DescriptorPool, Misfit> {
+    fn build(&self) -> Result<DescriptorPool, SchemaMismatch> {
         let mut pool = DescriptorPool::new();
         let files = self.imported.iter().map(|(name, file)| (name.as_str(), file));
         for (name, file) in files.chain([("default", &*self.file)]) {
             file.imports.iter().chain(&file.public_imports).for_each(|name| add_known(&mut pool, name));
             let bytes = self.descriptor_of(name, file);
             pool.decode_file_descriptor_proto(bytes.as_slice()).map_err(|error| {
-                Misfit(format!("cannot use the schema to encode or decode values: {error}"))
+                SchemaMismatch(format!("cannot use the schema to encode or decode values: {error}"))
             })?;
         }
         Ok(pool)
@@ -143,8 +148,8 @@ fn add_known(pool: &mut DescriptorPool, name: &str) {
 }
 
 /// Splits a payload into its message indexes and the remaining bytes.
-fn indexes(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
-    let truncated = || Misfit("the message indexes are truncated".to_owned());
+fn indexes(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), SchemaMismatch> {
+    let truncated = || SchemaMismatch("the message indexes are truncated".to_owned());
     let (count, mut rest) = read_number(bytes).ok_or_else(truncated)?;
     if count == 0 {
         return Ok((vec![0], rest));
@@ -155,7 +160,7 @@ fn indexes(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
         (index, rest) = read_number(rest).ok_or_else(truncated)?;
         indexes.push(index);
         if indexes.len() > DEEPEST {
-            return Err(Misfit(format!("the message indexes exceed {DEEPEST} levels")));
+            return Err(SchemaMismatch(format!("the message indexes exceed {DEEPEST} levels")));
         }
     }
     Ok((indexes, rest))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chronik_schemas::{ParsedSchema, Referred, SchemaType};
+use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 use serde_json::{Value, json};
 
 /// The drafts, by directory.
@@ -41,14 +41,14 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the schemas that the tests reference by remote URL.
-fn references(suite: &Path, draft: &str) -> Vec<Referred> {
+fn references(suite: &Path, draft: &str) -> Vec<ReferencedSchema> {
     let folder = suite.join("remotes");
     let all = files(&folder).into_iter().filter_map(|path| {
         let name = path.strip_prefix(&folder).ok()?.to_str()?.to_owned();
         let others =
             (name.starts_with("draft") && !name.starts_with(&format!("{draft}/"))) || name.starts_with("v1/");
         let text = fs::read_to_string(&path).ok()?;
-        (!others).then(|| Referred { name: format!("http://localhost:1234/{name}"), text })
+        (!others).then(|| ReferencedSchema { name: format!("http://localhost:1234/{name}"), text })
     });
     all.collect()
 }

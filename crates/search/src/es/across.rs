@@ -115,7 +115,7 @@ impl Search {
             let fit = all.hits.iter().take_while(|(_, hit)| {
                 let is_first = bytes == 0;
                 bytes += hit.record.bytes();
-                is_first || bytes <= self.options.answer_bytes
+                is_first || bytes <= self.options.max_response_bytes
             });
             let fit = fit.count();
             if fit < all.hits.len() {

@@ -122,7 +122,7 @@ impl Search {
                  request fewer hits, or disable _source",
                 found.hits.len() + 1,
                 body.size,
-                self.options.answer_bytes
+                self.options.max_response_bytes
             )));
         }
         if let Some(problem) = found.problems.iter().find(|problem| is_aggregations_omitted(problem)) {
@@ -140,12 +140,12 @@ impl Search {
         }
         let (mut shown, mut bytes) = (Vec::new(), 0);
         for (topic, hit) in &found.hits {
-            if bytes > RENDERED_FACTOR_MAX * self.options.answer_bytes {
+            if bytes > RENDERED_FACTOR_MAX * self.options.max_response_bytes {
                 return Err(EsRejection::of_limit(format!(
                     "with their fields and highlights, {} hits exceed {RENDERED_FACTOR_MAX} times {} \
                      bytes (search.answer.max.bytes): request fewer hits",
                     shown.len(),
-                    self.options.answer_bytes
+                    self.options.max_response_bytes
                 )));
             }
             let topic = topics.get(*topic).map_or("", |topic| topic.name.as_str());

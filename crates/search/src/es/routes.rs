@@ -59,7 +59,7 @@ fn search(operation: Operation) -> Operation {
         .query::<u32>("size", "The maximum number of hits (default 10)")
         .query::<u32>("from", "The number of hits to skip")
         .query::<String>("sort", "The sort order, such as @timestamp:desc")
-        .answers::<EsObject>("The search results, in Elasticsearch's format")
+        .responds::<EsObject>("The search results, in Elasticsearch's format")
 }
 
 fn with_query(operation: Operation) -> Operation {
@@ -84,26 +84,26 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
     let lines = |operation: Operation| {
         shaped(operation)
             .body_as::<EsObject>("application/x-ndjson", "Newline-delimited JSON")
-            .answers::<EsObject>("The results of each search")
+            .responds::<EsObject>("The results of each search")
     };
     let info_about = "Gets the cluster information that Elasticsearch clients check";
-    let count = |operation| with_query(operation).answers::<EsObject>("The number of matching records");
+    let count = |operation| with_query(operation).responds::<EsObject>("The number of matching records");
     let fields = |operation: Operation| {
         operation
             .query::<String>("fields", "Comma-separated field names or patterns")
-            .answers::<EsObject>("The fields, each with its types")
+            .responds::<EsObject>("The fields, each with its types")
     };
     let routes = routes
         .add(
             Operation::get("/v1/es", "es_info", info_about)
-                .for_everybody()
-                .answers::<EsObject>("The name and the version"),
+                .public()
+                .responds::<EsObject>("The name and the version"),
             info,
         )
         .add(
             Operation::get("/v1/es/", "es_info_at_root", info_about)
-                .for_everybody()
-                .answers::<EsObject>("The name and the version"),
+                .public()
+                .responds::<EsObject>("The name and the version"),
             info,
         )
         .add(
@@ -118,7 +118,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
                 "Wait until the status is at least this good: green, yellow or red",
             )
             .query::<String>("timeout", "How long to wait for the status")
-            .answers::<EsObject>("The health status")
+            .responds::<EsObject>("The health status")
             .refuses_as::<EsObject>(408, "The requested status was not reached before the timeout"),
             health,
         );
@@ -143,7 +143,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             count(with_body(of_index(Operation::post("/v1/es/{index}/_count", "es_count", about_count)))),
             count_index,
         );
-    let by_get = |operation: Operation| shaped(operation).answers::<EsObject>("The results of each search");
+    let by_get = |operation: Operation| shaped(operation).responds::<EsObject>("The results of each search");
     routes
         .add(by_get(Operation::get("/v1/es/_msearch", "es_get_msearch", about_several)), several)
         .add(
@@ -159,7 +159,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
         )
         .add(
             of_index(Operation::get("/v1/es/{index}/_mapping", "es_mapping", "Lists the known fields"))
-                .answers::<EsObject>("The fields and their types"),
+                .responds::<EsObject>("The fields and their types"),
             mapping,
         )
         .add(
@@ -296,7 +296,7 @@ impl Search {
         }
         let mut responses = vec![Value::Null; lines.len() / 2];
         let (mut waiting, mut running) = (lines.chunks_exact(2).enumerate(), JoinSet::new());
-        let (mut bytes, bytes_max) = (0, self.options.answer_bytes);
+        let (mut bytes, bytes_max) = (0, self.options.max_response_bytes);
         loop {
             for (position, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
                 let [header, body] = pair else { continue };

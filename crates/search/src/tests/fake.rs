@@ -10,7 +10,7 @@ use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 use chronik_schemas::ParsedSchema;
 
-use crate::{Bounds, CommittedBatches, Host, HostError, Search, TopicInfo};
+use crate::{Bounds, CommittedBatches, HostError, Search, SearchHost, TopicInfo};
 
 #[derive(Default)]
 struct Log {
@@ -240,7 +240,7 @@ fn count(batch: &Bytes) -> i64 {
     header.next_offset() - header.base_offset
 }
 
-impl Host for Fake {
+impl SearchHost for Fake {
     fn node_id(&self) -> NodeId {
         self.node
     }
@@ -332,7 +332,7 @@ impl Host for Fake {
 
     fn call(&self, node: NodeId, payload: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
         match self.others.lock().unwrap().get(&node).and_then(Weak::upgrade) {
-            Some(other) => other.answer(&payload),
+            Some(other) => other.handle_peer_call(&payload),
             None => Box::pin(std::future::ready(Err(format!("node {node} is unreachable")))),
         }
     }

@@ -53,7 +53,7 @@ async fn an_oversized_response_reports_the_limit() {
         fake.add((index % 3) as i32, None, Some(&large(index, 200_000)), 1000 + index);
     }
     let dir = Arc::new(tempfile::tempdir().unwrap());
-    let node = Node::start_with(&fake, dir, |options| options.answer_bytes = 1 << 20);
+    let node = Node::start_with(&fake, dir, |options| options.max_response_bytes = 1 << 20);
     node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     for sort in [Sort::Newest, Sort::Oldest, Sort::Score] {
         let request = SearchRequest { limit: Some(50), sort, ..query("") };
@@ -219,7 +219,7 @@ async fn with_small_responses(value: &Value) -> Node {
         fake.add(0, None, Some(&value.to_string()), 1000 + at);
     }
     let dir = Arc::new(tempfile::tempdir().unwrap());
-    let node = Node::start_with(&fake, dir, |options| options.answer_bytes = 64 << 10);
+    let node = Node::start_with(&fake, dir, |options| options.max_response_bytes = 64 << 10);
     node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     node
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::model::{SearchRequest, SearchResponse};
-use crate::{Options, Search};
+use crate::{Search, SearchOptions};
 use fake::Fake;
 
 /// How long a test waits for an expected result. A busy machine is slow.
@@ -39,12 +39,12 @@ impl Node {
     pub(crate) fn start_with(
         fake: &Arc<Fake>,
         dir: Arc<tempfile::TempDir>,
-        change: impl FnOnce(&mut Options),
+        change: impl FnOnce(&mut SearchOptions),
     ) -> Self {
-        let mut options = Options {
+        let mut options = SearchOptions {
             dir: dir.path().join("search"),
             memory: 32 << 20,
-            answer_bytes: 32 << 20,
+            max_response_bytes: 32 << 20,
             timeout_ms: 30_000,
             max_decompressed: 1 << 20,
         };

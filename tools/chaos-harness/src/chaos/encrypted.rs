@@ -11,7 +11,7 @@ use super::{PARTITIONS, TOPIC};
 use crate::crash::ledger::{Fate, Ledger};
 use crate::crash::record::{self, Identity};
 use anyhow::{Context, Result};
-use chronik_client::{Client, Login, Options, ReadOptions, Security};
+use chronik_client::{Client, ClientOptions, Login, ReadOptions, Security};
 use chronik_records::{BatchBuilder, BatchOptions};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -142,16 +142,16 @@ impl State {
         let password = std::fs::read_to_string(&file).with_context(|| format!("reading {file}"))?;
         let login = Login::new("SCRAM-SHA-512".parse()?, ENCRYPTED, password.trim().into());
         let trust = chronik_client::TrustStore {
-            source: chronik_client::Source::File(self.secured.authorities().into()),
+            source: chronik_client::TlsSource::File(self.secured.authorities().into()),
             password: None,
         };
         let tls = chronik_client::ClientTls { trust: Some(trust), ..Default::default() };
-        let options = Options {
+        let options = ClientOptions {
             bootstrap: self.console.bootstrap.clone(),
             connect_timeout: Duration::from_millis(1500),
             request_timeout: ANSWER_WITHIN,
             security: Security::new(Some(&tls), Some(login))?,
-            ..Options::default()
+            ..ClientOptions::default()
         };
         let client = Client::connect(options).await?;
         self.sign_ins.fetch_add(1, Ordering::Relaxed);

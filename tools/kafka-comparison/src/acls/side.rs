@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use chronik_access::ScramMechanism;
 use chronik_auth::{DEFAULT_ITERATIONS, Mechanism, Secret, random_salt, salted_password};
 use chronik_base::{ErrorCode, Uuid};
-use chronik_client::{Client, Login, Options, Security, To};
+use chronik_client::{Client, ClientOptions, Login, Security, To};
 use chronik_kafka_comparison::{Topics, Versions};
 use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
@@ -51,7 +51,8 @@ impl Door<'_> {
     async fn enter(&self, user: &str) -> Result<Client> {
         let login = Login::new(self.mechanism, user, self.password.clone());
         let security = Security::new(None, Some(login))?;
-        let options = Options { bootstrap: self.address.to_owned(), security, ..Options::default() };
+        let options =
+            ClientOptions { bootstrap: self.address.to_owned(), security, ..ClientOptions::default() };
         Client::connect(options).await.with_context(|| format!("connecting to {} as {user}", self.address))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_kafka_comparison::Versions;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_transactions::DescribeTransactionsRequest;
@@ -38,10 +38,10 @@ pub struct Side {
 
 impl Side {
     pub async fn open(name: &'static str, address: &str) -> Result<Self> {
-        let options = Options {
+        let options = ClientOptions {
             bootstrap: address.to_owned(),
             request_timeout: Duration::from_secs(10),
-            ..Options::default()
+            ..ClientOptions::default()
         };
         let client = Client::connect(options).await.with_context(|| format!("connecting to {name}"))?;
         let versions = Versions::ask(name, &client).await?;

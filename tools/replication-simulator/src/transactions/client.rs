@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_coordinator::Response;
+use chronik_coordinator::GroupResponse;
 use chronik_coordinator::transactions::{
     EndRequest, InitRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
 };
@@ -344,7 +344,7 @@ fn refusal(reply: &Reply) -> Option<ErrorCode> {
     let error = match reply {
         Reply::Produced(result) => result.err(),
         Reply::Transaction(response) => response.error(),
-        Reply::Group(response @ Response::OffsetCommit(_)) => inputs::committed(response).err(),
+        Reply::Group(response @ GroupResponse::OffsetCommit(_)) => inputs::committed(response).err(),
         _ => None,
     };
     error.filter(|error| !is_passing(*error))

@@ -34,7 +34,7 @@ fn group_id() -> Arc<str> {
 pub(super) fn fetch() -> Request {
     let topic =
         group::TopicPartitions { topic: TOPICS[0].into(), topic_id: TopicId::ZERO, partitions: vec![0] };
-    Request::Group(group::Request::OffsetFetch(group::OffsetFetchRequest {
+    Request::Group(group::GroupRequest::OffsetFetch(group::OffsetFetchRequest {
         group_id: group_id(),
         topics: Some(vec![topic]),
         require_stable: true,
@@ -42,16 +42,18 @@ pub(super) fn fetch() -> Request {
 }
 
 /// The offset in an answer; `None` if a transaction may still change it, or nobody knows.
-pub(super) fn fetched(response: &group::Response) -> Option<i64> {
-    let group::Response::OffsetFetch(fetched) = response else { return None };
+pub(super) fn fetched(response: &group::GroupResponse) -> Option<i64> {
+    let group::GroupResponse::OffsetFetch(fetched) = response else { return None };
     let topic = fetched.topics.first().filter(|topic| fetched.error.is_ok() && topic.unstable.is_empty())?;
     let (_, offset) = topic.partitions.first()?;
     Some(offset.as_ref().map_or(0, |found| found.offset))
 }
 
 /// How a commit ended.
-pub(super) fn committed(response: &group::Response) -> Result<(), ErrorCode> {
-    let group::Response::OffsetCommit(done) = response else { return Err(ErrorCode::UnknownServerError) };
+pub(super) fn committed(response: &group::GroupResponse) -> Result<(), ErrorCode> {
+    let group::GroupResponse::OffsetCommit(done) = response else {
+        return Err(ErrorCode::UnknownServerError);
+    };
     let mut errors = done.topics.iter().flat_map(|topic| &topic.partitions).map(|(_, error)| *error);
     errors.find(|error| !error.is_ok()).map_or(Ok(()), Err)
 }
@@ -73,7 +75,7 @@ pub(super) fn commit(within: Within, (producer, of_epoch): Which, offset: i64) -
         ..Default::default()
     };
     let transaction =
-        group::InTransaction { producer_id: producer.id, producer_epoch: producer.epoch, guard: None };
+        group::TransactionalWrite { producer_id: producer.id, producer_epoch: producer.epoch, guard: None };
     Request::Offsets(within, group::TxnOffsetCommitRequest { commit, transaction })
 }
 

@@ -3,8 +3,8 @@
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::transactions::{AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest};
-use chronik_coordinator::{Event, InTransaction, Request, TxnOffsetCommitRequest};
-use chronik_log::{Noted, SequenceError, TransactionError, VerificationGuard};
+use chronik_coordinator::{Event, GroupRequest, TransactionalWrite, TxnOffsetCommitRequest};
+use chronik_log::{LoggedBatch, SequenceError, TransactionError, VerificationGuard};
 use chronik_records::{BatchHeader, EndTransaction};
 use chronik_replica::EpochLog;
 
@@ -30,12 +30,12 @@ pub(crate) enum Write {
 
 impl Write {
     /// The batch, as far as the log has to know it before it is written.
-    fn noted(&self) -> Option<Noted> {
+    fn noted(&self) -> Option<LoggedBatch> {
         let Write::Offsets(request) = self else {
             let Write::Batch(batch) = self else { return None };
             return batch.noted();
         };
-        let InTransaction { producer_id: id, producer_epoch: epoch, .. } = request.transaction;
+        let TransactionalWrite { producer_id: id, producer_epoch: epoch, .. } = request.transaction;
         let producer = ProducerIdAndEpoch { id, epoch };
         let transaction = Some(super::InTransaction { producer, of_epoch: None, sequence: -1, marker: None });
         Batch { count: 1, transaction, ..Batch::default() }.noted()
@@ -99,7 +99,7 @@ impl World {
             Write::Batch(batch) => batch,
             Write::Offsets(mut request) => {
                 request.transaction.guard = guard.map(VerificationGuard::number);
-                return self.on_group_request(id, asker, Request::TxnOffsetCommit(request));
+                return self.on_group_request(id, asker, GroupRequest::TxnOffsetCommit(request));
             }
         };
         let arrived_us = self.now;

@@ -15,7 +15,7 @@ mod reader;
 use std::sync::Arc;
 
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
-use chronik_log::Noted;
+use chronik_log::LoggedBatch;
 use chronik_records::{Attributes, BatchHeader, EndTransaction};
 
 use crate::event::Tp;
@@ -60,7 +60,7 @@ pub struct Within {
 
 impl Batch {
     /// The batch as the product's log would see it, if it belongs to a transaction.
-    pub(crate) fn noted(&self) -> Option<Noted> {
+    pub(crate) fn noted(&self) -> Option<LoggedBatch> {
         let InTransaction { producer, sequence, marker, .. } = self.transaction?;
         let attributes = Attributes::default().with_transactional(true).with_control(marker.is_some());
         let marker = marker.filter(|_| !self.is_hollow);

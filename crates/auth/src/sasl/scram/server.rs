@@ -52,7 +52,7 @@ impl ScramServer {
         if first.authorization.as_ref().is_some_and(|authorization| *authorization != first.user) {
             return Err(authorization_id_mismatch());
         }
-        let mock = credentials.strangers().credential(&first.user, mechanism);
+        let mock = credentials.mock_credentials().credential(&first.user, mechanism);
         let (found, token_expires_ms) = if first.by_token {
             let token = credentials.delegation_token(&first.user, mechanism);
             let expires_ms = token.as_ref().map(|token| token.expires_ms);
@@ -125,7 +125,7 @@ impl ScramServer {
         }
         let own = hashes::sign(self.mechanism, &self.credential.server_key, signed.as_bytes());
         Ok(VerifiedIdentity {
-            answer: ServerFinal::text(own.as_ref()).into_bytes(),
+            reply: ServerFinal::text(own.as_ref()).into_bytes(),
             principal,
             expires_ms: self.token_expires_ms,
             by_token: self.token_expires_ms.is_some(),

@@ -41,7 +41,7 @@ fn check(vector: &Vector) {
     let (client, proof) = client.step(messages[1]).unwrap().unwrap();
     assert_eq!(str::from_utf8(&proof).unwrap(), messages[2]);
     let done = server.finish(messages[2], 0).unwrap();
-    assert_eq!(str::from_utf8(&done.answer).unwrap(), messages[3]);
+    assert_eq!(str::from_utf8(&done.reply).unwrap(), messages[3]);
     assert_eq!(done.principal, Principal::user("user"));
     assert!(client.step(messages[3]).unwrap().is_none());
 }

@@ -14,12 +14,14 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::{Chunk, Clock, Timestamp, Uuid};
-use chronik_broker::{Broker, BrokerOptions, ConnectionContext, Membership, Outcome, PeerEar, Response};
+use chronik_broker::{
+    Broker, BrokerOptions, BrokerPeerHandler, ConnectionContext, Outcome, QuorumMembership, Response,
+};
 use chronik_config::{NodeConfig, Settings};
 use chronik_log::DataDir;
 use chronik_peer::{ClusterSecret, Hello, PeerSettings, Peers, PeersOptions};
 use chronik_protocol::{ApiKey, Decode, Reader, Request, Str, request_frame};
-use chronik_quorum::{Mode, Registration};
+use chronik_quorum::{QuorumMode, RegistrationOptions};
 
 struct RealClock(Instant);
 
@@ -59,7 +61,7 @@ impl TestBroker {
         }
         let settings = Settings::from_pairs(&settings).unwrap();
         let (incarnation, directory_id) = (chronik_broker::random_uuid(), Uuid([7; 16]));
-        let ear = Arc::new(PeerEar::default());
+        let peer_handler = Arc::new(BrokerPeerHandler::default());
         let me = Hello {
             cluster_id: Uuid::ZERO,
             node_id: 1,
@@ -71,13 +73,13 @@ impl TestBroker {
         };
         let peers = Peers::start(PeersOptions {
             me,
-            handler: ear.clone(),
+            handler: peer_handler.clone(),
             runtime: tokio::runtime::Handle::current(),
             settings: PeerSettings::default(),
             secret: ClusterSecret::default(),
         });
         let rack = NodeConfig::from_settings(&settings).broker_rack;
-        let registration = Registration {
+        let registration = RegistrationOptions {
             node_id: 1,
             keeps_id: true,
             rack,
@@ -93,8 +95,8 @@ impl TestBroker {
             administrator: None,
             bearers: None,
             clock: Arc::new(RealClock(Instant::now())),
-            membership: Membership {
-                mode: Mode::Single,
+            membership: QuorumMembership {
+                mode: QuorumMode::Single,
                 cluster_id: None,
                 registration,
                 replicate_everything: false,
@@ -102,7 +104,7 @@ impl TestBroker {
                 on_restart: Box::new(|_| {}),
             },
             peers,
-            ear,
+            peer_handler,
             first_peers: Vec::new(),
         };
         change(&mut options);
@@ -141,7 +143,7 @@ impl TestBroker {
                 Outcome::Ready(response) => return response,
                 Outcome::Pending(future) => return future.await,
                 Outcome::Later(future) => outcome = future.await,
-                Outcome::NoAnswer => panic!("{} has no response", R::KEY.name()),
+                Outcome::NoResponse => panic!("{} has no response", R::KEY.name()),
                 Outcome::Close(reason) => panic!("{} closes the connection: {reason}", R::KEY.name()),
             }
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_client::{Client, Options, To};
+use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -298,7 +298,7 @@ impl Transaction {
     const ID: &str = "payments";
 
     async fn begin(node: &Node) -> Self {
-        let options = Options { bootstrap: node.bootstrap.clone(), ..Options::default() };
+        let options = ClientOptions { bootstrap: node.bootstrap.clone(), ..ClientOptions::default() };
         let client = Client::connect(options).await.unwrap();
         let request = InitProducerIdRequest {
             transactional_id: Some(Str::from(Self::ID)),

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use chronik_records::Filtered;
+use chronik_records::FilteredBatch;
 
 use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
@@ -238,11 +238,11 @@ impl Cleaner {
                     }
                     lone_markers.extend(kept.lone_marker);
                     let bytes = match &kept.filtered {
-                        Filtered::Unchanged => batch.bytes(),
-                        Filtered::Rewritten(bytes) => &bytes[..],
-                        Filtered::Removed => &[],
+                        FilteredBatch::Unchanged => batch.bytes(),
+                        FilteredBatch::Rewritten(bytes) => &bytes[..],
+                        FilteredBatch::Removed => &[],
                     };
-                    output.batch(bytes, matches!(kept.filtered, Filtered::Unchanged))?;
+                    output.batch(bytes, matches!(kept.filtered, FilteredBatch::Unchanged))?;
                     if !throttle.spend(bytes.len()) {
                         output.abandon();
                         return Ok(false);

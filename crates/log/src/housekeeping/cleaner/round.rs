@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_records::{
-    Attributes, Batch, BatchHeader, FilterError, FilterOptions, Filtered, NO_PRODUCER_ID, NO_TIMESTAMP,
+    Attributes, Batch, BatchHeader, FilterError, FilterOptions, FilteredBatch, NO_PRODUCER_ID, NO_TIMESTAMP,
     Record, empty_batch, filter_batch,
 };
 
@@ -35,7 +35,7 @@ pub(super) struct Round {
 
 /// The result of cleaning a batch.
 pub(super) struct CleanedBatch {
-    pub(super) filtered: Filtered,
+    pub(super) filtered: FilteredBatch,
     /// When the retained tombstones may be removed; `None` if there are none.
     pub(super) horizon_ms: Option<i64>,
     /// Offset of the last expired tombstone removed. The log no longer records the deletion of its key.
@@ -47,7 +47,7 @@ pub(super) struct CleanedBatch {
 impl CleanedBatch {
     /// Returns the result for a batch that is removed entirely.
     pub(super) fn removed() -> Self {
-        Self { filtered: Filtered::Removed, horizon_ms: None, last_deletion: None, lone_marker: None }
+        Self { filtered: FilteredBatch::Removed, horizon_ms: None, last_deletion: None, lone_marker: None }
     }
 }
 
@@ -63,7 +63,7 @@ impl Round {
         if header.base_offset >= self.keys.end {
             // The key map has not seen these records, so the values that their tombstones delete are still in
             // the log. A later pass cleans them.
-            return Ok(CleanedBatch { filtered: Filtered::Unchanged, ..CleanedBatch::removed() });
+            return Ok(CleanedBatch { filtered: FilteredBatch::Unchanged, ..CleanedBatch::removed() });
         }
         if header.attributes.is_control() {
             return self.keep_marker(batch, met);

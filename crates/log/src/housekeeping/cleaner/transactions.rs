@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use chronik_records::{BatchHeader, FilterError, Filtered, delete_later, empty_batch};
+use chronik_records::{BatchHeader, FilterError, FilteredBatch, delete_later, empty_batch};
 
 use super::round::{CleanedBatch, Round};
 use chronik_records::{Batch, EndTransaction};
@@ -32,7 +32,7 @@ impl Round {
     ) -> Result<CleanedBatch, FilterError> {
         let header = batch.header();
         let as_it_is = |horizon_ms| CleanedBatch {
-            filtered: Filtered::Unchanged,
+            filtered: FilteredBatch::Unchanged,
             horizon_ms,
             ..CleanedBatch::removed()
         };
@@ -46,7 +46,7 @@ impl Round {
         let offset = header.last_offset();
         let kept = match header.delete_horizon() {
             None => {
-                let filtered = Filtered::Rewritten(delete_later(batch, self.horizon_ms)?);
+                let filtered = FilteredBatch::Rewritten(delete_later(batch, self.horizon_ms)?);
                 CleanedBatch { filtered, horizon_ms: Some(self.horizon_ms), ..CleanedBatch::removed() }
             }
             Some(horizon) if horizon > self.now_ms => as_it_is(Some(horizon)),
@@ -54,9 +54,9 @@ impl Round {
             Some(_) => {
                 let filtered = if self.is_needed_empty(header) {
                     let emptied = empty_batch(header);
-                    Filtered::Rewritten(emptied.map_err(|error| FilterError::new(header, error))?)
+                    FilteredBatch::Rewritten(emptied.map_err(|error| FilterError::new(header, error))?)
                 } else {
-                    Filtered::Removed
+                    FilteredBatch::Removed
                 };
                 // A replica that has batches of the transaction would wait for this marker forever.
                 CleanedBatch { filtered, last_deletion: Some(offset), ..CleanedBatch::removed() }

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use chronik_base::{Chunk, Clock, Uuid};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    CleanerOptions, DataDir, LogError, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog,
-    PartitionOptions, Progress, ReadError, RecoverySummary,
+    CleanerOptions, DataDir, LogError, LogListener, LogManager, LogOptions, LogProgress, PartitionKey,
+    PartitionLog, PartitionOptions, ReadError, RecoverySummary,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -59,7 +59,7 @@ impl Listener {
         false
     }
 
-    fn note(&self, progress: &[Progress], change: impl Fn(&mut Reported, i64)) {
+    fn note(&self, progress: &[LogProgress], change: impl Fn(&mut Reported, i64)) {
         let mut reported = self.reported.lock().unwrap();
         for (partition, offset) in progress {
             change(reported.entry(partition.key()).or_default(), *offset);
@@ -69,18 +69,18 @@ impl Listener {
 }
 
 impl LogListener for Listener {
-    fn on_written(&self, progress: &[Progress]) {
+    fn on_written(&self, progress: &[LogProgress]) {
         self.note(progress, |h, offset| {
             h.written = offset;
             h.written_by = Some(std::thread::current().id());
         });
     }
 
-    fn on_flushed(&self, progress: &[Progress]) {
+    fn on_flushed(&self, progress: &[LogProgress]) {
         self.note(progress, |h, offset| h.flushed = offset);
     }
 
-    fn on_failed(&self, from: &[Progress], _: &str) {
+    fn on_failed(&self, from: &[LogProgress], _: &str) {
         self.note(from, |h, offset| h.failed_from = Some(offset));
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Chunk, NodeId, Uuid};
 use chronik_peer::{
-    ClusterSecret, Handler, Hello, InboundLink, PeerEvent, PeerInfo, PeerSettings, Peers, PeersOptions,
+    ClusterSecret, Hello, InboundLink, PeerEvent, PeerHandler, PeerInfo, PeerSettings, Peers, PeersOptions,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -70,7 +70,7 @@ impl Recorder {
 /// The handler of a test. Its behaviour is in a separate type, so that calls can hold it.
 pub struct TestHandler(pub Arc<Recorder>);
 
-impl Handler for TestHandler {
+impl PeerHandler for TestHandler {
     fn call(&self, _from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let recorder = self.0.clone();
         match kind {

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, Clock, NodeId, Timestamp, TopicId, Transport, Uuid};
 use chronik_meta::{Command, Endpoint, Image, MetaOffset};
-use chronik_quorum::{Mode, PeerEvent, Quorum, QuorumOptions, Registration, Restart, Timing};
+use chronik_quorum::{
+    ConnectionEvent, Quorum, QuorumMode, QuorumOptions, QuorumTiming, RegistrationOptions, Restart,
+};
 use tempfile::TempDir;
 
 /// A limit that only a broken test reaches.
@@ -117,12 +119,12 @@ pub fn address(node: NodeId) -> String {
     format!("10.0.0.{node}:9092")
 }
 
-pub fn voters(nodes: &[NodeId]) -> Mode {
-    Mode::Raft { voters: nodes.iter().map(|node| (*node, address(*node))).collect() }
+pub fn voters(nodes: &[NodeId]) -> QuorumMode {
+    QuorumMode::Raft { voters: nodes.iter().map(|node| (*node, address(*node))).collect() }
 }
 
-pub fn observer(sources: &[NodeId]) -> Mode {
-    Mode::Observer { sources: sources.to_vec() }
+pub fn observer(sources: &[NodeId]) -> QuorumMode {
+    QuorumMode::Observer { sources: sources.to_vec() }
 }
 
 /// How a node starts, in addition to its mode.
@@ -134,7 +136,7 @@ pub struct How {
     pub replicate_everything: bool,
     pub directory: u8,
     pub port: u16,
-    pub timing: Timing,
+    pub timing: QuorumTiming,
     pub ready: bool,
 }
 
@@ -146,11 +148,11 @@ impl How {
             keeps_id: false,
             directory: 100 + node as u8,
             port: 9092,
-            timing: Timing {
+            timing: QuorumTiming {
                 heartbeat: Duration::from_millis(100),
                 session: Duration::from_millis(1500),
                 rebalance_delay: Duration::from_millis(200),
-                ..Timing::default()
+                ..QuorumTiming::default()
             },
             ready: true,
         }
@@ -184,18 +186,18 @@ impl Net {
         self.dirs.lock().unwrap().remove(&node);
     }
 
-    pub async fn start(&self, node: NodeId, mode: Mode) -> Quorum {
+    pub async fn start(&self, node: NodeId, mode: QuorumMode) -> Quorum {
         self.start_as(node, mode, How::new(node)).await
     }
 
-    pub async fn start_as(&self, node: NodeId, mode: Mode, how: How) -> Quorum {
+    pub async fn start_as(&self, node: NodeId, mode: QuorumMode, how: How) -> Quorum {
         self.try_start(node, mode, how).await.unwrap()
     }
 
     pub async fn try_start(
         &self,
         node: NodeId,
-        mode: Mode,
+        mode: QuorumMode,
         how: How,
     ) -> Result<Quorum, chronik_quorum::QuorumError> {
         let quorum = Quorum::start(self.options(node, mode, how, self)).await?;
@@ -205,21 +207,21 @@ impl Net {
             state.nodes.iter().map(|(id, quorum)| (*id, quorum.clone())).collect()
         };
         for (id, other) in others.iter().filter(|(id, _)| *id != node) {
-            other.on_peer(node, PeerEvent::Connected);
-            quorum.on_peer(*id, PeerEvent::Connected);
+            other.on_peer(node, ConnectionEvent::Connected);
+            quorum.on_peer(*id, ConnectionEvent::Connected);
         }
         Ok(quorum)
     }
 
     /// Starts a node that uses a disk of this network, but calls the nodes of another network. No node there
     /// can call it.
-    pub async fn start_beside(&self, net: &Net, node: NodeId, mode: Mode, how: How) -> Quorum {
+    pub async fn start_beside(&self, net: &Net, node: NodeId, mode: QuorumMode, how: How) -> Quorum {
         // Starts are numbered by network, and these have to differ.
         *self.starts.lock().unwrap() += 100;
         Quorum::start(self.options(node, mode, how, net)).await.unwrap()
     }
 
-    fn options(&self, node: NodeId, mode: Mode, how: How, net: &Net) -> QuorumOptions {
+    fn options(&self, node: NodeId, mode: QuorumMode, how: How, net: &Net) -> QuorumOptions {
         let start = {
             let mut starts = self.starts.lock().unwrap();
             *starts += 1;
@@ -231,7 +233,7 @@ impl Net {
             data_dir: self.dir(node),
             host: Default::default(),
             mode,
-            registration: Registration {
+            registration: RegistrationOptions {
                 node_id: node,
                 keeps_id: how.keeps_id,
                 rack: None,
@@ -253,7 +255,7 @@ impl Net {
             ready: how.ready,
             replicate_everything: how.replicate_everything,
             rebalance_leaders: true,
-            upgrades_by_hand: false,
+            manual_feature_upgrades: false,
             on_change: Box::new(move |change| {
                 let is_busy = *busy.lock().unwrap() == Some(node);
                 if is_busy {
@@ -281,8 +283,8 @@ impl Net {
         }
         for other in others {
             if refused {
-                other.on_peer(node, PeerEvent::Disconnected);
-                other.on_peer(node, PeerEvent::Refused);
+                other.on_peer(node, ConnectionEvent::Disconnected);
+                other.on_peer(node, ConnectionEvent::Refused);
             }
         }
     }

@@ -8,7 +8,7 @@ use chronik_client::Consumer;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, NoSlot, Operation, Path, Routes};
+use chronik_http::{ApiError, Json, NoSlot, Operation, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -46,12 +46,12 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     routes
         .add(
             Operation::post("/consumers/{group}", "rest_consumer_create", "Creates a consumer instance")
-                .for_the_served()
+                .for_authenticated()
                 .numbers_errors()
                 .path::<String>("group", "The consumer group")
                 .body_as::<NewConsumer>(MEDIA_TYPE, "The consumer configuration")
                 .body_is_optional()
-                .answers_as::<CreatedConsumer>(MEDIA_TYPE, "The instance's id and URL")
+                .responds_as::<CreatedConsumer>(MEDIA_TYPE, "The instance's id and URL")
                 .refuses(409, "An instance with this name already exists")
                 .refuses(422, "Invalid consumer configuration"),
             create,
@@ -63,14 +63,14 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_delete",
                 "Deletes a consumer instance",
             )
-            .answers_nothing(204, "The consumer has left its group"),
+            .responds_empty(204, "The consumer has left its group"),
             end,
         )
 }
 
 async fn create(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(group): Path<String>,
     headers: HeaderMap,
     new: Result<Json<NewConsumer>, ApiError>,
@@ -145,7 +145,7 @@ async fn create(
     Ok(Typed(MEDIA_TYPE, CreatedConsumer { instance_id: name, base_uri }))
 }
 
-fn too_many(requester: &Asker, limit: NoSlot) -> ApiError {
+fn too_many(requester: &Requester, limit: NoSlot) -> ApiError {
     match limit {
         NoSlot::Principal(max) => {
             let message = format!(
@@ -192,7 +192,7 @@ async fn end_when_idle(
 
 async fn end(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key.clone())?;

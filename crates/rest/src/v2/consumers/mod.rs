@@ -13,7 +13,7 @@ use chronik_access::Principal;
 use chronik_client::Consumer;
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Operation, Path, Routes, Slot};
+use chronik_http::{ApiError, Operation, Path, Requester, Routes, Slot};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -64,7 +64,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 /// Declares an operation on one consumer instance.
 fn of(method: Method, path: &'static str, id: &'static str, about: &'static str) -> Operation {
     Operation::new(method, path, id, about)
-        .for_the_served()
+        .for_authenticated()
         .numbers_errors()
         .path::<String>("group", "The group")
         .path::<String>("instance", "The consumer instance")
@@ -76,7 +76,11 @@ fn hold<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 /// Returns the consumer instance, if it exists and belongs to `requester`.
-fn find(consumers: &Consumers, requester: &Asker, key: (String, String)) -> Result<Arc<Instance>, ApiError> {
+fn find(
+    consumers: &Consumers,
+    requester: &Requester,
+    key: (String, String),
+) -> Result<Arc<Instance>, ApiError> {
     let found = hold(consumers).get(&key).filter(|one| one.principal == requester.principal).cloned();
     let found = found.ok_or_else(|| error(404, 40_403, "Consumer instance not found."))?;
     *hold(&found.used) = Instant::now();

@@ -7,7 +7,7 @@ use chronik_client::{EARLIEST, LATEST, TopicPartition};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Path, Routes};
+use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
 use super::{ConsumerPartitions, Consumers, Instance, InstancePath, find, of};
@@ -51,13 +51,13 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
         .add(
             post(offsets, "rest_consumer_commit", "Commits offsets; by default, for all consumed records")
                 .body_as::<ConsumerOffsets>(MEDIA_TYPE, "The last consumed offsets")
-                .answers_nothing(200, "The offsets were committed"),
+                .responds_empty(200, "The offsets were committed"),
             commit,
         )
         .add(
             of(Method::GET, offsets, "rest_consumer_committed", "Returns the group's committed offsets")
                 .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions; all by default")
-                .answers_as::<ConsumerOffsets>(MEDIA_TYPE, "The offsets"),
+                .responds_as::<ConsumerOffsets>(MEDIA_TYPE, "The offsets"),
             committed,
         )
         .add(
@@ -67,7 +67,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "Seeks to the given positions",
             )
             .body_as::<Positions>(MEDIA_TYPE, "Where")
-            .answers_nothing(204, "The positions were updated"),
+            .responds_empty(204, "The positions were updated"),
             seek,
         )
         .add(
@@ -77,7 +77,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "Seeks to the earliest offsets",
             )
             .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .answers_nothing(204, "The positions were updated"),
+            .responds_empty(204, "The positions were updated"),
             seek_to_beginning,
         )
         .add(
@@ -87,7 +87,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "Seeks to the end offsets",
             )
             .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .answers_nothing(204, "The positions were updated"),
+            .responds_empty(204, "The positions were updated"),
             seek_to_end,
         )
 }
@@ -103,7 +103,7 @@ fn if_any<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, Ap
 
 async fn commit(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     body: Bytes,
 ) -> Result<StatusCode, ApiError> {
@@ -121,7 +121,7 @@ async fn commit(
 
 async fn committed(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     body: Bytes,
 ) -> Result<Typed<ConsumerOffsets>, ApiError> {
@@ -140,7 +140,7 @@ async fn committed(
 
 async fn seek(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Json(requested): Json<Positions>,
 ) -> Result<StatusCode, ApiError> {
@@ -166,7 +166,7 @@ async fn seek(
 
 async fn seek_to_beginning(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
@@ -176,7 +176,7 @@ async fn seek_to_beginning(
 
 async fn seek_to_end(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
@@ -186,7 +186,7 @@ async fn seek_to_end(
 
 async fn seek_to(
     instance: &Instance,
-    requester: &Asker,
+    requester: &Requester,
     places: ConsumerPartitions,
     time: i64,
 ) -> Result<StatusCode, ApiError> {

@@ -8,7 +8,7 @@ use chronik_base::SchemaName;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Exact, Path, Query, Routes};
+use chronik_http::{ApiError, Exact, Path, Query, Requester, Routes};
 use chronik_records::{Record, RecordPart, written_by};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope, SchemaType};
 use chronik_schemas::JsonForm;
@@ -78,11 +78,11 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
         of(Method::GET, path, "rest_consumer_records", "Fetches records")
             .query::<i64>("timeout", "How long to wait for records, in ms; 1000 by default")
             .query::<i64>("max_bytes", "The maximum total bytes of keys and values")
-            .answers_as::<Vec<ConsumerRecord>>(JSON, "Records, with keys and values in JSON")
-            .answers_as::<Vec<ConsumerRecord>>(BINARY, "Records, with keys and values in Base64")
-            .answers_as::<Vec<ConsumerRecord>>(AVRO, "Records in JSON, decoded with Avro schemas")
-            .answers_as::<Vec<ConsumerRecord>>(JSON_SCHEMA, "Records in JSON, decoded with JSON Schemas")
-            .answers_as::<Vec<ConsumerRecord>>(PROTOBUF, "Records in JSON, decoded with Protobuf schemas"),
+            .responds_as::<Vec<ConsumerRecord>>(JSON, "Records, with keys and values in JSON")
+            .responds_as::<Vec<ConsumerRecord>>(BINARY, "Records, with keys and values in Base64")
+            .responds_as::<Vec<ConsumerRecord>>(AVRO, "Records in JSON, decoded with Avro schemas")
+            .responds_as::<Vec<ConsumerRecord>>(JSON_SCHEMA, "Records in JSON, decoded with JSON Schemas")
+            .responds_as::<Vec<ConsumerRecord>>(PROTOBUF, "Records in JSON, decoded with Protobuf schemas"),
         records,
     )
 }
@@ -90,7 +90,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
 async fn records(
     State(consumers): State<Consumers>,
     State(registry): State<Arc<Registry>>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Query(requested): Query<PollQuery>,
 ) -> Result<Typed<Vec<ConsumerRecord>>, ApiError> {

@@ -6,7 +6,7 @@ use chronik_client::{Client, ClientError, TopicPartition};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Path, Routes};
+use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -50,17 +50,17 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
         .add(
             of(Method::POST, subscription, "rest_consumer_subscribe", "Subscribes a consumer to topics")
                 .body_as::<NewSubscription>(MEDIA_TYPE, "The topics")
-                .answers_nothing(204, "The consumer joins the group on its next fetch"),
+                .responds_empty(204, "The consumer joins the group on its next fetch"),
             subscribe,
         )
         .add(
             of(Method::GET, subscription, "rest_consumer_subscription", "Returns a consumer's subscription")
-                .answers_as::<ConsumerSubscription>(MEDIA_TYPE, "The topics"),
+                .responds_as::<ConsumerSubscription>(MEDIA_TYPE, "The topics"),
             subscribed,
         )
         .add(
             of(Method::DELETE, subscription, "rest_consumer_unsubscribe", "Unsubscribes a consumer")
-                .answers_nothing(204, "The consumer has left its group"),
+                .responds_empty(204, "The consumer has left its group"),
             unsubscribe,
         )
         .add(
@@ -71,7 +71,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "Manually assigns partitions to a consumer",
             )
             .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .answers_nothing(204, "The partitions were assigned"),
+            .responds_empty(204, "The partitions were assigned"),
             assign,
         )
         .add(
@@ -81,14 +81,14 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_assignment",
                 "Returns a consumer's assigned partitions",
             )
-            .answers_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions"),
+            .responds_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions"),
             assigned,
         )
 }
 
 async fn subscribe(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Json(requested): Json<NewSubscription>,
 ) -> Result<StatusCode, ApiError> {
@@ -136,7 +136,7 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 
 async fn subscribed(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
 ) -> Result<Typed<ConsumerSubscription>, ApiError> {
     let instance = find(&consumers, &requester, key)?;
@@ -146,7 +146,7 @@ async fn subscribed(
 
 async fn unsubscribe(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
@@ -158,7 +158,7 @@ async fn unsubscribe(
 
 async fn assign(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
     Json(places): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
@@ -172,7 +172,7 @@ async fn assign(
 
 async fn assigned(
     State(consumers): State<Consumers>,
-    requester: Asker,
+    requester: Requester,
     Path(key): InstancePath,
 ) -> Result<Typed<ConsumerPartitions>, ApiError> {
     let instance = find(&consumers, &requester, key)?;

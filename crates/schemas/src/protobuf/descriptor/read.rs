@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 
 use super::options;
-use crate::Invalid;
+use crate::InvalidSchema;
 use crate::protobuf::file::{
     Constant, Enum, Extend, Extensions, Label, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoMessage,
     ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax,
@@ -55,11 +55,11 @@ const OF_CALL: &[&str] = &["deprecated", "idempotency_level", "features"];
 ///
 /// # Errors
 /// The bytes are not a valid descriptor.
-pub(in crate::protobuf) fn read(pool: &DescriptorPool, bytes: &[u8]) -> Result<ProtoFile, Invalid> {
+pub(in crate::protobuf) fn read(pool: &DescriptorPool, bytes: &[u8]) -> Result<ProtoFile, InvalidSchema> {
     let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
-    let kind = kind.ok_or_else(|| Invalid("cannot read descriptors".to_owned()))?;
+    let kind = kind.ok_or_else(|| InvalidSchema("cannot read descriptors".to_owned()))?;
     let message = DynamicMessage::decode(kind, bytes)
-        .map_err(|error| Invalid(format!("invalid file descriptor: {error}")))?;
+        .map_err(|error| InvalidSchema(format!("invalid file descriptor: {error}")))?;
     Ok(file(&DescriptorView(&message)))
 }
 

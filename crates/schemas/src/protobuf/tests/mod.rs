@@ -10,10 +10,10 @@ mod values;
 use serde_json::Value;
 
 use super::ProtobufSchema;
-use crate::{JsonForm, Misfit, Referred};
+use crate::{JsonForm, ReferencedSchema, SchemaMismatch};
 
 impl ProtobufSchema {
-    fn decode(&self, bytes: &[u8]) -> Result<Value, Misfit> {
+    fn decode(&self, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
         self.decode_as(JsonForm::Readable, bytes)
     }
 }
@@ -24,8 +24,9 @@ fn parsed(text: &str) -> ProtobufSchema {
 
 /// Parses a schema that imports these files, each a name and a text.
 fn with_files(text: &str, files: &[(&str, &str)]) -> ProtobufSchema {
-    let files =
-        files.iter().map(|(name, text)| Referred { name: (*name).to_owned(), text: (*text).to_owned() });
+    let files = files
+        .iter()
+        .map(|(name, text)| ReferencedSchema { name: (*name).to_owned(), text: (*text).to_owned() });
     ProtobufSchema::parse(text, &files.collect::<Vec<_>>()).unwrap_or_else(|e| panic!("{e}\n{text}"))
 }
 

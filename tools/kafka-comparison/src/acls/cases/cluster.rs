@@ -1,7 +1,7 @@
 //! Questions about the cluster: its nodes, users and access control lists, and who asks.
 
 use chronik_auth::Secret;
-use chronik_client::{Client, Login, Options, Security};
+use chronik_client::{Client, ClientOptions, Login, Security};
 use chronik_kafka_comparison::{ANY_VERSION, Topics, api_versions};
 use chronik_protocol::messages::add_raft_voter::AddRaftVoterRequest;
 use chronik_protocol::messages::alter_client_quotas::{
@@ -233,7 +233,7 @@ fn describe_cluster(_: &Topics) -> DescribeClusterRequest {
 
 /// Connects once more as the same user, with another password if one is given.
 async fn sign_in(client: &Client, password: Option<&str>) -> Result<Seen, chronik_client::ClientError> {
-    let mut options: Options = client.options().clone();
+    let mut options: ClientOptions = client.options().clone();
     if let (Some(login), Some(password)) = (options.security.login().cloned(), password) {
         let login = Login { password: Secret::from(password), ..login };
         options.security = Security::new(None, Some(login)).unwrap_or_default();
