@@ -261,7 +261,7 @@ impl Cluster {
             };
             let changed = tokio::time::timeout(std::time::Duration::from_secs(8), change).await;
             changed.is_ok_and(|changed| {
-                changed.is_ok() || changed.is_err_and(|why| !adds && why.contains("is no voter"))
+                changed.is_ok() || changed.is_err_and(|why| !adds && why.contains("is not a voter"))
             })
         };
         let first = async {

@@ -86,7 +86,8 @@ fn followers_named_at_ports_where_nobody_listens() {
     all_acknowledged(&produce(&bootstrap, "needs-two", 1, &[("acks", "all"), ("retries", "0")]), 1);
     // And it is said which follower is missing, and why.
     let follower = nodes.nodes[1].address().to_owned();
-    let line = nodes.nodes[0].wait_for_log(&format!("no follower at {follower}")).unwrap();
+    let warning = format!("failed to add a follower; retrying address={follower}");
+    let line = nodes.nodes[0].wait_for_log(&warning).unwrap();
     assert!(line.contains("connection refused"), "{line}");
     let (_, status) = chronik_node_launcher::get(&bootstrap, "/v1/cluster/status", PATIENCE).unwrap();
     assert!(status.contains(&follower), "{status}");
