@@ -169,9 +169,15 @@ async fn openapi(State(description): State<Arc<Description>>) -> Response {
     ([(header::CONTENT_TYPE, operation::JSON)], description.document()).into_response()
 }
 
-async fn not_found(uri: Uri) -> ApiError {
+/// The path may be meant for the schema registry or the REST proxy, as `/schemas/ids/` is, whose clients expect
+/// an `error_code`. The body therefore has the fields of both error formats.
+async fn not_found(uri: Uri) -> Response {
     let path: String = uri.path().chars().take(200).collect();
-    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("no route matches {path}")).hint(SEE)
+    let error =
+        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("no route matches {path}")).hint(SEE);
+    let mut body = serde_json::json!(error.body());
+    body["error_code"] = error.status().as_u16().into();
+    (error.status(), Json(body)).into_response()
 }
 
 async fn method_not_allowed(method: Method, uri: Uri) -> ApiError {

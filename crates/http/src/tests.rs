@@ -100,8 +100,9 @@ async fn other_requests_get_json_responses() {
     assert!(call(Fake::default(), "GET", "/").await.1.contains("/v1/cluster/status"));
     let (status, body) = call(Fake::default(), "GET", "/nothing").await;
     let hint = "the API is described at /v1/openapi.json";
-    let expected =
-        format!(r#"{{"code":"not_found","message":"there is nothing at /nothing","hint":"{hint}"}}"#);
+    let expected = format!(
+        r#"{{"code":"not_found","message":"no route matches /nothing","hint":"{hint}","error_code":404}}"#
+    );
     assert_eq!((status, body), (404, expected));
     assert_eq!(call(Fake::default(), "POST", "/metrics").await.0, 405);
 }
