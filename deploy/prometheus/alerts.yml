@@ -44,7 +44,7 @@ groups:
           summary: "A disk write or fsync failed on {{ $labels.instance }}"
           description: "The node acknowledges no writes until it is restarted."
       - alert: ChronikDamagedLog
-        expr: chronik_log_damaged_partitions > 0
+        expr: chronik_log_corrupt_partitions > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -61,8 +61,8 @@ tests:
   - name: one corrupt log is restored from a replica and another is not
     interval: 30s
     input_series:
-      - {series: 'chronik_log_damaged_partitions{instance="a"}', values: '0 1 0x10'}
-      - {series: 'chronik_log_damaged_partitions{instance="b"}', values: '0 2x10'}
+      - {series: 'chronik_log_corrupt_partitions{instance="a"}', values: '0 1 0x10'}
+      - {series: 'chronik_log_corrupt_partitions{instance="b"}', values: '0 2x10'}
     alert_rule_test:
       - {eval_time: 30s, alertname: ChronikDamagedLog, exp_alerts: []}
       - eval_time: 3m

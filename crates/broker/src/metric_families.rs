@@ -16,8 +16,8 @@ const fn histogram(name: &'static str, help: &'static str, labels: &'static [&'s
 }
 
 macro_rules! families {
-    ($section:ident, $title:literal, $about:literal; $($name:ident = $kind:ident $metric:literal $labels:expr, $help:literal;)+) => {
-        $(pub(crate) static $name: Family = $kind($metric, $help, &$labels);)+
+    ($section:ident, $title:literal, $about:literal; $($name:ident = $kind:ident $metric:literal $labels:expr, $help:literal $(, formerly $former:literal)?;)+) => {
+        $(pub(crate) static $name: Family = $kind($metric, $help, &$labels)$(.formerly($former))?;)+
         const $section: Section = Section { title: $title, about: $about, families: &[$(&$name),+] };
     };
 }
@@ -31,11 +31,11 @@ families! {
     APPENDED_BATCHES = counter "chronik_appended_batches" [], "Record batches appended";
     APPENDED_RECORDS = counter "chronik_appended_records" [], "Records appended";
     APPENDED_BYTES = counter "chronik_appended_bytes" [], "Bytes of record batches appended";
-    REJECTED_BATCHES = counter "chronik_refused_batches" [], "Record batches rejected before being appended";
+    REJECTED_BATCHES = counter "chronik_rejected_batches" [], "Record batches rejected before being appended", formerly "chronik_refused_batches";
     FETCHED_BYTES = counter "chronik_fetched_bytes" [], "Bytes of record batches fetched by consumers";
-    THROTTLED = counter "chronik_quota_waits" [], "Responses after which a client was throttled by a quota";
-    THROTTLE_TIME = counter "chronik_quota_wait_seconds" [], "Total time for which clients were throttled by quotas";
-    AUTHENTICATIONS = counter "chronik_sign_ins" ["outcome"], "Client authentications, successful (accepted) and failed (refused)";
+    THROTTLED = counter "chronik_throttled_requests" [], "Responses after which a client was throttled by a quota", formerly "chronik_quota_waits";
+    THROTTLE_TIME = counter "chronik_throttle_time_seconds" [], "Total time for which clients were throttled by quotas", formerly "chronik_quota_wait_seconds";
+    AUTHENTICATIONS = counter "chronik_authentications" ["outcome"], "Client authentications, successful (accepted) and failed (refused)", formerly "chronik_sign_ins";
     AUDIT_RECORDS = counter "chronik_audit_records" ["outcome"], "Audit records that reached audit.topic (written) or did not (dropped)";
     FETCH_SESSIONS = gauge "chronik_fetch_sessions" [], "Fetch sessions (KIP-227)";
 }
@@ -51,21 +51,21 @@ families! {
     LOG_JOURNAL = counter "chronik_log_journal_written_bytes" [], "Bytes written to the journal (the write-ahead log)";
     LOG_SEGMENTS = counter "chronik_log_segment_written_bytes" [], "Bytes written to segments and indexes";
     LOG_CHECKPOINT_BYTES = counter "chronik_log_checkpoint_written_bytes" [], "Bytes written to checkpoints";
-    LOG_GROUP_COMMITS = counter "chronik_log_groups" [], "Group commits: batches of appends written to the journal together";
-    LOG_FLUSHES = counter "chronik_log_flushes" [], "Number of fsyncs";
-    LOG_FLUSH_TIME = counter "chronik_log_flush_seconds" [], "Total time spent in fsync";
-    LOG_FLUSH_MAX = gauge "chronik_log_flush_max_seconds" [], "The longest fsync since startup";
+    LOG_GROUP_COMMITS = counter "chronik_log_group_commits" [], "Group commits: batches of appends written to the journal together", formerly "chronik_log_groups";
+    LOG_FLUSHES = counter "chronik_log_fsyncs" [], "Number of fsyncs", formerly "chronik_log_flushes";
+    LOG_FLUSH_TIME = counter "chronik_log_fsync_seconds" [], "Total time spent in fsync", formerly "chronik_log_flush_seconds";
+    LOG_FLUSH_MAX = gauge "chronik_log_fsync_max_seconds" [], "The longest fsync since startup", formerly "chronik_log_flush_max_seconds";
     LOG_QUEUED = gauge "chronik_log_queued_bytes" [], "Bytes appended and not yet written to the journal";
     LOG_MEMORY = gauge "chronik_log_memory_bytes" [], "Bytes of records held in memory";
     LOG_CHECKPOINTS = counter "chronik_log_checkpoints" [], "Checkpoints";
     LOG_PRODUCER_IDS = gauge "chronik_log_producer_ids" [], "Producer ids that the node tracks, each counted once per partition; max.producer.ids.per.node is the limit";
     LOG_PRODUCER_ID_REJECTIONS = counter "chronik_log_producer_id_rejections" [], "Batches of new producers that were rejected because of max.producer.ids.per.node";
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions whose compaction failed and is retried every ten minutes";
-    LOG_DAMAGED = gauge "chronik_log_damaged_partitions" [], "Partitions whose log on this node is corrupt: it is offline, or the scrubber found unreadable \
+    LOG_DAMAGED = gauge "chronik_log_corrupt_partitions" [], "Partitions whose log on this node is corrupt: it is offline, or the scrubber found unreadable \
          records";
     LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";
     LOG_SCRUB_PASSES = counter "chronik_log_scrub_passes" [], "Completed passes of the scrubber over all logs";
-    LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_damaged_ranges" [], "Ranges of corrupt records that the scrubber has found, repaired or not";
+    LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_corrupt_ranges" [], "Ranges of corrupt records that the scrubber has found, repaired or not", formerly "chronik_log_scrub_damaged_ranges";
     STORAGE_STATE = gauge "chronik_storage_state" ["state"], "1 for the current storage state: writable, full or failed";
 }
 
@@ -92,14 +92,14 @@ families! {
 
 families! {
     SERIES_SECTION, "By partition",
-    "At most `metrics.partitions.max` series per metric (0: none); `chronik_partition_left_out` counts \
+    "At most `metrics.partitions.max` series per metric (0: none); `chronik_partition_omitted` counts \
      the omitted partitions.";
     PARTITION_START = gauge "chronik_partition_log_start_offset" ["topic", "partition"], "Log start offset of a partition led by this node";
     PARTITION_END = gauge "chronik_partition_log_end_offset" ["topic", "partition"], "Log end offset of a partition led by this node";
     PARTITION_MARK = gauge "chronik_partition_high_watermark" ["topic", "partition"], "High watermark of a partition led by this node: the offset up to which consumers can read";
     PARTITION_SIZE = gauge "chronik_partition_size_bytes" ["topic", "partition"], "Size of a partition led by this node";
     PARTITION_ISR = gauge "chronik_partition_in_sync_replicas" ["topic", "partition"], "ISR size of a replicated partition led by this node";
-    PARTITION_OMITTED = gauge "chronik_partition_left_out" [], "Partitions led by this node that were omitted because of metrics.partitions.max";
+    PARTITION_OMITTED = gauge "chronik_partition_omitted" [], "Partitions led by this node that were omitted because of metrics.partitions.max", formerly "chronik_partition_left_out";
 }
 
 families! {
@@ -113,7 +113,7 @@ families! {
     LAG_RECORDS = gauge "chronik_follower_lag_records" ["topic", "partition", "follower"], "Follower lag in records";
     LAG_BYTES = gauge "chronik_follower_lag_bytes" ["topic", "partition", "follower"], "Follower lag in bytes, estimated from the average record size";
     LAG_SECONDS = gauge "chronik_follower_lag_seconds" ["topic", "partition", "follower"], "Time since a follower was last caught up with its leader";
-    LAG_OMITTED = gauge "chronik_follower_lag_left_out" [], "Follower lag series that were omitted because of metrics.partitions.max";
+    LAG_OMITTED = gauge "chronik_follower_lag_omitted" [], "Follower lag series that were omitted because of metrics.partitions.max", formerly "chronik_follower_lag_left_out";
     PEER_CONNECTED = gauge "chronik_peer_connected" ["node"], "Whether this node's outbound connection to another node is up";
     REPLICATION_RECEIVED = counter "chronik_replication_received_bytes" ["node", "link"], "Bytes received from another node: replicated records, follower acknowledgements and metadata";
     REPLICATION_SENT = counter "chronik_replication_sent_bytes" ["node", "link"], "Bytes sent to another node: replicated records, follower acknowledgements and metadata";
@@ -129,7 +129,7 @@ families! {
          is logged";
     CONSUMER_LAG = gauge "chronik_consumer_lag" ["group", "topic", "partition"], "Consumer lag: records between a group's committed offset and the end of the partition, on any \
          leader; absent while the leader does not respond";
-    CONSUMER_LAG_OMITTED = gauge "chronik_consumer_lag_left_out" [], "Consumer lag series that were omitted because of metrics.groups.max";
+    CONSUMER_LAG_OMITTED = gauge "chronik_consumer_lag_omitted" [], "Consumer lag series that were omitted because of metrics.groups.max", formerly "chronik_consumer_lag_left_out";
 }
 
 families! {
@@ -160,7 +160,7 @@ families! {
     BROKERS = gauge "chronik_brokers" ["state"], "Registered brokers, by whether they are alive or fenced";
     METADATA_TERM = gauge "chronik_metadata_term" [], "The metadata leader's term";
     METADATA_LEADER = gauge "chronik_metadata_leader" [], "The node id of the metadata leader (the controller), or -1 if unknown";
-    METADATA_IS_LEADER = gauge "chronik_metadata_leads" [], "1 if this node is the metadata leader (the active controller), else 0";
+    METADATA_IS_LEADER = gauge "chronik_metadata_is_leader" [], "1 if this node is the metadata leader (the active controller), else 0", formerly "chronik_metadata_leads";
     METADATA_LAST = gauge "chronik_metadata_last_index" [], "Entries in this node's metadata log";
     METADATA_COMMIT = gauge "chronik_metadata_commit_index" [], "Metadata log entries that this node knows to be committed";
     METADATA_APPLIED = gauge "chronik_metadata_applied_index" [], "Metadata log entries that this node has applied";

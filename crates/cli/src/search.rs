@@ -35,8 +35,9 @@ Examples:
 
 /// Records per request.
 const PAGE: u64 = 500;
-/// The setting that limits the response size, as named in a response's problems.
-const RESPONSE_BYTES_SETTING: &str = "search.answer.max.bytes";
+/// The setting that limits the response size, as named in a response's problems. Earlier releases use the
+/// second name.
+const RESPONSE_BYTES_SETTING: [&str; 2] = ["search.response.max.bytes", "search.answer.max.bytes"];
 /// The polling interval for new records.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 
@@ -308,7 +309,9 @@ fn print_problems(response: &SearchPage, reported: &mut BTreeSet<String>) {
     let goes_on = response.rest.get("next").is_some_and(|next| !next.is_null());
     for problem in response.rest.get("problems").and_then(Value::as_array).into_iter().flatten() {
         let problem = problem.as_str().unwrap_or_default();
-        if !(goes_on && problem.contains(RESPONSE_BYTES_SETTING)) && reported.insert(problem.to_owned()) {
+        if !(goes_on && RESPONSE_BYTES_SETTING.iter().any(|name| problem.contains(name)))
+            && reported.insert(problem.to_owned())
+        {
             output::error(problem);
         }
     }

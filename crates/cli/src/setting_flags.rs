@@ -26,7 +26,8 @@ fn flag(setting: &'static Setting) -> Arg {
         help.push_str(&format!(" [default: {default}]"));
     }
     let arg = Arg::new(setting.name).long(setting.flag()).help(help).value_name(value_name(setting));
-    let arg = arg.aliases(setting.flags_in_kafka());
+    let arg =
+        arg.aliases(setting.flags_in_kafka()).visible_aliases(setting.deprecated().map(|old| old.flag()));
     let arg = if setting.name == "broker.rack" { arg.visible_alias("rack") } else { arg };
     let arg = match setting.chapter {
         Chapter::Node => arg,

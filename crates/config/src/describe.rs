@@ -128,7 +128,9 @@ pub fn describe_node(settings: &Settings) -> Vec<DescribedSetting> {
     let own =
         node::settings().iter().filter(|setting| !has_kafka_form(setting.name) && !is_omitted(setting.name));
     let own: Vec<_> = own.map(|setting| describe_node_setting(setting, settings)).collect();
-    own.into_iter().chain(kafka_entries).collect()
+    let deprecated = node::settings().iter().filter_map(Setting::deprecated);
+    let deprecated = deprecated.map(|setting| describe_node_setting(&setting, settings));
+    own.into_iter().chain(kafka_entries).chain(deprecated).collect()
 }
 
 /// Describes settings that have another name in Chronik, or are unset, with Kafka's names and formats. They are

@@ -251,114 +251,114 @@ node_settings! {
     /// The authentication mode. `open`: no authentication. `mixed`: unauthenticated clients are still served, and ACLs
     /// apply to authenticated ones; for migrating an open cluster. `required`: clients must authenticate with SASL or a
     /// client certificate (mTLS). See `docs/guides/security.md`.
-    security: SecurityMode = "security", ValueType::Choice(SecurityMode::WORDS), None, Some("open"), AtStart, SecurityMode;
+    security: SecurityMode = "security", ValueType::Choice(SecurityMode::WORDS), None, Some("open"), AtStart, Security;
     /// The node's certificate file, in PEM, PKCS#12 or JKS format. If set, the port accepts TLS as well as plaintext.
     /// The file is reloaded when it changes.
-    tls_certificate: Option<String> = "tls.certificate", ValueType::Text, None, None, AtStart, SecurityMode;
+    tls_certificate: Option<String> = "tls.certificate", ValueType::Text, None, None, AtStart, Security;
     /// The certificate's private key file, if the key is not in the certificate file.
-    tls_key: Option<String> = "tls.key", ValueType::Text, None, None, AtStart, SecurityMode;
+    tls_key: Option<String> = "tls.key", ValueType::Text, None, None, AtStart, Security;
     /// Reject clients that do not use TLS.
-    tls_required: bool = "tls.required", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
+    tls_required: bool = "tls.required", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// Kafka's name for `tls.certificate`.
-    ssl_keystore_location: Option<String> = "ssl.keystore.location", ValueType::Text, None, None, AtStart, SecurityMode;
+    ssl_keystore_location: Option<String> = "ssl.keystore.location", ValueType::Text, None, None, AtStart, Security;
     /// The password of the key store, if it is PKCS#12 or JKS.
-    ssl_keystore_password: Option<Password> = "ssl.keystore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
+    ssl_keystore_password: Option<Password> = "ssl.keystore.password", ValueType::Secret, None, None, AtStart, Security;
     /// The password of the private key, if it differs from the key store's.
-    ssl_key_password: Option<Password> = "ssl.key.password", ValueType::Secret, None, None, AtStart, SecurityMode;
+    ssl_key_password: Option<Password> = "ssl.key.password", ValueType::Secret, None, None, AtStart, Security;
     /// The certificate chain as inline PEM, instead of a file.
-    ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain", ValueType::Text, None, None, AtStart, SecurityMode;
+    ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain", ValueType::Text, None, None, AtStart, Security;
     /// The private key as inline PEM, instead of a file.
-    ssl_keystore_key: Option<Password> = "ssl.keystore.key", ValueType::Secret, None, None, AtStart, SecurityMode;
+    ssl_keystore_key: Option<Password> = "ssl.keystore.key", ValueType::Secret, None, None, AtStart, Security;
     /// The file with the CA certificates that verify client certificates, in PEM, PKCS#12 or JKS format.
-    ssl_truststore_location: Option<String> = "ssl.truststore.location", ValueType::Text, None, None, AtStart, SecurityMode;
+    ssl_truststore_location: Option<String> = "ssl.truststore.location", ValueType::Text, None, None, AtStart, Security;
     /// The password of the trust store.
-    ssl_truststore_password: Option<Password> = "ssl.truststore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
+    ssl_truststore_password: Option<Password> = "ssl.truststore.password", ValueType::Secret, None, None, AtStart, Security;
     /// The trusted CA certificates as inline PEM, instead of a file.
-    ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates", ValueType::Text, None, None, AtStart, SecurityMode;
+    ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates", ValueType::Text, None, None, AtStart, Security;
     /// Whether TLS clients authenticate with a certificate (mTLS): `none`, `requested` or `required`.
-    ssl_client_auth: String = "ssl.client.auth", ValueType::Choice(&["none", "requested", "required"]), None, Some("none"), AtStart, SecurityMode;
+    ssl_client_auth: String = "ssl.client.auth", ValueType::Choice(&["none", "requested", "required"]), None, Some("none"), AtStart, Security;
     /// Rules that map a certificate's distinguished name to a principal: a comma-separated list of
     /// `RULE:PATTERN/REPLACEMENT/[LU]`, or `DEFAULT` for the unchanged name. The first matching rule applies.
-    ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules", ValueType::Text, None, Some("DEFAULT"), AtStart, SecurityMode;
+    ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules", ValueType::Text, None, Some("DEFAULT"), AtStart, Security;
     /// The enabled TLS versions.
-    ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols", ValueType::List(&["TLSv1.2", "TLSv1.3"]), None, Some("TLSv1.2,TLSv1.3"), AtStart, SecurityMode;
+    ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols", ValueType::List(&["TLSv1.2", "TLSv1.3"]), None, Some("TLSv1.2,TLSv1.3"), AtStart, Security;
     /// The enabled TLS cipher suites. If empty, all secure suites are enabled.
-    ssl_cipher_suites: Vec<String> = "ssl.cipher.suites", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
+    ssl_cipher_suites: Vec<String> = "ssl.cipher.suites", ValueType::List(&[]), None, Some(""), AtStart, Security;
     /// The file with the password of the super user `User:admin`, which exists as long as this is set. Use it to
     /// bootstrap the first administrator, or to regain access when all other credentials are lost.
-    admin_password_file: Option<String> = "admin.password.file", ValueType::Text, None, None, AtStart, SecurityMode;
+    admin_password_file: Option<String> = "admin.password.file", ValueType::Text, None, None, AtStart, Security;
     /// A file whose first line is the shared secret for inter-broker authentication. Nodes prove knowledge of the
     /// secret without sending it. A secret on the second line is also accepted, for rotation without downtime. The file
     /// is reloaded when it changes. See `docs/guides/inter-broker-authentication.md`.
-    cluster_secret_file: Option<String> = "cluster.secret.file", ValueType::Text, None, None, AtStart, SecurityMode;
+    cluster_secret_file: Option<String> = "cluster.secret.file", ValueType::Text, None, None, AtStart, Security;
     /// Reject nodes that do not authenticate. Set it to `false` while enabling inter-broker authentication with a
     /// rolling restart. Applies only with `cluster.secret.file` or `cluster.principals`.
-    cluster_secret_required: bool = "cluster.secret.required", ValueType::Bool, None, Some("true"), AtStart, SecurityMode;
+    cluster_secret_required: bool = "cluster.secret.required", ValueType::Bool, None, Some("true"), AtStart, Security;
     /// The principals of the cluster's nodes for inter-broker mTLS, as in `User:CN=node1;User:CN=node2`. A node whose
     /// certificate maps to one of them needs no secret. Requires `tls.certificate` and `ssl.truststore.location`. See
     /// `docs/guides/inter-broker-authentication.md`.
-    cluster_principals: Principals = "cluster.principals", ValueType::Text, None, Some(""), AtStart, SecurityMode;
+    cluster_principals: Principals = "cluster.principals", ValueType::Text, None, Some(""), AtStart, Security;
     /// Whether authenticated nodes encrypt inter-broker traffic: `preferred` encrypts with every node that supports it,
     /// `required` rejects the others, and `off` saves CPU time on a private network. Applies only with
     /// `cluster.secret.file` or `cluster.principals`.
-    cluster_encryption: ClusterEncryption = "cluster.encryption", ValueType::Choice(ClusterEncryption::WORDS), None, Some("preferred"), AtStart, SecurityMode;
+    cluster_encryption: ClusterEncryption = "cluster.encryption", ValueType::Choice(ClusterEncryption::WORDS), None, Some("preferred"), AtStart, Security;
     /// The enabled SASL mechanisms. PLAIN sends the password itself and OAUTHBEARER sends the token, so use them only
     /// with TLS.
-    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, SecurityMode;
+    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.
-    sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", ValueType::Text, None, None, AtStart, SecurityMode;
+    sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", ValueType::Text, None, None, AtStart, Security;
     /// The CAs to trust for an `https` JWKS URL instead of the operating system's, in a PEM, PKCS#12 or JKS file.
     /// The file is read again for each request. Kafka takes this from the options in `sasl.jaas.config`.
-    sasl_oauthbearer_jwks_endpoint_truststore_location: Option<String> = "sasl.oauthbearer.jwks.endpoint.truststore.location", ValueType::Text, None, None, AtStart, SecurityMode;
+    sasl_oauthbearer_jwks_endpoint_truststore_location: Option<String> = "sasl.oauthbearer.jwks.endpoint.truststore.location", ValueType::Text, None, None, AtStart, Security;
     /// The password of the JWKS endpoint's trust store.
-    sasl_oauthbearer_jwks_endpoint_truststore_password: Option<Password> = "sasl.oauthbearer.jwks.endpoint.truststore.password", ValueType::Secret, None, None, AtStart, SecurityMode;
+    sasl_oauthbearer_jwks_endpoint_truststore_password: Option<Password> = "sasl.oauthbearer.jwks.endpoint.truststore.password", ValueType::Secret, None, None, AtStart, Security;
     /// The maximum age of the cached JWKS. It is also refreshed when a token needs a new key.
-    sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms", ValueType::long_from(1), Millis, Some("1h"), AtStart, SecurityMode;
+    sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms", ValueType::long_from(1), Millis, Some("1h"), AtStart, Security;
     /// The issuer that a token must have.
-    sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", ValueType::Text, None, None, AtStart, SecurityMode;
+    sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", ValueType::Text, None, None, AtStart, Security;
     /// The accepted audiences. A token must have one of them.
-    sasl_oauthbearer_expected_audience: Vec<String> = "sasl.oauthbearer.expected.audience", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
+    sasl_oauthbearer_expected_audience: Vec<String> = "sasl.oauthbearer.expected.audience", ValueType::List(&[]), None, Some(""), AtStart, Security;
     /// The allowed clock skew between the identity provider and this node.
-    sasl_oauthbearer_clock_skew_seconds: i64 = "sasl.oauthbearer.clock.skew.seconds", ValueType::int_from(0), Seconds, Some("30"), AtStart, SecurityMode;
+    sasl_oauthbearer_clock_skew_seconds: i64 = "sasl.oauthbearer.clock.skew.seconds", ValueType::int_from(0), Seconds, Some("30"), AtStart, Security;
     /// The token claim that contains the user name.
-    sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", ValueType::Text, None, Some("sub"), AtStart, SecurityMode;
+    sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", ValueType::Text, None, Some("sub"), AtStart, Security;
     /// The token claim that contains the scopes.
-    sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", ValueType::Text, None, Some("scope"), AtStart, SecurityMode;
+    sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", ValueType::Text, None, Some("scope"), AtStart, Security;
     /// The required scopes. A token must have all of them.
-    sasl_oauthbearer_expected_scope: Vec<String> = "sasl.oauthbearer.expected.scope", ValueType::List(&[]), None, Some(""), AtStart, SecurityMode;
+    sasl_oauthbearer_expected_scope: Vec<String> = "sasl.oauthbearer.expected.scope", ValueType::List(&[]), None, Some(""), AtStart, Security;
     /// Accept tokens for any audience without a warning if `sasl.oauthbearer.expected.audience` is not set.
-    sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
+    sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// Accept tokens from any issuer without a warning if `sasl.oauthbearer.expected.issuer` is not set.
-    sasl_oauthbearer_allow_unverified_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
+    sasl_oauthbearer_allow_unverified_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// The secret key for delegation tokens: any text, the same on all nodes. If unset, it is derived from the cluster
     /// secret (`cluster.secret.file`); without either, delegation tokens are disabled. Changing it invalidates all
     /// tokens.
-    delegation_token_secret_key: Option<Password> = "delegation.token.secret.key", ValueType::Secret, None, None, AtStart, SecurityMode;
+    delegation_token_secret_key: Option<Password> = "delegation.token.secret.key", ValueType::Secret, None, None, AtStart, Security;
     /// The maximum lifetime of a delegation token, regardless of renewals.
-    delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms", ValueType::long_from(1), Millis, Some("7d"), AtStart, SecurityMode;
+    delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms", ValueType::long_from(1), Millis, Some("7d"), AtStart, Security;
     /// How long a delegation token is valid without renewal.
-    delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms", ValueType::long_from(1), Millis, Some("1d"), AtStart, SecurityMode;
+    delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms", ValueType::long_from(1), Millis, Some("1d"), AtStart, Security;
     /// An authenticated client must re-authenticate after this time or be disconnected (KIP-368); 0 disables
     /// re-authentication.
-    connections_max_reauth_ms: u64 = "connections.max.reauth.ms", ValueType::long_from(0), Millis, Some("0"), AtStart, SecurityMode;
+    connections_max_reauth_ms: u64 = "connections.max.reauth.ms", ValueType::long_from(0), Millis, Some("0"), AtStart, Security;
     /// The maximum request size before a client has completed required authentication. A larger request closes its
     /// connection.
-    sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", ValueType::int_from(1024), Bytes, Some("512KiB"), AtStart, SecurityMode;
+    sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", ValueType::int_from(1024), Bytes, Some("512KiB"), AtStart, Security;
     /// The time allowed for the TLS handshake and, if required, for authentication. After it, the connection is closed.
-    authentication_timeout_ms: u64 = "authentication.timeout.ms", ValueType::long_from(100), Millis, Some("30s"), AtStart, SecurityMode;
+    authentication_timeout_ms: u64 = "authentication.timeout.ms", ValueType::long_from(100), Millis, Some("30s"), AtStart, Security;
     /// The delay before the response to a failed authentication, which slows down password guessing.
-    connection_failed_authentication_delay_ms: u64 = "connection.failed.authentication.delay.ms", ValueType::int_from(0), Millis, Some("100"), AtStart, SecurityMode;
+    connection_failed_authentication_delay_ms: u64 = "connection.failed.authentication.delay.ms", ValueType::int_from(0), Millis, Some("100"), AtStart, Security;
     /// Enables ACL authorization, even if `security` is `open`: `acl`, or the name of Kafka's authorizer class.
-    authorizer_class_name: Option<Authorizer> = "authorizer.class.name", ValueType::Choice(Authorizer::WORDS), None, None, AtStart, SecurityMode;
+    authorizer_class_name: Option<Authorizer> = "authorizer.class.name", ValueType::Choice(Authorizer::WORDS), None, None, AtStart, Security;
     /// Principals that are allowed every operation, as in `User:admin;User:alice`.
-    super_users: Principals = "super.users", ValueType::Text, None, Some(""), AtStart, SecurityMode;
+    super_users: Principals = "super.users", ValueType::Text, None, Some(""), AtStart, Security;
     /// Allow all principals to access a resource that has no ACL.
-    allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found", ValueType::Bool, None, Some("false"), AtStart, SecurityMode;
+    allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// A topic for the audit log: one record for every change and every denied request, with its principal, client
     /// address and operation. The topic is created if it does not exist. Audit events are always written to the node's
     /// log too.
-    audit_topic: Option<String> = "audit.topic", ValueType::Text, None, None, AtStart, SecurityMode;
+    audit_topic: Option<String> = "audit.topic", ValueType::Text, None, None, AtStart, Security;
 
     /// The default number of partitions for new topics.
     num_partitions: i32 = "num.partitions", ValueType::int_from(1), None, Some("1"), Running, Topics;
@@ -505,8 +505,8 @@ node_settings! {
     /// memory-mapped, and use the page cache in addition.
     search_memory: usize = "search.memory", ValueType::Long { min: 32 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Search;
     /// The maximum bytes of records in one search response. A response that reaches the limit is marked as partial and
-    /// says where to continue.
-    search_response_max_bytes: usize = "search.answer.max.bytes", ValueType::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
+    /// says where to continue. Its deprecated name is `search.answer.max.bytes`.
+    search_response_max_bytes: usize = "search.response.max.bytes", ValueType::Long { min: 1 << 20, max: 1 << 30 }, Bytes, Some("32MiB"), AtStart, Search;
     /// The query timeout. A query that times out returns the results found so far, and says so.
     search_timeout_ms: u64 = "search.timeout.ms", ValueType::long_from(1), Millis, Some("5s"), AtStart, Search;
 }
@@ -524,7 +524,14 @@ pub fn settings() -> &'static [Setting] {
 pub(crate) fn index_of(name: &str) -> Option<usize> {
     static INDEX: OnceLock<HashMap<&'static str, usize>> = OnceLock::new();
     INDEX
-        .get_or_init(|| settings().iter().enumerate().map(|(i, setting)| (setting.name, i)).collect())
+        .get_or_init(|| {
+            let current = settings().iter().enumerate().map(|(i, setting)| (setting.name, i));
+            let deprecated = settings()
+                .iter()
+                .enumerate()
+                .filter_map(|(i, setting)| Some((setting.deprecated()?.name, i)));
+            current.chain(deprecated).collect()
+        })
         .get(name)
         .copied()
 }

@@ -165,7 +165,21 @@ impl Chapter {
     }
 }
 
+/// Renamed settings: the current name, and the released name that keeps working.
+const DEPRECATED_NAMES: [(&str, &str); 1] = [("search.response.max.bytes", "search.answer.max.bytes")];
+
 impl Setting {
+    /// Returns this setting under its deprecated name, if it was renamed.
+    pub fn deprecated(&self) -> Option<Self> {
+        let (_, name) = DEPRECATED_NAMES.iter().find(|(current, _)| *current == self.name)?;
+        Some(Self { name, ..self.clone() })
+    }
+
+    /// Returns whether `matches` holds for this setting under its current or its deprecated name.
+    pub(crate) fn has_name(&self, matches: impl Fn(&Self) -> bool) -> bool {
+        matches(self) || self.deprecated().is_some_and(|deprecated| matches(&deprecated))
+    }
+
     /// Returns whether the setting has a flag. Settings without effect have none, and neither do secrets, because every
     /// user of the machine can see a process's arguments.
     pub fn has_flag(&self) -> bool {

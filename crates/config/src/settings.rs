@@ -140,7 +140,7 @@ impl Settings {
         let mut errors = Vec::new();
         for (flag, text) in &sources.flags {
             let flag = flag.trim_start_matches('-').replace(['.', '_'], "-");
-            match settings().iter().find(|setting| setting.flag() == flag) {
+            match settings().iter().find(|setting| setting.has_name(|named| named.flag() == flag)) {
                 Some(setting) => loaded.read(setting, text, SettingSource::Flag, &mut errors),
                 None => errors.push(ConfigError::unknown_flag(&flag)),
             }
@@ -152,7 +152,7 @@ impl Settings {
             if !variable.starts_with(VARIABLE_PREFIX) || is_no_setting || is_empty {
                 continue;
             }
-            match settings().iter().find(|setting| setting.variable() == *variable) {
+            match settings().iter().find(|setting| setting.has_name(|named| named.variable() == *variable)) {
                 Some(setting) => loaded.read(setting, text, SettingSource::Environment, &mut errors),
                 None if is_service_link(variable, text) => {
                     loaded.ignored_variables.push(IgnoredVariable { name: variable.clone(), near: None });
@@ -486,6 +486,21 @@ mod tests {
 
     fn errors(flags: &[(&str, &str)], environment: &[(&str, &str)], file: &str) -> String {
         Settings::load(&sources(flags, environment, file)).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_deprecated_name_sets_the_renamed_setting() {
+        for sources in [
+            sources(&[("search-answer-max-bytes", "2097152")], &[], ""),
+            sources(&[], &[("CHRONIK_SEARCH_ANSWER_MAX_BYTES", "2097152")], ""),
+            sources(&[], &[], "search.answer.max.bytes = 2097152"),
+        ] {
+            let settings = Settings::load(&sources).unwrap();
+            assert_eq!(crate::NodeConfig::from_settings(&settings).search_response_max_bytes, 2 << 20);
+            let described = crate::describe_node(&settings);
+            let old = described.iter().find(|entry| entry.name == "search.answer.max.bytes").unwrap();
+            assert_eq!(old.value.as_deref(), Some("2097152"));
+        }
     }
 
     #[test]

@@ -31,5 +31,12 @@ pub fn render_markdown(sections: &[Section]) -> String {
             let _ = writeln!(text, "| `{name}` | {kind} | {} | {} |", labels.join(", "), family.help);
         }
     }
+    text.push_str("\n## Deprecated names\nThese names are still exported, with the same values.\n\n");
+    text.push_str("| deprecated name | current name |\n|---|---|\n");
+    for family in sections.iter().flat_map(|section| section.families) {
+        if let Some(deprecated) = family.deprecated() {
+            let _ = writeln!(text, "| `{}` | `{}` |", deprecated.line_name(), family.line_name());
+        }
+    }
     text
 }

@@ -34,22 +34,35 @@ pub struct Family {
     pub help: &'static str,
     /// The label names.
     pub labels: &'static [&'static str],
+    /// The name in earlier releases, under which the family is exported as well.
+    pub deprecated_name: Option<&'static str>,
 }
 
 impl Family {
     /// Declares a counter family.
     pub const fn counter(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: MetricType::Counter, help, labels }
+        Self { name, kind: MetricType::Counter, help, labels, deprecated_name: None }
     }
 
     /// Declares a gauge family.
     pub const fn gauge(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: MetricType::Gauge, help, labels }
+        Self { name, kind: MetricType::Gauge, help, labels, deprecated_name: None }
     }
 
     /// Declares a histogram family.
     pub const fn histogram(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
-        Self { name, kind: MetricType::Histogram, help, labels }
+        Self { name, kind: MetricType::Histogram, help, labels, deprecated_name: None }
+    }
+
+    /// Keeps exporting a renamed family under its released name.
+    #[must_use]
+    pub const fn formerly(self, name: &'static str) -> Self {
+        Self { deprecated_name: Some(name), ..self }
+    }
+
+    /// Returns this family under its deprecated name, if it has one.
+    pub fn deprecated(&self) -> Option<Self> {
+        Some(Self { name: self.deprecated_name?, deprecated_name: None, ..*self })
     }
 
     /// Returns the unit, if the name ends with one.

@@ -21,9 +21,11 @@ impl MetricsPage {
 
     /// Writes a family with a single, unlabelled metric.
     pub fn value(&mut self, family: &Family, value: impl Display) {
+        let start = self.text.len();
         self.head(family);
         // Writing to a string can't fail, here and below.
         let _ = writeln!(self.text, "{} {value}", family.line_name());
+        self.repeat_under_deprecated_name(family, start);
     }
 
     /// Writes a family with one metric per entry of `lines`: the label values, in the family's order, and the value. A
@@ -38,6 +40,7 @@ impl MetricsPage {
         if lines.peek().is_none() {
             return;
         }
+        let start = self.text.len();
         self.head(family);
         let name = family.line_name();
         for (values, number) in lines {
@@ -45,6 +48,7 @@ impl MetricsPage {
             self.labels(family, &values);
             let _ = writeln!(self.text, " {number}");
         }
+        self.repeat_under_deprecated_name(family, start);
     }
 
     /// Writes a family of histograms, as [`MetricsPage::lines`] does.
@@ -58,6 +62,7 @@ impl MetricsPage {
         if lines.peek().is_none() {
             return;
         }
+        let start = self.text.len();
         self.head(family);
         for (values, histogram) in lines {
             let mut count = 0;
@@ -77,6 +82,7 @@ impl MetricsPage {
                 let _ = writeln!(self.text, " {value}");
             }
         }
+        self.repeat_under_deprecated_name(family, start);
     }
 
     /// Writes a family from `metric`, a handle of the metrics library.
@@ -90,7 +96,9 @@ impl MetricsPage {
             }
             None => registry.register(family.name, family.help, metric),
         }
+        let start = self.text.len();
         let _ = encode_registry(&mut self.text, &registry);
+        self.repeat_under_deprecated_name(family, start);
     }
 
     /// Returns the complete text, with its EOF marker.
@@ -99,8 +107,22 @@ impl MetricsPage {
         self.text
     }
 
+    /// Copies the samples of `family`, written from byte `start` on, under its deprecated name.
+    fn repeat_under_deprecated_name(&mut self, family: &Family, start: usize) {
+        let Some(deprecated) = family.deprecated() else { return };
+        let written = self.text[start..].to_owned();
+        self.head_with_help(&deprecated, &format!("Deprecated: use {}", family.line_name()));
+        for rest in written.split('\n').filter_map(|line| line.strip_prefix(family.name)) {
+            let _ = writeln!(self.text, "{}{rest}", deprecated.name);
+        }
+    }
+
     fn head(&mut self, family: &Family) {
-        let Family { name, kind, help, .. } = family;
+        self.head_with_help(family, family.help);
+    }
+
+    fn head_with_help(&mut self, family: &Family, help: &str) {
+        let Family { name, kind, .. } = family;
         let _ = writeln!(self.text, "# HELP {name} {help}.\n# TYPE {name} {}", kind.word());
         if let Some(unit) = family.unit() {
             let _ = writeln!(self.text, "# UNIT {name} {unit}");
@@ -142,6 +164,17 @@ mod tests {
     use prometheus_client::metrics::counter::Counter;
 
     use super::*;
+
+    #[test]
+    fn a_renamed_family_is_also_exported_under_its_old_name() {
+        let mut page = MetricsPage::new();
+        page.lines(&Family::counter("new", "N", &["a"]).formerly("old"), [(["new"], 2.0)]);
+        assert_eq!(
+            page.finish(),
+            "# HELP new N.\n# TYPE new counter\nnew_total{a=\"new\"} 2\n\
+             # HELP old Deprecated: use new_total.\n# TYPE old counter\nold_total{a=\"new\"} 2\n# EOF\n"
+        );
+    }
 
     #[test]
     fn families_are_written_whole() {

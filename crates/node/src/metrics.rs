@@ -89,6 +89,8 @@ scrape_configs:
 ```
 ";
 
+const JMX_EQUIVALENTS: &str = include_str!("jmx_equivalents.md");
+
 /// Returns every metric family that a node may export, by section.
 pub fn metric_sections() -> Vec<Section> {
     let mut sections = vec![NODE_SECTION];
@@ -103,7 +105,7 @@ pub fn metric_sections() -> Vec<Section> {
 
 /// Renders `docs/reference/metrics.md`.
 pub fn metrics_document() -> String {
-    format!("{INTRODUCTION}{}", render_markdown(&metric_sections()))
+    format!("{INTRODUCTION}{}{JMX_EQUIVALENTS}", render_markdown(&metric_sections()))
 }
 
 /// The values of the node's own metrics.

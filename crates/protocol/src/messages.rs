@@ -135,7 +135,7 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
 
 /// Where an answer says how long the client is held back: the first version that does, and the bytes of
 /// the body before it. `None` where it doesn't, or what is before it has no fixed length.
-pub(crate) const fn throttle_time_place(key: ApiKey) -> Option<(i16, usize)> {
+pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> {
     Some(match key {
         ApiKey::AddOffsetsToTxn => (0, 0),
         ApiKey::AddPartitionsToTxn => (0, 0),

@@ -18,7 +18,7 @@ pub struct SearchOptions {
     pub dir: PathBuf,
     /// The memory limit in bytes (setting `search.memory`).
     pub memory: usize,
-    /// The maximum bytes of records in one response (setting `search.answer.max.bytes`). The first record is always
+    /// The maximum bytes of records in one response (setting `search.response.max.bytes`). The first record is always
     /// complete.
     pub max_response_bytes: usize,
     /// The query timeout, in milliseconds (setting `search.timeout.ms`).

@@ -40,10 +40,11 @@ static REBUILT: Family = Family::counter(
 static QUERIES: Family =
     Family::counter("chronik_search_queries", "Per-node search requests executed by this node", &[]);
 static TIMED_OUT: Family = Family::counter(
-    "chronik_search_cut_off_queries",
+    "chronik_search_timed_out_queries",
     "Searches terminated early by search.timeout.ms or search.memory",
     &[],
-);
+)
+.formerly("chronik_search_cut_off_queries");
 
 impl Search {
     /// Adds the metrics. There are none if the node keeps no indexes.

@@ -22,7 +22,7 @@ const STEPS_MAX: f64 = 1e16;
 #[derive(Debug, Default)]
 pub(crate) struct HitPage {
     pub(crate) found: Gathered,
-    /// Whether the page has fewer hits than requested, because more would exceed `search.answer.max.bytes`.
+    /// Whether the page has fewer hits than requested, because more would exceed `search.response.max.bytes`.
     pub(crate) is_truncated: bool,
 }
 
@@ -72,7 +72,7 @@ impl Search {
         if is_truncated {
             found.add_problem(format!(
                 "returned {} of {} hits: the records of one response are limited to {bytes_max} bytes \
-                 (search.answer.max.bytes)",
+                 (search.response.max.bytes)",
                 found.hits.len(),
                 request.limit
             ));

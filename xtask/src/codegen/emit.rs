@@ -36,7 +36,7 @@ pub fn index(schemas: &[Schema]) -> String {
     out.push_str(
         "\n/// Where an answer says how long the client is held back: the first version that does, and the bytes of\n\
          /// the body before it. `None` where it doesn't, or what is before it has no fixed length.\n\
-         pub(crate) const fn throttle_time_place(key: ApiKey) -> Option<(i16, usize)> {\n    Some(match key {\n",
+         pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> {\n    Some(match key {\n",
     );
     for schema in schemas {
         if let (Some((_, name)), Some((from, place))) = (&schema.api, throttle_time_position(schema)) {

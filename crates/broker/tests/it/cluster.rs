@@ -783,7 +783,7 @@ async fn status_lag_and_metrics_report_problems() {
         "chronik_follower_lag_records{topic=\"t\",partition=\"0\",follower=\"2\"} 3",
         "chronik_partition_in_sync_replicas{topic=\"t\",partition=\"0\"} 1",
         "chronik_brokers{state=\"fenced\"} 1",
-        "chronik_metadata_leads 1",
+        "chronik_metadata_is_leader 1",
         "chronik_isr_shrinks_total 1",
         "chronik_cluster_unclean_leader_elections_total 0",
     ] {

@@ -15,8 +15,10 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn families() -> Vec<&'static Family> {
-    metric_sections().iter().flat_map(|section| section.families.iter().copied()).collect()
+fn families() -> Vec<Family> {
+    let sections = metric_sections();
+    let current = sections.iter().flat_map(|section| section.families.iter());
+    current.flat_map(|family| [Some(**family), family.deprecated()]).flatten().collect()
 }
 
 /// Every name that a sample may have.
@@ -87,8 +89,10 @@ fn rules_and_dashboard_query_existing_metrics() {
 #[test]
 fn the_docs_name_existing_metrics() {
     let names = line_names();
-    for page in ["docs/operations.md", "docs/guides/search.md", "docs/security.md"] {
-        let text = std::fs::read_to_string(root().join(page)).unwrap();
+    let guides = std::fs::read_dir(root().join("docs/guides")).unwrap().map(|entry| entry.unwrap().path());
+    for path in guides.chain([root().join("docs/reference/metrics.md")]) {
+        let page = path.display();
+        let text = std::fs::read_to_string(&path).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         // A name with one underscore may be a crate, such as chronik_broker.
         let named = words.filter(|word| word.starts_with("chronik_") && word.matches('_').count() > 1);
@@ -100,12 +104,15 @@ fn the_docs_name_existing_metrics() {
 
 #[test]
 fn every_alert_is_explained() {
-    let operations = std::fs::read_to_string(root().join("docs/operations.md")).unwrap();
+    let operations = std::fs::read_to_string(root().join("docs/guides/monitoring.md")).unwrap();
     let rules = std::fs::read_to_string(root().join("deploy/prometheus/alerts.yml")).unwrap();
     let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 10);
     for alert in alerts {
-        assert!(operations.contains(&format!("`{alert}`")), "docs/operations.md does not explain {alert}");
+        assert!(
+            operations.contains(&format!("`{alert}`")),
+            "docs/guides/monitoring.md does not explain {alert}"
+        );
     }
 }
 

@@ -82,7 +82,7 @@ impl EsRejection {
     }
 }
 
-/// The size limit of hits with their fields and highlights, as a multiple of `search.answer.max.bytes`.
+/// The size limit of hits with their fields and highlights, as a multiple of `search.response.max.bytes`.
 const RENDERED_FACTOR_MAX: usize = 4;
 
 /// Estimates the size of a response, counting at least 8 bytes per value.
@@ -118,7 +118,7 @@ impl Search {
         let found = self.window(&topics, &request, &body, after).await?;
         if found.is_truncated {
             return Err(EsRejection::of_limit(format!(
-                "the records of {} of the {} hits already exceed {} bytes (search.answer.max.bytes): \
+                "the records of {} of the {} hits already exceed {} bytes (search.response.max.bytes): \
                  request fewer hits, or disable _source",
                 found.hits.len() + 1,
                 body.size,
@@ -143,7 +143,7 @@ impl Search {
             if bytes > RENDERED_FACTOR_MAX * self.options.max_response_bytes {
                 return Err(EsRejection::of_limit(format!(
                     "with their fields and highlights, {} hits exceed {RENDERED_FACTOR_MAX} times {} \
-                     bytes (search.answer.max.bytes): request fewer hits",
+                     bytes (search.response.max.bytes): request fewer hits",
                     shown.len(),
                     self.options.max_response_bytes
                 )));

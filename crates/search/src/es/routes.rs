@@ -304,7 +304,7 @@ impl Search {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
                     false => Err(EsRejection::of_limit(format!(
                         "the earlier responses of this _msearch exceed {bytes_max} bytes \
-                         (search.answer.max.bytes): send this search separately"
+                         (search.response.max.bytes): send this search separately"
                     ))),
                 };
                 let search = self.clone();

@@ -181,7 +181,7 @@ async fn paging_reaches_the_last_hit() {
     // An incomplete page is rejected, not truncated.
     let rejection = try_es_search(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
     assert!(
-        rejection.status == 429 && rejection.reason.contains("search.answer.max.bytes"),
+        rejection.status == 429 && rejection.reason.contains("search.response.max.bytes"),
         "{}",
         rejection.reason
     );

@@ -59,7 +59,7 @@ async fn an_oversized_response_reports_the_limit() {
         let request = SearchRequest { limit: Some(50), sort, ..query("") };
         let response = node.search.search("logs", request.clone()).await.unwrap();
         assert_eq!((response.count, response.hits.len(), response.partial), (60, 5, true), "{sort:?}");
-        assert!(response.problems[0].contains("search.answer.max.bytes"), "{:?}", response.problems);
+        assert!(response.problems[0].contains("search.response.max.bytes"), "{:?}", response.problems);
         let (mut all, _) = pages(&node, request).await;
         if sort != Sort::Score {
             let in_order: Vec<(u32, i64)> = (0..60).map(|index| ((index % 3) as u32, index / 3)).collect();
