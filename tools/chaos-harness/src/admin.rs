@@ -6,7 +6,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Settings that make a client come back at once when its broker does.
 pub fn client_config(bootstrap: &str) -> ClientConfig {
@@ -44,7 +44,7 @@ pub fn create_replicated(clients: &ClientConfig, topics: &[Topic<'_>], replicas:
             topic.settings.iter().fold(new, |new, (key, value)| new.set(key, value))
         })
         .collect();
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE)).operation_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     for result in runtime.block_on(admin.create_topics(&wanted, &options)).context("creating topics")? {
         if let Err((topic, code)) = result {
             bail!("creating topic {topic}: {code}");
@@ -54,7 +54,7 @@ pub fn create_replicated(clients: &ClientConfig, topics: &[Topic<'_>], replicas:
     for topic in topics {
         loop {
             let metadata =
-                admin.inner().fetch_metadata(Some(topic.name), PATIENCE).context("asking for metadata")?;
+                admin.inner().fetch_metadata(Some(topic.name), TIMEOUT).context("asking for metadata")?;
             let led = metadata
                 .topics()
                 .first()
@@ -62,7 +62,7 @@ pub fn create_replicated(clients: &ClientConfig, topics: &[Topic<'_>], replicas:
             if led >= topic.partitions as usize {
                 break;
             }
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 bail!("topic {} has {led} of {} partitions with a leader", topic.name, topic.partitions);
             }
             std::thread::sleep(Duration::from_millis(10));

@@ -7,6 +7,7 @@ mod disk;
 mod encrypted;
 mod faults;
 mod gaps;
+mod group_history;
 mod indexed;
 mod java;
 mod leaders;
@@ -14,11 +15,10 @@ mod load;
 mod network;
 mod reader;
 mod report;
+mod rotation;
 mod secured;
-mod seen;
 mod timeline;
 mod transactions;
-mod upkeep;
 mod watch;
 
 use crate::admin;
@@ -29,19 +29,19 @@ use chronik_node_launcher::{Node, free_ports};
 use cluster::Cluster;
 use compacted::Compacted;
 use encrypted::Encrypted;
-use faults::{Fault, Kind, WHOLE_WITHIN};
+use faults::{Fault, FaultKind, WHOLE_WITHIN};
 use gaps::Acknowledgements;
+use group_history::Log;
 use java::Java;
 use load::Load;
 use network::Network;
 use reader::Readers;
 use report::Summary;
-use seen::Log;
+use rotation::CredentialRotation;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use transactions::{Place, Transactions};
-use upkeep::Upkeep;
+use transactions::{JavaEnvironment, Transactions};
 use watch::Watch;
 
 const TOPIC: &str = "chaos";
@@ -69,7 +69,7 @@ pub struct Args {
     mode: Mode,
     /// Only these kinds of faults.
     #[arg(long, value_enum, value_delimiter = ',')]
-    faults: Vec<Kind>,
+    faults: Vec<FaultKind>,
     /// Records a second, over all producers.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
@@ -162,7 +162,7 @@ struct Run<'a> {
     transactions: Option<Transactions>,
     readers: Readers,
     java: Option<Java>,
-    secured: Option<(Encrypted, Upkeep)>,
+    secured: Option<(Encrypted, CredentialRotation)>,
     watch: Watch,
 }
 
@@ -173,7 +173,7 @@ impl<'a> Run<'a> {
         let count = usize::from(args.nodes);
         let mut cluster =
             Cluster::new(&binary, home, network, (args.mode, count), args.secured, args.tuned_clients)?;
-        let wants_disks = args.faults.is_empty() || args.faults.contains(&Kind::FullDisk);
+        let wants_disks = args.faults.is_empty() || args.faults.contains(&FaultKind::FullDisk);
         if wants_disks && let Err(error) = cluster.mount_disks(home) {
             eprintln!("chaos: no file system for each node: {error:#}");
         }
@@ -201,17 +201,20 @@ impl<'a> Run<'a> {
         let java = java.transpose()?;
         let load = Load::start(&clients, rate, seed, &acknowledgements)?;
         let compacted = Compacted::start(&clients, count.min(3) as i32, min_isr, seed)?;
-        let place =
-            args.java_class_path.as_deref().map(|class_path| Place { class_path, console: &console, home });
+        let place = args.java_class_path.as_deref().map(|class_path| JavaEnvironment {
+            class_path,
+            console: &console,
+            home,
+        });
         let transactions = (!args.without_transactions)
             .then(|| Transactions::start(&clients, place.as_ref(), (count.min(3) as i32, min_isr), seed))
             .transpose()?;
         let readers = Readers::start(&clients)?;
         let secured = console.secured.as_ref().map(|secured| {
             let encrypted = Encrypted::start(&console, secured, producers, seed, &acknowledgements);
-            (encrypted, Upkeep::start(&console, secured, count))
+            (encrypted, CredentialRotation::start(&console, secured, count))
         });
-        let addresses = cluster.nodes.iter().map(|node| cluster.asked_at(node)).collect();
+        let addresses = cluster.nodes.iter().map(|node| cluster.http_address(node)).collect();
         let watch = Watch::start(started, addresses, acknowledgements.clone());
         Ok(Self {
             args,
@@ -247,17 +250,17 @@ impl<'a> Run<'a> {
     fn faults(&mut self, summary: &mut Summary) -> Result<()> {
         if self.java.is_none() {
             eprintln!("chaos: left out: Java clients: no --java-class-path");
-            summary.left_out.push("Java clients: no --java-class-path".to_owned());
+            summary.skipped.push("Java clients: no --java-class-path".to_owned());
         }
         let mut random = fastrand::Rng::with_seed(self.seed);
-        let left_out = faults::left_out(&self.cluster);
-        let wanted = |kind: &Kind| self.args.faults.is_empty() || self.args.faults.contains(kind);
-        for (kind, reason) in left_out.iter().filter(|(kind, _)| wanted(kind)) {
+        let skipped = faults::skipped(&self.cluster);
+        let wanted = |kind: &FaultKind| self.args.faults.is_empty() || self.args.faults.contains(kind);
+        for (kind, reason) in skipped.iter().filter(|(kind, _)| wanted(kind)) {
             eprintln!("chaos: left out: {}: {reason}", kind.name());
-            summary.left_out.push(format!("{}: {reason}", kind.name()));
+            summary.skipped.push(format!("{}: {reason}", kind.name()));
         }
-        let possible = |kind: &Kind| left_out.iter().all(|(out, _)| out != kind);
-        let kinds: Vec<Kind> = Kind::ALL.into_iter().filter(wanted).filter(possible).collect();
+        let possible = |kind: &FaultKind| skipped.iter().all(|(out, _)| out != kind);
+        let kinds: Vec<FaultKind> = FaultKind::ALL.into_iter().filter(wanted).filter(possible).collect();
         std::thread::sleep(Duration::from_secs(2));
         let until = Instant::now() + Duration::from_secs_f64(self.args.minutes * 60.0);
         while Instant::now() < until {
@@ -314,7 +317,7 @@ impl<'a> Run<'a> {
         fault.end(&mut self.cluster).with_context(|| format!("after {label}"))?;
         let to = self.started.elapsed();
         let whole = self.cluster.wait_in_sync(WHOLE_WITHIN);
-        if beside.as_ref().is_some_and(|beside| beside.kind == Kind::Reassign) && whole.is_ok() {
+        if beside.as_ref().is_some_and(|beside| beside.kind == FaultKind::Reassign) && whole.is_ok() {
             // It may have been refused at the other fault's time: no partition may stay with fewer replicas.
             beside.as_ref().map_or(Ok(()), |beside| beside.end(&mut self.cluster))?;
             self.cluster.wait_in_sync(WHOLE_WITHIN)?;
@@ -328,7 +331,7 @@ impl<'a> Run<'a> {
             std::thread::sleep(Duration::from_millis(300));
             let longest = self.acknowledgements.longest(from, to + Duration::from_secs(1));
             if let Some(goal) = fault.kind.goal(self.args.tuned_clients) {
-                tell_late(&longest, goal);
+                report_long_gaps(&longest, goal);
             }
             summary.gaps(fault.kind, &longest);
         }
@@ -350,7 +353,7 @@ impl<'a> Run<'a> {
             encrypted.finish_sending(SETTLE_WITHIN);
             let done = upkeep.finish();
             done.failures.iter().for_each(|failure| summary.finding(failure.clone()));
-            summary.secured(encrypted.ledger().acknowledged(), encrypted.sign_ins(), done);
+            summary.secured(encrypted.ledger().acknowledged(), encrypted.authentications(), done);
             repeating.push(load::PRODUCERS + u16::from(self.java.is_some()));
         }
         self.cluster.wait_in_sync(WHOLE_WITHIN)?;
@@ -395,7 +398,7 @@ impl<'a> Run<'a> {
         }
         log.compare(&groups)?;
         for group in &groups {
-            summary.group(&seen::lock(group));
+            summary.group(&group_history::lock(group));
         }
         indexed::compare(&self.cluster, log.ends(), SETTLE_WITHIN)
     }
@@ -403,7 +406,7 @@ impl<'a> Run<'a> {
 
 /// Says which partitions were without an acknowledgement for longer than they should be, to be looked up in
 /// the nodes' logs.
-fn tell_late(longest: &[Duration], goal: Duration) {
+fn report_long_gaps(longest: &[Duration], goal: Duration) {
     let late = longest.iter().enumerate().filter(|(_, gap)| **gap > goal);
     let late: Vec<_> = late.map(|(partition, gap)| format!("{partition}: {} ms", gap.as_millis())).collect();
     if !late.is_empty() {

@@ -3,9 +3,9 @@
 
 use crate::admin::{self, Topic};
 use crate::crash::Args;
-use crate::keyed::hear_until;
+use crate::keyed::poll_until;
 use crate::progress;
-use crate::search::{self, Answer};
+use crate::search::{self, SearchResponse};
 use anyhow::{Context, Result, bail, ensure};
 use chronik_node_launcher::{Node, chronik, free_address};
 use rdkafka::ClientContext;
@@ -143,20 +143,20 @@ fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
 }
 
 /// A partition and an offset.
-type Place = (i32, i64);
+type RecordLocation = (i32, i64);
 
 /// Where each record came to lie.
 #[derive(Default)]
-struct Places {
-    places: Mutex<Vec<Option<Place>>>,
+struct RecordLocations {
+    places: Mutex<Vec<Option<RecordLocation>>>,
 }
 
-impl ClientContext for Places {
+impl ClientContext for RecordLocations {
     // A broker that goes away is what this test is about.
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
-impl ProducerContext for Places {
+impl ProducerContext for RecordLocations {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, record: usize) {
@@ -170,7 +170,7 @@ impl ProducerContext for Places {
 
 /// One idempotent producer: what it sent is in the log once, and nothing else is.
 struct Load {
-    producer: BaseProducer<Places>,
+    producer: BaseProducer<RecordLocations>,
     sent: usize,
 }
 
@@ -178,7 +178,8 @@ impl Load {
     fn new(bootstrap: &str) -> Result<Self> {
         let mut config = admin::client_config(bootstrap);
         config.set("enable.idempotence", "true").set("linger.ms", "2").set("message.timeout.ms", "120000");
-        let producer = config.create_with_context(Places::default()).context("making the producer")?;
+        let producer =
+            config.create_with_context(RecordLocations::default()).context("making the producer")?;
         Ok(Self { producer, sent: 0 })
     }
 
@@ -206,7 +207,7 @@ impl Load {
                 }
                 self.sent += 1;
             }
-            hear_until(&self.producer, Instant::now() + Duration::from_millis(2));
+            poll_until(&self.producer, Instant::now() + Duration::from_millis(2));
         }
     }
 }
@@ -217,17 +218,17 @@ struct Index {
 }
 
 impl Index {
-    fn ask(&self, query: &str) -> Result<Answer> {
-        search::ask(&self.address, TOPIC, query)
+    fn search(&self, query: &str) -> Result<SearchResponse> {
+        search::search(&self.address, TOPIC, query)
     }
 
     /// Waits until the index says that it has all `records`.
     fn wait(&self, records: usize) -> Result<()> {
         let started = Instant::now();
         loop {
-            let answer = self.ask("*")?;
-            if answer.is_of_all(records) {
-                ensure!(answer.count == records, "{} records are found of {records}", answer.count);
+            let response = self.search("*")?;
+            if response.is_of_all(records) {
+                ensure!(response.count == records, "{} records are found of {records}", response.count);
                 return Ok(());
             }
             let waited = started.elapsed();
@@ -237,14 +238,15 @@ impl Index {
     }
 
     fn expect_count(&self, query: &str, count: usize) -> Result<()> {
-        let found = self.ask(query)?.count;
+        let found = self.search(query)?.count;
         ensure!(found == count, "{query} finds {found} records of {count}");
         Ok(())
     }
 
-    fn expect_at(&self, record: usize, place: Place) -> Result<()> {
-        let answer = self.ask(&format!("id:r{record}"))?;
-        let found: Vec<Place> = answer.hits.iter().map(|hit| (hit.partition, hit.offset)).collect();
+    fn expect_at(&self, record: usize, place: RecordLocation) -> Result<()> {
+        let response = self.search(&format!("id:r{record}"))?;
+        let found: Vec<RecordLocation> =
+            response.hits.iter().map(|hit| (hit.partition, hit.offset)).collect();
         ensure!(found == [place], "record {record} lies at {place:?}, and is found at {found:?}");
         Ok(())
     }

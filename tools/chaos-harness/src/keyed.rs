@@ -28,14 +28,14 @@ const TICK: Duration = Duration::from_millis(10);
 const FINDINGS_MAX: usize = 20;
 
 /// How often a producer that waits hears of deliveries.
-const HEAR_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Hears of deliveries until then. A longer wait in `poll` would keep a processor busy for its last
 /// millisecond, and the nodes need it.
-pub fn hear_until<C: ProducerContext>(producer: &BaseProducer<C>, until: Instant) {
+pub fn poll_until<C: ProducerContext>(producer: &BaseProducer<C>, until: Instant) {
     while let Some(left) = until.checked_duration_since(Instant::now()) {
         producer.poll(Duration::ZERO);
-        std::thread::sleep(left.min(HEAR_EVERY));
+        std::thread::sleep(left.min(POLL_INTERVAL));
     }
 }
 
@@ -64,7 +64,7 @@ fn value(seed: u64, key: Key, number: u32) -> Option<String> {
 
 /// What became of the records of a key.
 #[derive(Clone, Default)]
-struct Fate {
+struct KeyHistory {
     sent: u32,
     unsettled: u32,
     acknowledged: Option<u32>,
@@ -74,12 +74,12 @@ struct Fate {
 
 #[derive(Default)]
 struct Ledger {
-    keys: Mutex<BTreeMap<Key, Fate>>,
+    keys: Mutex<BTreeMap<Key, KeyHistory>>,
     reasons: Mutex<Vec<String>>,
 }
 
 impl Ledger {
-    fn keys(&self) -> MutexGuard<'_, BTreeMap<Key, Fate>> {
+    fn keys(&self) -> MutexGuard<'_, BTreeMap<Key, KeyHistory>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -155,7 +155,7 @@ impl Writer {
         let started = Instant::now();
         let unsettled = || self.producer.context().keys().values().map(|fate| fate.unsettled).sum::<u32>();
         while unsettled() > 0 && started.elapsed() < within {
-            hear_until(&self.producer, Instant::now() + TICK);
+            poll_until(&self.producer, Instant::now() + TICK);
         }
         let reasons = &self.producer.context().reasons;
         let mut findings = reasons.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -177,7 +177,7 @@ impl Writer {
     }
 }
 
-fn differences(seed: u64, keys: &BTreeMap<Key, Fate>, found: &State) -> Vec<String> {
+fn differences(seed: u64, keys: &BTreeMap<Key, KeyHistory>, found: &State) -> Vec<String> {
     let short = |value: &Option<String>| match value {
         Some(text) => format!("number {}", text.split(':').next().unwrap_or_default()),
         None => "nothing".to_owned(),
@@ -247,7 +247,7 @@ fn write(
             left -= 1;
             write_one(producer, topic, (random.i32(0..partitions), random.u32(0..width)), seed);
         }
-        hear_until(producer, Instant::now() + TICK);
+        poll_until(producer, Instant::now() + TICK);
     }
     // The last record of each partition is a tombstone: when that has gone as well, the end must still be
     // where it was.
@@ -280,7 +280,7 @@ fn write_one(producer: &BaseProducer<Ledger>, topic: &str, key: Key, seed: u64) 
             fate.sent -= 1;
             fate.unsettled -= 1;
         }
-        hear_until(producer, Instant::now() + TICK);
+        poll_until(producer, Instant::now() + TICK);
     }
     text.is_some()
 }
@@ -377,27 +377,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_that_can_not_be_are_told() {
+    fn impossible_states_are_reported() {
         const SEED: u64 = 1;
         let key = (0, 5);
         let first =
             |is_deleted| (1..).find(|number| value(SEED, key, *number).is_none() == is_deleted).unwrap();
         let (written, deleted) = (first(false), first(true));
-        let told = |acknowledged, failed: &[u32], holds: Option<u32>| {
-            let fate = Fate { sent: 9, unsettled: 0, acknowledged, failed: failed.to_vec() };
+        let count_findings = |acknowledged, failed: &[u32], holds: Option<u32>| {
+            let fate = KeyHistory { sent: 9, unsettled: 0, acknowledged, failed: failed.to_vec() };
             let values = holds.and_then(|number| Some((key, value(SEED, key, number)?)));
             let state = State { values: values.into_iter().collect(), ..State::default() };
             differences(SEED, &BTreeMap::from([(key, fate)]), &state).len()
         };
-        assert_eq!(told(Some(written), &[], Some(written)), 0);
-        assert_eq!(told(Some(deleted), &[], None), 0);
+        assert_eq!(count_findings(Some(written), &[], Some(written)), 0);
+        assert_eq!(count_findings(Some(deleted), &[], None), 0);
         // A value that was acknowledged is gone; one that was deleted is back.
-        assert_eq!(told(Some(written), &[], None), 1);
-        assert_eq!(told(Some(deleted), &[], Some(written)), 1);
+        assert_eq!(count_findings(Some(written), &[], None), 1);
+        assert_eq!(count_findings(Some(deleted), &[], Some(written)), 1);
         // What the client gave up on may be there or not, if it came later.
-        assert_eq!(told(None, &[written], None), 0);
-        assert_eq!(told(None, &[written], Some(written)), 0);
-        assert_eq!(told(Some(u32::MAX), &[written], Some(written)), 1);
+        assert_eq!(count_findings(None, &[written], None), 0);
+        assert_eq!(count_findings(None, &[written], Some(written)), 0);
+        assert_eq!(count_findings(Some(u32::MAX), &[written], Some(written)), 1);
         assert_eq!(
             differences(
                 SEED,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// What a query found.
 #[derive(Deserialize)]
-pub struct Answer {
+pub struct SearchResponse {
     pub count: usize,
     pub hits: Vec<Hit>,
     pub partial: bool,
@@ -27,7 +27,7 @@ struct Indexed {
     high_watermark: i64,
 }
 
-impl Answer {
+impl SearchResponse {
     /// Whether it is of `records` records, and of all that there are.
     pub fn is_of_all(&self, records: usize) -> bool {
         !self.partial
@@ -52,7 +52,7 @@ impl Answer {
 }
 
 /// Asks the node at HOST:PORT.
-pub fn ask(address: &str, topic: &str, query: &str) -> Result<Answer> {
+pub fn query(address: &str, topic: &str, query: &str) -> Result<SearchResponse> {
     let query = query.replace(' ', "%20").replace('<', "%3C").replace('>', "%3E");
     let path = format!("/v1/search/{topic}?limit=5&q={query}");
     match launch::get(address, &path, Duration::from_secs(30)) {

@@ -13,12 +13,12 @@ const NOW: i64 = 1_700_000_000_000;
 /// same again, so that the fuzzer gets past those checks.
 pub fn batch(data: &[u8]) {
     read(&Bytes::copy_from_slice(data));
-    if let Some(mended) = mend(data) {
-        read(&mended);
+    if let Some(repaired) = repair(data) {
+        read(&repaired);
     }
 }
 
-fn mend(data: &[u8]) -> Option<Bytes> {
+fn repair(data: &[u8]) -> Option<Bytes> {
     let mut bytes = data.to_vec();
     let length = i32::try_from(bytes.len().checked_sub(12)?).ok()?;
     bytes.get_mut(8..12)?.copy_from_slice(&length.to_be_bytes());

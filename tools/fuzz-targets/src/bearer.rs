@@ -75,8 +75,10 @@ fn check(claims: &Value, rules: &BearerRules, expires_ms: i64) {
         value => Vec::from_iter(value.as_str()),
     };
     let audiences = texts("aud");
-    let is_for_nobody = audiences.is_empty() && rules.audiences.is_empty();
-    assert!(is_for_nobody || audiences.iter().any(|one| rules.audiences.iter().any(|wanted| wanted == one)));
+    let has_no_audience = audiences.is_empty() && rules.audiences.is_empty();
+    assert!(
+        has_no_audience || audiences.iter().any(|one| rules.audiences.iter().any(|wanted| wanted == one))
+    );
     let scopes: Vec<&str> = texts("scope").into_iter().flat_map(str::split_whitespace).collect();
     assert!(rules.scopes.iter().all(|wanted| scopes.contains(&&**wanted)));
 }

@@ -21,15 +21,15 @@ use crate::input::Input;
 /// Nobody is to learn these before the proof.
 const OWN: Uuid = Uuid(*b"node's own ident");
 /// A greeting, and a proof with two messages, are shorter than this.
-const ANSWER_BYTES_MAX: usize = 4 << 10;
+const RESPONSE_BYTES_MAX: usize = 4 << 10;
 /// Far longer than an answer takes.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Notes if anybody was let in.
 #[derive(Default)]
-struct Door(AtomicBool);
+struct RecordingHandler(AtomicBool);
 
-impl PeerHandler for Door {
+impl PeerHandler for RecordingHandler {
     fn call(&self, _from: &PeerInfo, _kind: u8, _payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         self.0.store(true, Ordering::SeqCst);
         Box::pin(async { Err(String::new()) })
@@ -45,14 +45,14 @@ struct Node {
     runtime: Runtime,
     listener: TcpListener,
     peers: Peers,
-    door: Arc<Door>,
+    door: Arc<RecordingHandler>,
 }
 
 impl Node {
     fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).expect("a free port");
-        let door = Arc::<Door>::default();
+        let door = Arc::<RecordingHandler>::default();
         let me = Hello {
             cluster_id: OWN,
             node_id: 1,
@@ -74,25 +74,25 @@ impl Node {
     }
 
     /// Sends these bytes as another node, and gives the answer.
-    fn answer_to(&self, bytes: &[u8]) -> Vec<u8> {
-        let asked = async {
+    fn exchange(&self, bytes: &[u8]) -> Vec<u8> {
+        let round_trip = async {
             let address = self.listener.local_addr()?;
             let (stream, accepted) = tokio::join!(TcpStream::connect(address), self.listener.accept());
             let (mut stream, socket) = (stream?, accepted?.0);
             // Without it the port could not be used again for a minute.
             stream.set_zero_linger()?;
-            let mut answer = Vec::new();
-            let asks = async {
+            let mut response = Vec::new();
+            let client = async {
                 // The node may have heard enough before the end.
                 let _ = stream.write_all(bytes).await;
-                let _ = (&mut stream).take(ANSWER_BYTES_MAX as u64 + 1).read_to_end(&mut answer).await;
+                let _ = (&mut stream).take(RESPONSE_BYTES_MAX as u64 + 1).read_to_end(&mut response).await;
                 drop(stream);
             };
-            tokio::join!(self.peers.serve(socket, Bytes::new()), asks);
-            std::io::Result::Ok(answer)
+            tokio::join!(self.peers.serve(socket, Bytes::new()), client);
+            std::io::Result::Ok(response)
         };
-        let answer = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
-        answer.expect("the node ends the connection").expect("loopback works")
+        let response = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, round_trip).await });
+        response.expect("the node ends the connection").expect("loopback works")
     }
 }
 
@@ -100,7 +100,7 @@ impl Node {
 /// does not say who the node is.
 pub fn greeting(data: &[u8]) {
     static NODE: LazyLock<Mutex<Node>> = LazyLock::new(|| Mutex::new(Node::start()));
-    if let Ok((frames, payload_bytes)) = count_frames(&Bytes::copy_from_slice(data), ANSWER_BYTES_MAX) {
+    if let Ok((frames, payload_bytes)) = count_frames(&Bytes::copy_from_slice(data), RESPONSE_BYTES_MAX) {
         assert!(frames * HEADER_BYTES + payload_bytes <= data.len());
     }
     let mut input = Input::new(data);
@@ -113,10 +113,10 @@ pub fn greeting(data: &[u8]) {
     // No frame begins like this, so the node does not wait for more.
     bytes.extend([0; HEADER_BYTES]);
     let node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
-    let answer = node.answer_to(&bytes);
+    let response = node.exchange(&bytes);
     assert!(!node.door.0.load(Ordering::SeqCst), "somebody was let in");
-    assert!(answer.len() <= ANSWER_BYTES_MAX, "{} bytes", answer.len());
-    assert!(!answer.windows(OWN.0.len()).any(|part| part == OWN.0), "the node says who it is");
+    assert!(response.len() <= RESPONSE_BYTES_MAX, "{} bytes", response.len());
+    assert!(!response.windows(OWN.0.len()).any(|part| part == OWN.0), "the node says who it is");
 }
 
 /// The bytes of a frame, as `docs/internals/peer-protocol.md` describes them.

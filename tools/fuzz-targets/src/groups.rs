@@ -74,7 +74,7 @@ impl World {
         };
         for _ in 0..input.below(6) {
             let record = world.record(input);
-            world.tell(&record);
+            world.log_trace(&record);
             world.coordinator.load_record(record.clone());
             world.log.push(record);
         }
@@ -87,7 +87,7 @@ impl World {
         world
     }
 
-    fn tell(&self, what: &dyn std::fmt::Debug) {
+    fn log_trace(&self, what: &dyn std::fmt::Debug) {
         if self.trace {
             eprintln!("{} ms: {what:?}", self.now.monotonic_ms);
         }
@@ -117,14 +117,14 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
-        self.tell(&event);
+        self.log_trace(&event);
         let actions = self.coordinator.handle(self.now, event);
         self.carry_out(actions);
     }
 
     fn carry_out(&mut self, actions: Vec<Action>) {
         for action in actions {
-            self.tell(&action);
+            self.log_trace(&action);
             match action {
                 Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {

@@ -246,8 +246,13 @@ fn open(disk: &SimulatedDisk) -> Arc<LogManager> {
         ..LogOptions::default()
     };
     let clock = Arc::new(ManualClock::new(1_000));
-    let opened =
-        LogManager::open(DataDir::unlocked(ROOT), Arc::new(disk.clone()), clock, options, Arc::new(Deaf));
+    let opened = LogManager::open(
+        DataDir::unlocked(ROOT),
+        Arc::new(disk.clone()),
+        clock,
+        options,
+        Arc::new(NullListener),
+    );
     opened.expect("damage takes a partition offline, not the node").0
 }
 
@@ -304,9 +309,9 @@ fn bytes_of(chunk: &Chunk) -> Vec<u8> {
 }
 
 /// Ignores all notifications.
-struct Deaf;
+struct NullListener;
 
-impl LogListener for Deaf {
+impl LogListener for NullListener {
     fn on_written(&self, _: &[LogProgress]) {}
     fn on_flushed(&self, _: &[LogProgress]) {}
     fn on_failed(&self, _: &[LogProgress], _: &str) {}

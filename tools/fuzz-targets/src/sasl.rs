@@ -18,14 +18,14 @@ const SEPARATOR: u8 = 0xff;
 const ADDED_BYTES_MAX: usize = 4 << 10;
 
 /// The only user, who has a password and a token.
-struct Known {
+struct TestUser {
     name: String,
     credentials: [ScramCredential; 2],
     bearers: Bearers,
     token: String,
 }
 
-impl Known {
+impl TestUser {
     fn new(name: &str) -> Self {
         static CREDENTIALS: LazyLock<[ScramCredential; 2]> = LazyLock::new(|| {
             ScramMechanism::ALL.map(|mechanism| {
@@ -40,7 +40,7 @@ impl Known {
     }
 }
 
-impl Credentials for Known {
+impl Credentials for TestUser {
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         let at = ScramMechanism::ALL.iter().position(|known| *known == mechanism)?;
         self.credentials.get(at).filter(|_| user == self.name).cloned()
@@ -64,7 +64,7 @@ pub fn sasl(data: &[u8]) {
 
 /// Nobody gets in without the password or the token.
 fn to_server(mechanism: Mechanism, messages: &[u8]) {
-    static ALICE: LazyLock<Known> = LazyLock::new(|| Known::new("alice"));
+    static ALICE: LazyLock<TestUser> = LazyLock::new(|| TestUser::new("alice"));
     let mut server = SaslServer::new(mechanism);
     for message in messages.split(|byte| *byte == SEPARATOR) {
         // The token is too long to be found, and too good to be left out.
@@ -94,7 +94,7 @@ fn to_server(mechanism: Mechanism, messages: &[u8]) {
 }
 
 /// A client takes nobody for its server who can't prove that, and never gives its password away.
-fn to_client(mechanism: Mechanism, answers: &[u8]) {
+fn to_client(mechanism: Mechanism, responses: &[u8]) {
     let password = Secret::from(PASSWORD);
     let begun = match mechanism {
         Mechanism::OauthBearer => SaslClient::with_bearer_token(&Secret::from("abc")),
@@ -102,7 +102,7 @@ fn to_client(mechanism: Mechanism, answers: &[u8]) {
     };
     let (mut client, first) = begun.expect("the name, the password and the token can be sent");
     let nonce = String::from_utf8_lossy(&first).rsplit_once("r=").map(|(_, nonce)| nonce.to_owned());
-    for reply in answers.split(|byte| *byte == SEPARATOR) {
+    for reply in responses.split(|byte| *byte == SEPARATOR) {
         let mut reply = String::from_utf8_lossy(reply).into_owned();
         if let Some(nonce) = &nonce {
             reply = reply.replace("NONCE", nonce);
@@ -133,7 +133,7 @@ fn on_the_way(mechanism: Mechanism, mut input: Input<'_>) {
     if mechanism == Mechanism::OauthBearer || name.is_empty() {
         return;
     }
-    let known = Known::new(&name);
+    let known = TestUser::new(&name);
     let mut is_changed = false;
     let mut change = |number: u8, message: &mut Vec<u8>| {
         let at = usize::from(byte_at) % message.len().max(1);

@@ -22,7 +22,7 @@ pub fn seeds() -> Vec<Seed> {
     chronik_protocol::with_each_api!(frames);
     recoveries(&mut seeds);
     queries(&mut seeds);
-    sign_ins(&mut seeds);
+    authentication(&mut seeds);
     names(&mut seeds);
     greetings(&mut seeds);
     schemas(&mut seeds);
@@ -62,7 +62,7 @@ fn schemas(seeds: &mut Vec<Seed>) {
 }
 
 /// Messages of clients and servers, claims and keys, and files of properties.
-fn sign_ins(seeds: &mut Vec<Seed>) {
+fn authentication(seeds: &mut Vec<Seed>) {
     let messages: [(&str, [u8; 2], &[u8]); 13] = [
         ("plain", [0, 0], b"alice\0alice\0pencil, =\""),
         ("scram", [0, 1], b"n,a=alice,n=alice,r=abc,tokenauth=true\xffc=biws,r=abcdef,p=AAAA"),

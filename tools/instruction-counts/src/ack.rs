@@ -30,14 +30,14 @@ pub fn set_up() -> Result<Path> {
     }
     Ok(Box::new(move |turn| {
         let (end, now_ms) = (turn as i64 + 1, turn as u64);
-        let mut answered = 0;
+        let mut completed = 0;
         leader.check_in_sync(now_ms)?;
         ensure!(leader.wait_for_commit(end, now_ms, now_ms + 30_000, end).is_none(), "committed too early");
-        leader.on_flushed(end, |_| answered += 1);
+        leader.on_flushed(end, |_| completed += 1);
         for node in [2, 3] {
-            leader.on_follower_flushed(node, EPOCH, stream, end, now_ms, |_| answered += 1)?;
+            leader.on_follower_flushed(node, EPOCH, stream, end, now_ms, |_| completed += 1)?;
         }
-        ensure!(answered == 1 && leader.high_watermark() == end, "answered {answered} at offset {end}");
+        ensure!(completed == 1 && leader.high_watermark() == end, "answered {completed} at offset {end}");
         Ok(())
     }))
 }

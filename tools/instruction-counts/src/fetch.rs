@@ -42,14 +42,14 @@ pub fn set_up() -> Result<Path> {
         let (header, request) = frames::decode::<FetchRequest>(&frame)?;
         let mut response = FetchResponse::default();
         for topic in request.topics {
-            let mut answer =
+            let mut topic_response =
                 FetchableTopicResponse { topic_id: topic.topic_id, ..FetchableTopicResponse::default() };
             for wanted in topic.partitions {
                 let end = log.partition.flushed_offset();
                 let room = usize::try_from(wanted.partition_max_bytes)?;
                 let plan = log.partition.read(wanted.fetch_offset, room, end, true)?;
                 ensure!(plan.next_offset == end, "read up to {} of {end}", plan.next_offset);
-                answer.partitions.push(PartitionData {
+                topic_response.partitions.push(PartitionData {
                     partition_index: wanted.partition,
                     high_watermark: end,
                     last_stable_offset: end,
@@ -58,7 +58,7 @@ pub fn set_up() -> Result<Path> {
                     ..PartitionData::default()
                 });
             }
-            response.responses.push(answer);
+            response.responses.push(topic_response);
         }
         let frame = response_frame(ApiKey::Fetch, VERSION, header.correlation_id, &response);
         ensure!(frame.iter().map(Chunk::len).sum::<usize>() > 256 * RECORDS as usize, "the answer is short");

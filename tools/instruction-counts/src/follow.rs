@@ -27,8 +27,8 @@ pub fn set_up() -> Result<Path> {
     let log = Log::open()?;
     let mut follower = Follower::new(LEADER, EPOCH, 0, 0);
     follower.subscribe(STREAM, &Epochs(&log.partition), 0);
-    let answer = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
-    let action = follower.on_subscription_response(STREAM, answer, &Epochs(&log.partition))?;
+    let response = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
+    let action = follower.on_subscription_response(STREAM, response, &Epochs(&log.partition))?;
     ensure!(action == FollowerAction::Stream, "no stream but {action:?}");
     let batches = (0..TIMES as i64).map(log::stored_batch).collect::<Result<Vec<_>>>()?;
     Ok(Box::new(move |turn| {

@@ -20,7 +20,7 @@ mod broker;
 const TOPIC: &str = "guard";
 /// Topics come by name.
 const VERSION: i16 = 12;
-const EVERYBODY: &str = "User:ANONYMOUS";
+const ANONYMOUS: &str = "User:ANONYMOUS";
 
 struct World {
     node: TestBroker,
@@ -55,7 +55,7 @@ pub fn set_up_with_acls() -> Result<Path> {
     let write = AclCreation {
         resource_type: 2,
         resource_name: Str::from(TOPIC),
-        principal: Str::from(EVERYBODY),
+        principal: Str::from(ANONYMOUS),
         host: Str::from("*"),
         operation: 4,
         permission_type: 3,

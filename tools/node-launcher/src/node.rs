@@ -10,9 +10,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// Longest wait for anything, on a machine that has much else to do.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a node may take to answer over HTTP.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(1);
 const LOG_LINES_SHOWN: usize = 40;
 /// How a node says where it is.
@@ -139,8 +139,9 @@ impl Node {
     /// It ended, or is not ready in time.
     pub fn wait_ready(&mut self) -> Result<()> {
         let address = self.address.clone();
-        let ready =
-            || http::get(&address, "/health/ready", ANSWER_WITHIN).is_some_and(|(status, _)| status == 200);
+        let ready = || {
+            http::get(&address, "/health/ready", RESPONSE_TIMEOUT).is_some_and(|(status, _)| status == 200)
+        };
         self.wait_until(&format!("{address}/health/ready is answered with 200"), ready)
     }
 
@@ -174,8 +175,8 @@ impl Node {
                 return Ok(());
             }
             running.with_context(|| format!("waiting until {what}"))?;
-            if started.elapsed() > PATIENCE {
-                bail!("not within {} s: {what}; {}", PATIENCE.as_secs(), self.last_words());
+            if started.elapsed() > TIMEOUT {
+                bail!("not within {} s: {what}; {}", TIMEOUT.as_secs(), self.log_tail());
             }
             std::thread::sleep(POLL);
         }
@@ -192,7 +193,7 @@ impl Node {
     /// See above; it holds the end of the log.
     pub fn check_running(&mut self) -> Result<()> {
         if let Some(status) = self.ended() {
-            bail!("it ended by itself with {status}; {}", self.last_words());
+            bail!("it ended by itself with {status}; {}", self.log_tail());
         }
         ensure!(self.child.is_some(), "the node at {} does not run", self.address);
         Ok(())
@@ -239,11 +240,7 @@ impl Node {
                 return Ok(status);
             }
             ensure!(self.child.is_some(), "the node at {} does not run", self.address);
-            ensure!(
-                started.elapsed() < PATIENCE,
-                "it did not end within {PATIENCE:?}; {}",
-                self.last_words()
-            );
+            ensure!(started.elapsed() < TIMEOUT, "it did not end within {TIMEOUT:?}; {}", self.log_tail());
             std::thread::sleep(POLL);
         }
     }
@@ -255,7 +252,7 @@ impl Node {
     pub fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let status = self.wait()?;
-        ensure!(status.success(), "it ended with {status} after SIGTERM; {}", self.last_words());
+        ensure!(status.success(), "it ended with {status} after SIGTERM; {}", self.log_tail());
         Ok(())
     }
 
@@ -283,7 +280,7 @@ impl Node {
     }
 
     /// The end of the log, for errors.
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         let shown = lines.get(lines.len().saturating_sub(LOG_LINES_SHOWN)..).unwrap_or_default();
@@ -296,7 +293,7 @@ impl Drop for Node {
         // An error has nowhere to go; the process is ours and dies with the kill in any case.
         let _ = self.kill();
         if std::thread::panicking() {
-            eprintln!("--- the node at {}: {}", self.address, self.last_words());
+            eprintln!("--- the node at {}: {}", self.address, self.log_tail());
         }
     }
 }
@@ -346,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_says_where_it_is_and_stops_when_told() {
+    fn a_node_reports_its_address_and_stops_on_request() {
         let mut node =
             shell("echo \"INFO serving Kafka and HTTP on $WHERE, node 1\"; exec sleep 60").unwrap();
         assert_eq!(node.address(), "127.0.0.1:7");

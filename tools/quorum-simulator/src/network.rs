@@ -35,7 +35,7 @@ pub struct Network {
     /// When a dial that has to wait for a gate first arrived, by the two incarnations.
     waiting: BTreeMap<(Uuid, Uuid), u64>,
     /// The last event that each dialler was told.
-    told: BTreeMap<(Uuid, NodeId), ConnectionEvent>,
+    last_events: BTreeMap<(Uuid, NodeId), ConnectionEvent>,
     connections: PeerConnectionId,
     /// Packets from the first machine to the second are dropped.
     pub cuts: BTreeSet<(MachineId, MachineId)>,
@@ -110,7 +110,7 @@ impl State {
             for (side, other) in [(dialler, node), (link.acceptor, link.dialler)] {
                 self.process(side)
                     .into_iter()
-                    .for_each(|(_, process)| process.gate.on_data_received(other, link.id, now));
+                    .for_each(|(_, process)| process.admission.on_data_received(other, link.id, now));
             }
             return;
         }
@@ -120,21 +120,23 @@ impl State {
         }
         self.network.links.remove(&(dialler, node));
         for (side, other) in [(dialler, node), (link.acceptor, link.dialler)] {
-            self.process(side).into_iter().for_each(|(_, process)| process.gate.on_closed(other, link.id));
+            self.process(side)
+                .into_iter()
+                .for_each(|(_, process)| process.admission.on_closed(other, link.id));
         }
         if let Some(machine) = from {
-            self.tell(machine, (dialler, node), ConnectionEvent::Disconnected, effects);
+            self.notify(machine, (dialler, node), ConnectionEvent::Disconnected, effects);
         }
     }
 
-    fn tell(
+    fn notify(
         &mut self,
         machine: MachineId,
         key: (Uuid, NodeId),
         event: ConnectionEvent,
         effects: &mut Effects,
     ) {
-        if self.network.told.insert(key, event) != Some(event) {
+        if self.network.last_events.insert(key, event) != Some(event) {
             effects.events.push((machine, key.1, event));
         }
     }
@@ -168,7 +170,7 @@ impl State {
             _ if is_cut && !self.network.rejects => return,
             (Some((ours, _)), Some((theirs, true))) if !is_cut => (ours, theirs),
             (_, Some((_, false))) => return,
-            _ => return self.tell(from, (dialler, node), ConnectionEvent::Refused, effects),
+            _ => return self.notify(from, (dialler, node), ConnectionEvent::Refused, effects),
         };
         if AdmissionControl::check(&ours, &theirs, Some(node)).is_err() {
             return;
@@ -180,7 +182,7 @@ impl State {
         );
         for (side, other, peer) in [(to, from, ours), (from, to, theirs)] {
             let Some(process) = &mut self.machines[side].process else { return };
-            match process.gate.admit(id, &peer, arrived) {
+            match process.admission.admit(id, &peer, arrived) {
                 AdmissionDecision::Admit { evict } => {
                     self.network.evict(&evict);
                     continue;
@@ -195,7 +197,7 @@ impl State {
             return self.machines[to]
                 .process
                 .iter_mut()
-                .for_each(|process| process.gate.on_closed(ours.node_id, id));
+                .for_each(|process| process.admission.on_closed(ours.node_id, id));
         }
         self.network.waiting.remove(&(dialler, theirs.incarnation));
         self.network.links.insert(
@@ -212,7 +214,7 @@ impl State {
         for machine in [from, to] {
             self.machines[machine].update_addresses();
         }
-        self.tell(from, (dialler, node), ConnectionEvent::Connected, effects);
+        self.notify(from, (dialler, node), ConnectionEvent::Connected, effects);
     }
 
     fn is_fatal(&self, machine: MachineId, conflict: Conflict) -> bool {

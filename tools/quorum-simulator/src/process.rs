@@ -21,7 +21,7 @@ pub struct Process {
     /// `None` while it starts.
     pub quorum: Option<Quorum>,
     pub image: Arc<Image>,
-    pub gate: AdmissionControl,
+    pub admission: AdmissionControl,
     pub book: AddressBook,
     /// The addresses that it was started with.
     pub known: Peers,
@@ -63,7 +63,7 @@ impl Machine {
     pub fn update_addresses(&mut self) {
         let Some(process) = &mut self.process else { return };
         if let Some(record) =
-            process.book.update(&registrations(&process.image), &process.gate.connected_as_registered())
+            process.book.update(&registrations(&process.image), &process.admission.connected_as_registered())
         {
             self.volume.addresses = record.clone();
         }
@@ -130,7 +130,7 @@ impl World {
             identity: chronik_identity::Process { cluster_id, node_id, directory, incarnation },
             quorum: None,
             image: Arc::default(),
-            gate: AdmissionControl::new(CONFIRM_MS),
+            admission: AdmissionControl::new(CONFIRM_MS),
             book: AddressBook::new(configured, machine.volume.addresses.clone()),
             known,
             replaced: BTreeSet::new(),
@@ -213,7 +213,7 @@ impl World {
         }
         process.replaced.retain(|old| image.brokers().all(|broker| broker.incarnation != *old));
         process.image = Arc::clone(image);
-        let evicted = process.gate.on_image(&registrations(image));
+        let evicted = process.admission.on_image(&registrations(image));
         let cluster_id = Some(image.cluster_id()).filter(|id| !id.is_zero());
         process.identity.cluster_id = cluster_id.unwrap_or(process.identity.cluster_id);
         state.network.evict(&evicted);

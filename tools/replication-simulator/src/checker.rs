@@ -37,7 +37,7 @@ impl std::fmt::Display for Violation {
 
 /// The history of one partition.
 #[derive(Debug, Default)]
-struct Known {
+struct PartitionHistory {
     /// Everything that was ever below a high watermark, in order. It must never change.
     committed: Vec<Arc<Batch>>,
     /// The first offset that is not in `committed`.
@@ -52,7 +52,7 @@ struct Known {
     may_lose: bool,
 }
 
-impl Known {
+impl PartitionHistory {
     fn from(&self, offset: i64) -> &[Arc<Batch>] {
         let at = self.committed.partition_point(|batch| batch.end() <= offset);
         self.committed.get(at..).unwrap_or_default()
@@ -65,7 +65,7 @@ pub(crate) struct Checker {
     /// The topic that is compacted.
     compacted: Option<u8>,
     has_transactions: bool,
-    known: BTreeMap<Tp, Known>,
+    known: BTreeMap<Tp, PartitionHistory>,
     /// The last offset that each group was told is committed.
     offsets: BTreeMap<usize, i64>,
     producer_ids: BTreeSet<i64>,
@@ -83,7 +83,7 @@ impl Checker {
         Self {
             compacted: plan.compacted.then_some(1),
             has_transactions: plan.has_transactions(),
-            known: tps.map(|tp| (tp, Known::default())).collect(),
+            known: tps.map(|tp| (tp, PartitionHistory::default())).collect(),
             offsets: BTreeMap::new(),
             producer_ids: BTreeSet::new(),
             transactions: Outcomes::default(),
@@ -168,7 +168,7 @@ impl Checker {
     }
 
     /// A leader's high watermark is `end` in its epoch.
-    pub(crate) fn on_leaders_word(&mut self, tp: Tp, epoch: i32, end: i64) {
+    pub(crate) fn on_leader_high_watermark(&mut self, tp: Tp, epoch: i32, end: i64) {
         if let Some(known) = self.known.get_mut(&tp) {
             known.by_epoch.insert(epoch, end);
         }

@@ -9,7 +9,7 @@ use chronik_coordinator as group;
 use chronik_meta::Command;
 use chronik_replica::EpochLog;
 
-use crate::event::{Asker, Event, NodeEvent, Origin, Reply, Request, Tp};
+use crate::event::{ClientAttempt, Event, NodeEvent, Origin, Reply, Request, Tp};
 use crate::groups::GROUPS;
 use crate::node::ReplicaRole;
 use crate::plan::Plan;
@@ -18,7 +18,7 @@ use crate::transactions::Writer;
 use crate::world::World;
 
 /// How long a client waits for an answer before it asks again, in microseconds.
-const PATIENCE_US: u64 = 2_500_000;
+const REQUEST_TIMEOUT_US: u64 = 2_500_000;
 /// How long after the last fault groups go on to commit, in microseconds.
 const LAST_COMMITS_US: u64 = 2_000_000;
 /// Producers with a transactional id; two share each id.
@@ -26,7 +26,7 @@ const WRITERS: usize = 4;
 
 /// What a client does.
 #[derive(Debug)]
-enum Kind {
+enum Workload {
     Producer {
         tp: Tp,
         all: bool,
@@ -55,7 +55,7 @@ enum Kind {
 pub(crate) struct Client {
     number: usize,
     pub(crate) rng: Rng,
-    kind: Kind,
+    kind: Workload,
     pub(crate) writer: Option<Writer>,
     attempt: u64,
     waiting: bool,
@@ -69,7 +69,7 @@ impl Client {
             .flat_map(|(topic, of)| (0..of.len() as i32).map(move |index| Tp { topic, index }))
             .collect();
         let producer =
-            |tp, all| Kind::Producer { tp, all, idempotent: all, id: None, sequence: 0, batch: None };
+            |tp, all| Workload::Producer { tp, all, idempotent: all, id: None, sequence: 0, batch: None };
         let mut kinds = Vec::new();
         for &tp in &tps {
             kinds.extend((0..rng.between(1, 2)).map(|_| producer(tp, true)));
@@ -78,18 +78,18 @@ impl Client {
             }
         }
         for _ in 0..2 {
-            kinds.push(Kind::Consumer { positions: tps.iter().map(|tp| (*tp, 0)).collect() });
-            kinds.push(Kind::Group { committing: 0, fetching: false });
+            kinds.push(Workload::Consumer { positions: tps.iter().map(|tp| (*tp, 0)).collect() });
+            kinds.push(Workload::Group { committing: 0, fetching: false });
         }
         if plan.has_transactions() {
-            kinds.extend((0..WRITERS).map(|_| Kind::Writer));
-            kinds.push(Kind::Committed { positions: tps.iter().map(|tp| (*tp, 0)).collect() });
+            kinds.extend((0..WRITERS).map(|_| Workload::Writer));
+            kinds.push(Workload::Committed { positions: tps.iter().map(|tp| (*tp, 0)).collect() });
         }
-        let first_writer = kinds.iter().position(|kind| matches!(kind, Kind::Writer)).unwrap_or(0);
+        let first_writer = kinds.iter().position(|kind| matches!(kind, Workload::Writer)).unwrap_or(0);
         let tps = Arc::new(tps);
         let client = |(number, kind)| {
             let rng = Rng::new(seed, 1000 + number as u64);
-            let writer = matches!(kind, Kind::Writer).then(|| {
+            let writer = matches!(kind, Workload::Writer).then(|| {
                 let id = format!("id-{}", (number - first_writer) / 2);
                 let reads = number - first_writer >= WRITERS / 2;
                 Writer::new(id.into(), tps.clone(), reads, Rng::new(seed, 2000 + number as u64).chance(300))
@@ -107,7 +107,7 @@ impl Client {
     /// The partition for which it still waits for an acknowledgement, if any.
     pub(crate) fn unfinished(&self) -> Option<Tp> {
         match &self.kind {
-            Kind::Producer { tp, batch: Some(_), .. } => Some(*tp),
+            Workload::Producer { tp, batch: Some(_), .. } => Some(*tp),
             _ => self.writer.as_ref().and_then(Writer::unfinished),
         }
     }
@@ -115,7 +115,7 @@ impl Client {
     /// Where it reads next, if it reads with `read_committed`.
     pub(crate) fn committed_positions(&mut self) -> Option<&mut BTreeMap<Tp, i64>> {
         match &mut self.kind {
-            Kind::Committed { positions } => Some(positions),
+            Workload::Committed { positions } => Some(positions),
             _ => None,
         }
     }
@@ -139,8 +139,8 @@ impl World {
     fn guess_leader(&mut self, client: usize, tp: Tp) -> Option<NodeId> {
         let up: Vec<NodeId> =
             self.nodes.iter().filter(|node| node.on && !node.paused).map(|n| n.id).collect();
-        let asked = *self.clients[client].rng.pick(&up)?;
-        let partition = self.node(asked).partition(tp)?;
+        let source = *self.clients[client].rng.pick(&up)?;
+        let partition = self.node(source).partition(tp)?;
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         let writer = self.clients[client].writer.as_mut();
         let is_news = writer.is_none_or(|writer| writer.hears_of_leader(tp, epoch));
@@ -154,11 +154,11 @@ impl World {
         }
         let client = &mut self.clients[number];
         match &mut client.kind {
-            Kind::Producer { tp, all, idempotent, id, sequence, batch } => {
+            Workload::Producer { tp, all, idempotent, id, sequence, batch } => {
                 if *idempotent && id.is_none() {
-                    let asker = self.begin_attempt(number);
+                    let requester = self.begin_attempt(number);
                     let command = Command::AllocateProducerIds { count: 1 };
-                    return self.submit(Origin::Client(asker), vec![command]);
+                    return self.submit(Origin::Client(requester), vec![command]);
                 }
                 if batch.is_none() && self.healed {
                     return;
@@ -172,10 +172,10 @@ impl World {
                 let tp = *tp;
                 self.request(number, tp, request);
             }
-            Kind::Consumer { .. } => self.consume(number),
-            Kind::Writer => self.writer_next(number),
-            Kind::Committed { .. } => self.read_committed(number),
-            Kind::Group { committing, fetching } => {
+            Workload::Consumer { .. } => self.consume(number),
+            Workload::Writer => self.writer_next(number),
+            Workload::Committed { .. } => self.read_committed(number),
+            Workload::Group { committing, fetching } => {
                 if self.now > self.plan.heal_us + LAST_COMMITS_US && !*fetching {
                     return;
                 }
@@ -185,18 +185,18 @@ impl World {
         }
     }
 
-    fn begin_attempt(&mut self, number: usize) -> Asker {
+    fn begin_attempt(&mut self, number: usize) -> ClientAttempt {
         let client = &mut self.clients[number];
         client.attempt += 1;
         client.waiting = true;
-        let asker = Asker { client: number, attempt: client.attempt };
-        self.schedule.at(self.now + PATIENCE_US, Event::ClientTimeout(asker));
-        asker
+        let requester = ClientAttempt { client: number, attempt: client.attempt };
+        self.schedule.at(self.now + REQUEST_TIMEOUT_US, Event::ClientTimeout(requester));
+        requester
     }
 
     pub(crate) fn request(&mut self, number: usize, tp: Tp, request: Request) {
         let Some(leader) = self.guess_leader(number, tp) else { return self.again(number, 60_000) };
-        let asker = self.begin_attempt(number);
+        let requester = self.begin_attempt(number);
         let client = &mut self.clients[number];
         let (rng, is_writer) = (&mut client.rng, client.writer.is_some());
         let (delay, lost) = (rng.about(500), rng.chance(5));
@@ -214,64 +214,67 @@ impl World {
             return;
         }
         if late {
-            let again = NodeEvent::Request(asker, tp, request.clone());
+            let again = NodeEvent::Request(requester, tp, request.clone());
             self.schedule.at(self.now + late_us, Event::Node(process, again));
         }
-        self.schedule.at(self.now + delay, Event::Node(process, NodeEvent::Request(asker, tp, request)));
+        self.schedule.at(self.now + delay, Event::Node(process, NodeEvent::Request(requester, tp, request)));
     }
 
     /// A node answers a client; some answers are lost.
-    pub(crate) fn answer(&mut self, id: NodeId, asker: Asker, reply: Reply) {
+    pub(crate) fn answer(&mut self, id: NodeId, requester: ClientAttempt, reply: Reply) {
         let rng = &mut self.node_mut(id).rng;
         let (delay, lost) = (rng.about(500), rng.chance(5));
         if !lost {
-            self.schedule.at(self.now + delay, Event::Answered(asker, reply));
+            self.schedule.at(self.now + delay, Event::Response(requester, reply));
         }
     }
 
-    pub(crate) fn client_timeout(&mut self, asker: Asker) {
-        let client = &mut self.clients[asker.client];
-        if client.waiting && client.attempt == asker.attempt {
+    pub(crate) fn client_timeout(&mut self, requester: ClientAttempt) {
+        let client = &mut self.clients[requester.client];
+        if client.waiting && client.attempt == requester.attempt {
             client.waiting = false;
-            self.give_up_unrepeatable(asker.client);
-            self.client_next(asker.client);
+            self.give_up_unrepeatable(requester.client);
+            self.client_next(requester.client);
         }
     }
 
     /// A producer that is not idempotent must continue with another record, because a retry could double this
     /// one.
     fn give_up_unrepeatable(&mut self, number: usize) {
-        if let Kind::Producer { idempotent: false, batch, .. } = &mut self.clients[number].kind {
+        if let Workload::Producer { idempotent: false, batch, .. } = &mut self.clients[number].kind {
             *batch = None;
         }
     }
 
-    pub(crate) fn client_answered(&mut self, asker: Asker, reply: Reply) {
-        let number = asker.client;
+    pub(crate) fn on_client_response(&mut self, requester: ClientAttempt, reply: Reply) {
+        let number = requester.client;
         let client = &mut self.clients[number];
-        if !client.waiting || client.attempt != asker.attempt {
+        if !client.waiting || client.attempt != requester.attempt {
             return;
         }
         client.waiting = false;
         match (&mut client.kind, reply) {
-            (Kind::Writer, reply) => self.writer_answered(asker, reply),
-            (Kind::Producer { id, sequence, .. }, Reply::ProducerId(Some(new))) => {
+            (Workload::Writer, reply) => self.on_writer_response(requester, reply),
+            (Workload::Producer { id, sequence, .. }, Reply::ProducerId(Some(new))) => {
                 (*id, *sequence) = (Some(new), 0);
                 self.checker.on_producer_id(new);
                 self.again(number, 1_000);
             }
-            (Kind::Producer { sequence, batch, .. }, Reply::Produced(Ok(()))) => {
+            (Workload::Producer { sequence, batch, .. }, Reply::Produced(Ok(()))) => {
                 *sequence += 1;
                 *batch = None;
                 self.again(number, 8_000);
             }
-            (Kind::Producer { tp, id, .. }, Reply::Produced(Err(ErrorCode::OutOfOrderSequenceNumber))) => {
+            (
+                Workload::Producer { tp, id, .. },
+                Reply::Produced(Err(ErrorCode::OutOfOrderSequenceNumber)),
+            ) => {
                 if self.checker.may_lose(*tp) {
                     *id = None;
                 }
                 self.again(number, 40_000);
             }
-            (Kind::Group { committing, fetching }, Reply::Group(response)) => {
+            (Workload::Group { committing, fetching }, Reply::Group(response)) => {
                 match response {
                     group::GroupResponse::OffsetCommit(done) => {
                         let mut errors = done.topics.iter().flat_map(|topic| &topic.partitions);
@@ -294,7 +297,7 @@ impl World {
     /// Reads at the leader or at any other replica, up to what is committed there.
     fn consume(&mut self, number: usize) {
         self.again(number, 30_000);
-        let Kind::Consumer { positions } = &self.clients[number].kind else { return };
+        let Workload::Consumer { positions } = &self.clients[number].kind else { return };
         let positions = positions.clone();
         for (at, (tp, position)) in positions.into_iter().enumerate() {
             let up: Vec<_> = self.nodes.iter().filter(|node| node.on && !node.paused).map(|n| n.id).collect();
@@ -311,7 +314,7 @@ impl World {
                 self.checker.on_read(tp, id, batch);
                 next = batch.end();
             }
-            if let Kind::Consumer { positions } = &mut self.clients[number].kind
+            if let Workload::Consumer { positions } = &mut self.clients[number].kind
                 && let Some(position) = positions.get_mut(at)
             {
                 position.1 = next;

@@ -29,7 +29,7 @@ impl World {
             Command::Reassign { topic, partition, target },
             Command::ElectLeader { topic, partition, unclean: false },
         ];
-        self.submit(Origin::Nobody, commands);
+        self.submit(Origin::Detached, commands);
     }
 
     /// The old leader goes on sending to a follower that already follows the new leader, but hears little

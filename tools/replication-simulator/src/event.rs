@@ -11,7 +11,7 @@ use chronik_replica::{Ack, Append, StreamId, SubscriptionRequest, SubscriptionRe
 
 use crate::log::Batch;
 use crate::plan::Fault;
-use crate::transactions::{Call, Within};
+use crate::transactions::{Call, TransactionContext};
 
 /// A partition: the number of its topic in `crate::world::TOPICS`, and its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ pub enum Body {
     /// A follower asks for a stream.
     Subscribe(SubscriptionRequest),
     /// The leader's answer.
-    Answer(StreamId, SubscriptionResponse),
+    Subscribed(StreamId, SubscriptionResponse),
     /// Batches, and whether a request waits for their flush.
     Append(Append, Vec<Arc<Batch>>, bool),
     /// A follower has flushed.
@@ -78,9 +78,9 @@ pub enum Request {
         all: bool,
     },
     /// Append a batch of a transaction.
-    Write(Within, Batch),
+    Write(TransactionContext, Batch),
     /// Commit offsets with a transaction.
-    Offsets(Within, group::TxnOffsetCommitRequest),
+    Offsets(TransactionContext, group::TxnOffsetCommitRequest),
     /// A request to the group's coordinator.
     Group(group::GroupRequest),
     /// A request to the transactions' coordinator.
@@ -102,7 +102,7 @@ pub enum Reply {
 
 /// The sender: a client's number and the number of its attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Asker {
+pub struct ClientAttempt {
     /// The client.
     pub client: usize,
     /// The attempt.
@@ -115,9 +115,9 @@ pub enum Origin {
     /// A node, under that number.
     Node(Process, u64),
     /// A client.
-    Client(Asker),
+    Client(ClientAttempt),
     /// The result is not needed.
-    Nobody,
+    Detached,
 }
 
 /// An event at a node's process.
@@ -138,7 +138,7 @@ pub enum NodeEvent {
     /// Another node, or this one, asks or answers about transactions.
     Call(Process, Call),
     /// A client asks.
-    Request(Asker, Tp, Request),
+    Request(ClientAttempt, Tp, Request),
     /// Metadata arrived, of that term of the quorum's leader.
     Image(u64, Arc<Image>),
     /// The results of commands, the number of the last command at that time, and the term.
@@ -169,9 +169,9 @@ pub enum Event {
     /// It is this client's turn.
     Client(usize),
     /// A client's attempt has taken too long.
-    ClientTimeout(Asker),
+    ClientTimeout(ClientAttempt),
     /// A client is answered.
-    Answered(Asker, Reply),
+    Response(ClientAttempt, Reply),
     /// A fault begins.
     Fault(Fault),
     /// A process starts.

@@ -5,7 +5,7 @@ use chronik_meta::Command;
 use chronik_replica::EpochLog;
 
 use crate::event::{Event, Origin, Process, Tp};
-use crate::node::Asked;
+use crate::node::QuorumRequest;
 use crate::plan::Fault;
 use crate::world::{OFFSETS, World, topic_id};
 
@@ -85,7 +85,11 @@ impl World {
             Fault::FullDisk { node, ms } => {
                 self.node_mut(*node).disk_full = true;
                 if let Some(epoch) = self.node(*node).broker_epoch.filter(|_| !self.node(*node).paused) {
-                    self.ask(*node, Asked::Other, vec![Command::YieldLeaderships { id: *node, epoch }]);
+                    self.request_from_quorum(
+                        *node,
+                        QuorumRequest::Other,
+                        vec![Command::YieldLeaderships { id: *node, epoch }],
+                    );
                 }
                 ends(self, *ms);
             }
@@ -107,7 +111,7 @@ impl World {
                 let to = (*to).min(replicas.map_or(1, Vec::len));
                 let changes = vec![("min.insync.replicas".to_owned(), Some(to.to_string()))];
                 let command = Command::AlterTopicConfigs { topic: topic_id(*topic), changes };
-                self.submit(Origin::Nobody, vec![command]);
+                self.submit(Origin::Detached, vec![command]);
             }
             Fault::Retention { tp } => self.delete_old(*tp),
         }
@@ -120,11 +124,11 @@ impl World {
         self.trace.line(self.now, || format!("END {fault:?}"));
         match fault {
             Fault::Pause { node, .. } => self.resume(*node),
-            Fault::Cut { from, to, .. } => self.mend(*from, *to),
+            Fault::Cut { from, to, .. } => self.heal_link(*from, *to),
             Fault::Isolate { node, .. } => {
                 for other in self.others(*node) {
-                    self.mend(*node, other);
-                    self.mend(other, *node);
+                    self.heal_link(*node, other);
+                    self.heal_link(other, *node);
                 }
                 self.quorum.unheard.remove(node);
                 self.quorum.deaf.remove(node);
@@ -158,7 +162,7 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.healed = true;
         self.trace.line(self.now, || "all faults end".to_owned());
-        self.mend_all();
+        self.heal_all_links();
         self.quorum.unheard.clear();
         self.quorum.deaf.clear();
         self.quorum.slow.clear();
@@ -220,7 +224,7 @@ impl World {
 
     fn begin_shutdown(&mut self, id: NodeId) {
         if let Some(epoch) = self.node(id).broker_epoch.filter(|_| !self.node(id).paused) {
-            self.ask(id, Asked::Other, vec![Command::BeginShutdown { id, epoch }]);
+            self.request_from_quorum(id, QuorumRequest::Other, vec![Command::BeginShutdown { id, epoch }]);
             self.schedule.at(self.now + SHUTDOWN_US, Event::Stop(self.process(id)));
         }
     }
@@ -235,12 +239,12 @@ impl World {
 
     fn reassign(&mut self, tp: Tp, target: Option<Vec<NodeId>>) {
         let command = Command::Reassign { topic: topic_id(tp.topic), partition: tp.index, target };
-        self.submit(Origin::Nobody, vec![command]);
+        self.submit(Origin::Detached, vec![command]);
     }
 
     fn elect_preferred(&mut self, tp: Tp) {
         let command = Command::ElectLeader { topic: topic_id(tp.topic), partition: tp.index, unclean: false };
-        self.submit(Origin::Nobody, vec![command]);
+        self.submit(Origin::Detached, vec![command]);
     }
 
     /// The leader deletes old committed records. Its followers hear where its log starts now.

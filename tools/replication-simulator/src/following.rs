@@ -15,7 +15,7 @@ use crate::node::{Following, ReplicaRole};
 use crate::world::World;
 
 /// A subscription without an answer is made again after that, in microseconds.
-const ANSWER_US: u64 = 1_000_000;
+const SUBSCRIBE_RETRY_US: u64 = 1_000_000;
 
 impl World {
     fn following(&mut self, id: NodeId, tp: Tp) -> Option<&mut Following> {
@@ -31,7 +31,7 @@ impl World {
         let full = self.node(id).disk_full;
         let Some(following) = self.following(id, tp) else { return };
         let leader = following.machine.leader();
-        following.retry_us = now + ANSWER_US;
+        following.retry_us = now + SUBSCRIBE_RETRY_US;
         let Some(on) = self.net.connection(id, leader) else { return };
         let stream = self.node_mut(id).next_stream();
         // A leader that has this replica in sync again would wait for it.
@@ -44,18 +44,18 @@ impl World {
         else {
             return;
         };
-        let asked = following.machine.subscribe(stream, log, log.flushed());
-        self.trace.line(now, || format!("n{id} asks n{leader} {tp} {asked:?}"));
-        self.send(id, on, tp, Body::Subscribe(asked));
+        let subscription = following.machine.subscribe(stream, log, log.flushed());
+        self.trace.line(now, || format!("n{id} asks n{leader} {tp} {subscription:?}"));
+        self.send(id, on, tp, Body::Subscribe(subscription));
     }
 
     pub(crate) fn on_message(&mut self, id: NodeId, on: Connection, tp: Tp, body: Body) {
         let from = if on.from == id { on.to } else { on.from };
         match body {
-            Body::Subscribe(asked) => self.on_subscribe(id, from, on, tp, asked),
+            Body::Subscribe(subscription) => self.on_subscribe(id, from, on, tp, subscription),
             Body::Ack(ack) => self.on_ack(id, from, tp, ack),
             Body::Unable(stream) => self.on_unable(id, from, tp, stream),
-            Body::Answer(stream, answer) => self.on_subscription_response(id, tp, stream, answer),
+            Body::Subscribed(stream, response) => self.on_subscription_response(id, tp, stream, response),
             Body::Append(append, batches, flush) => self.on_append(id, from, tp, append, batches, flush),
         }
     }
@@ -65,7 +65,7 @@ impl World {
         id: NodeId,
         tp: Tp,
         stream: StreamId,
-        answer: SubscriptionResponse,
+        response: SubscriptionResponse,
     ) {
         let now = self.now;
         let node = self.node_mut(id);
@@ -75,7 +75,7 @@ impl World {
             return;
         };
         let before = following.machine.high_watermark();
-        let Ok(action) = following.machine.on_subscription_response(stream, answer, log) else { return };
+        let Ok(action) = following.machine.on_subscription_response(stream, response, log) else { return };
         match action {
             FollowerAction::TruncateTo(end) => log.truncate(end),
             FollowerAction::ResetTo(start) => log.reset(start),
@@ -244,7 +244,7 @@ impl World {
         node.wants_flush = false;
         node.flushed_us = now;
         let dirty = node.logs.iter().filter(|(_, log)| log.flushed() < log.log_end());
-        let dirty: Vec<_> = dirty.map(|(tp, log)| (*tp, log.log_end(), log.cuts)).collect();
+        let dirty: Vec<_> = dirty.map(|(tp, log)| (*tp, log.log_end(), log.truncations)).collect();
         if dirty.is_empty() {
             return;
         }
@@ -266,17 +266,17 @@ impl World {
         if now > node.flushed_us + 200_000 {
             node.disturbed_us = now;
         }
-        for (tp, end, cuts) in flushed {
+        for (tp, end, truncations) in flushed {
             let node = self.node_mut(id);
             let Some(log) = node.logs.get_mut(&tp) else { continue };
-            log.on_flushed(end, cuts);
+            log.on_flushed(end, truncations);
             let flushed = log.flushed();
             match node.roles.get_mut(&tp) {
                 Some(ReplicaRole::Leader(leading)) => {
                     let before = leading.machine.high_watermark();
                     let mut settled = Vec::new();
-                    leading.machine.on_flushed(flushed, |who| {
-                        settled.push((who, chronik_replica::AckOutcome::Acknowledged))
+                    leading.machine.on_flushed(flushed, |waiter| {
+                        settled.push((waiter, chronik_replica::AckOutcome::Acknowledged))
                     });
                     self.after_progress(id, tp, before);
                     self.settle(id, tp, settled);

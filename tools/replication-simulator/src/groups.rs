@@ -11,7 +11,7 @@ use chronik_coordinator::{
 use chronik_log::VerificationGuard;
 use chronik_replica::EpochLog;
 
-use crate::event::{Asker, Reply, Tp};
+use crate::event::{ClientAttempt, Reply, Tp};
 use crate::log::{Batch, Records};
 use crate::node::{ReplicaRole, Waiter};
 use crate::world::{OFFSETS, World};
@@ -61,23 +61,23 @@ impl World {
         self.run_group_actions(id, actions);
     }
 
-    pub(crate) fn on_group_request(&mut self, id: NodeId, asker: Asker, request: GroupRequest) {
+    pub(crate) fn on_group_request(&mut self, id: NodeId, requester: ClientAttempt, request: GroupRequest) {
         let now = self.now_at(id);
         let Some(groups) = self.node_mut(id).groups.as_mut() else {
-            return self.answer(id, asker, Reply::Produced(Err(ErrorCode::NotCoordinator)));
+            return self.answer(id, requester, Reply::Produced(Err(ErrorCode::NotCoordinator)));
         };
         groups.requests += 1;
         let number = groups.requests;
-        groups.askers.insert(number, (asker, committing(&request)));
+        groups.requesters.insert(number, (requester, committing(&request)));
         let actions = groups.machine.handle(now, Event::Request { id: RequestId(number), request });
         self.run_group_actions(id, actions);
     }
 
     pub(crate) fn on_persisted(&mut self, id: NodeId, token: WriteToken, result: Result<(), ErrorCode>) {
-        self.tell_groups(id, Event::Persisted { token, result });
+        self.notify_group_coordinator(id, Event::Persisted { token, result });
     }
 
-    pub(crate) fn tell_groups(&mut self, id: NodeId, event: Event) {
+    pub(crate) fn notify_group_coordinator(&mut self, id: NodeId, event: Event) {
         let now = self.now_at(id);
         if let Some(groups) = self.node_mut(id).groups.as_mut() {
             let actions = groups.machine.handle(now, event);
@@ -103,9 +103,9 @@ impl World {
             let actions = groups.machine.resign();
             for action in actions {
                 if let Action::Reply { request, response } = action
-                    && let Some((asker, _)) = groups.askers.remove(&request.0)
+                    && let Some((requester, _)) = groups.requesters.remove(&request.0)
                 {
-                    self.answer(id, asker, Reply::Group(response));
+                    self.answer(id, requester, Reply::Group(response));
                 }
             }
         }
@@ -159,11 +159,11 @@ impl World {
 
     fn reply_from_group(&mut self, id: NodeId, request: u64, response: GroupResponse) {
         let Some(groups) = self.node_mut(id).groups.as_mut() else { return };
-        let Some((asker, offset)) = groups.askers.remove(&request) else { return };
+        let Some((requester, offset)) = groups.requesters.remove(&request) else { return };
         let epoch = groups.epoch;
         let current = self.decided(GROUPS).is_some_and(|partition| partition.leader_epoch == epoch);
-        let group = self.clients[asker.client].group();
-        self.trace.line(self.now, || format!("n{id} answers client {} {response:?}", asker.client));
+        let group = self.clients[requester.client].group();
+        self.trace.line(self.now, || format!("n{id} answers client {} {response:?}", requester.client));
         match &response {
             GroupResponse::OffsetCommit(committed) => {
                 let errors = committed.topics.iter().flat_map(|topic| &topic.partitions);
@@ -181,14 +181,14 @@ impl World {
         }
         // Kafka has the same gap: a client that goes on from an old offset processes its inputs twice.
         let is_old = !current && matches!(response, GroupResponse::OffsetFetch(_));
-        let response = match is_old && self.clients[asker.client].writer.is_some() {
+        let response = match is_old && self.clients[requester.client].writer.is_some() {
             true => GroupResponse::OffsetFetch(OffsetFetchResponse {
                 error: ErrorCode::NotCoordinator,
                 topics: Vec::new(),
             }),
             false => response,
         };
-        self.answer(id, asker, Reply::Group(response));
+        self.answer(id, requester, Reply::Group(response));
     }
 }
 

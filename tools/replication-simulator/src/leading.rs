@@ -10,10 +10,10 @@ use chronik_replica::{
     SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, respond_to_subscription,
 };
 
-use crate::event::{Asker, Body, Connection, Reply, Request, Tp};
+use crate::event::{Body, ClientAttempt, Connection, Reply, Request, Tp};
 use crate::log::{Batch, Sequence};
 use crate::mutant::Mutant;
-use crate::node::{Asked, Leading, Outgoing, ReplicaRole, Waiter};
+use crate::node::{Leading, Outgoing, QuorumRequest, ReplicaRole, Waiter};
 use crate::transactions::{Caller, Write, judge};
 use crate::world::{LAG_MS, OFFSETS, TRANSACTIONS, World, topic_id};
 
@@ -31,24 +31,26 @@ impl World {
         }
     }
 
-    pub(crate) fn on_request(&mut self, id: NodeId, asker: Asker, tp: Tp, request: Request) {
+    pub(crate) fn on_request(&mut self, id: NodeId, attempt: ClientAttempt, tp: Tp, request: Request) {
         match request {
-            Request::Group(request) => self.on_group_request(id, asker, request),
-            Request::Transaction(request) => self.ask_ids(id, Caller::Client(asker), request),
-            Request::Write(of, batch) => self.begin_write(id, asker, tp, Write::Batch(batch), of),
-            Request::Offsets(of, offsets) => self.begin_write(id, asker, tp, Write::Offsets(offsets), of),
+            Request::Group(request) => self.on_group_request(id, attempt, request),
+            Request::Transaction(request) => {
+                self.on_transaction_request(id, Caller::Client(attempt), request)
+            }
+            Request::Write(of, batch) => self.begin_write(id, attempt, tp, Write::Batch(batch), of),
+            Request::Offsets(of, offsets) => self.begin_write(id, attempt, tp, Write::Offsets(offsets), of),
             Request::Produce { id: batch, count, producer, all } => {
                 let batch = Batch { count, id: batch, producer, ..Batch::default() };
                 let arrived_us = self.now;
-                let waiter = |base, end| Waiter::Produce { asker, arrived_us, all, base, end };
+                let waiter = |base, end| Waiter::Produce { attempt, arrived_us, all, base, end };
                 if let Err(error) = self.append(id, tp, batch, all, None, waiter) {
-                    self.answer(id, asker, Reply::Produced(Err(error)));
+                    self.answer(id, attempt, Reply::Produced(Err(error)));
                 }
             }
         }
     }
 
-    /// Appends at the leader. [`World::answer_waiter`] answers the client when the wait is over.
+    /// Appends at the leader. [`World::complete_waiter`] answers the client when the wait is over.
     pub(crate) fn append(
         &mut self,
         id: NodeId,
@@ -108,13 +110,13 @@ impl World {
     }
 
     /// Tells a waiting client how its request ended, and checks that it did not wait too long.
-    pub(crate) fn answer_waiter(&mut self, id: NodeId, requester: Waiter, result: Result<(), ErrorCode>) {
+    pub(crate) fn complete_waiter(&mut self, id: NodeId, requester: Waiter, result: Result<(), ErrorCode>) {
         match requester {
-            Waiter::Produce { asker, arrived_us, all, .. } => {
+            Waiter::Produce { attempt, arrived_us, all, .. } => {
                 if all {
                     self.check_wait(id, arrived_us, result);
                 }
-                self.answer(id, asker, Reply::Produced(result));
+                self.answer(id, attempt, Reply::Produced(result));
             }
             Waiter::Ids(token, ..) => self.on_ids_persisted(id, token, result),
             Waiter::Marker { from, marker, .. } => self.on_marker_settled(id, from, marker, result),
@@ -143,7 +145,7 @@ impl World {
         from: NodeId,
         on: Connection,
         tp: Tp,
-        asked: SubscriptionRequest,
+        subscription: SubscriptionRequest,
     ) {
         let now_ms = self.now / 1000;
         let mutant = self.mutant;
@@ -153,36 +155,36 @@ impl World {
         let (Some(ReplicaRole::Leader(leading)), Some(log)) = (node.roles.get_mut(&tp), node.logs.get(&tp))
         else {
             let refusal = SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
-            return self.send(id, on, tp, Body::Answer(asked.stream, refusal));
+            return self.send(id, on, tp, Body::Subscribed(subscription.stream, refusal));
         };
         let machine = &mut leading.machine;
-        let epoch = asked.epoch;
-        let mut asked = asked;
+        let epoch = subscription.epoch;
+        let mut subscription = subscription;
         if mutant == Some(Mutant::FetchEpochUnchecked) {
-            asked.epoch = machine.epoch();
+            subscription.epoch = machine.epoch();
         }
         let high_watermark = machine.high_watermark();
         let reset_below = match is_compacted && !is_eligible && mutant != Some(Mutant::KeepStaleCopy) {
-            true => machine.compute_reset_below(from, asked.log_end, log.forgotten_to()),
+            true => machine.compute_reset_below(from, subscription.log_end, log.forgotten_to()),
             false => i64::MIN,
         };
         let (epoch_of_leader, first_offset) = (machine.epoch(), log.log_start());
         let leader_log = LeaderLog { epoch: epoch_of_leader, high_watermark, reset_below, first_offset, log };
-        let mut answer = respond_to_subscription(&asked, leader_log);
+        let mut answer = respond_to_subscription(&subscription, leader_log);
         if mutant == Some(Mutant::NoTruncation) && matches!(answer, SubscriptionResponse::Diverged { .. }) {
             answer = SubscriptionResponse::Stream { high_watermark, log_start: log.log_start() };
         }
         let before = high_watermark;
         let mut settled = Vec::new();
         if matches!(answer, SubscriptionResponse::Stream { .. }) {
-            let (stream, flushed_end) = (asked.stream, asked.flushed_end);
-            let start = StreamStart { node: from, epoch: asked.epoch, stream, flushed_end };
+            let (stream, flushed_end) = (subscription.stream, subscription.flushed_end);
+            let start = StreamStart { node: from, epoch: subscription.epoch, stream, flushed_end };
             match machine.on_follower_subscribed(start, now_ms, |requester| {
                 settled.push((requester, AckOutcome::Acknowledged))
             }) {
                 Ok(_) => {
-                    let next = asked.log_end;
-                    let outgoing = Outgoing { stream, on, next, told_high_watermark: high_watermark, epoch };
+                    let next = subscription.log_end;
+                    let outgoing = Outgoing { stream, on, next, sent_high_watermark: high_watermark, epoch };
                     leading.streams.insert(from, outgoing);
                 }
                 Err(LeaderError::NotReplica(node)) => {
@@ -191,8 +193,8 @@ impl World {
                 Err(_) => return,
             }
         }
-        self.trace.line(self.now, || format!("n{id} answers n{from} {tp} {asked:?}: {answer:?}"));
-        self.send(id, on, tp, Body::Answer(asked.stream, answer));
+        self.trace.line(self.now, || format!("n{id} answers n{from} {tp} {subscription:?}: {answer:?}"));
+        self.send(id, on, tp, Body::Subscribed(subscription.stream, answer));
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
         self.propose(id, tp);
@@ -270,7 +272,7 @@ impl World {
             self.checker.on_committed(tp, id, log, before, now);
         }
         if let Some(epoch) = self.leading(id, tp).map(|leading| leading.machine.epoch()) {
-            self.checker.on_leaders_word(tp, epoch, now);
+            self.checker.on_leader_high_watermark(tp, epoch, now);
         }
         match tp.topic {
             OFFSETS => self.load_groups(id),
@@ -306,7 +308,11 @@ impl World {
             partition_epoch,
             isr: proposal.isr.into_iter().map(with_epoch).collect(),
         });
-        self.ask(id, Asked::Isr { tp, epoch: leader_epoch, partition_epoch }, vec![command]);
+        self.request_from_quorum(
+            id,
+            QuorumRequest::Isr { tp, epoch: leader_epoch, partition_epoch },
+            vec![command],
+        );
     }
 
     /// Sends each follower the batches that it lacks.
@@ -326,7 +332,7 @@ impl World {
         let wants_flush = leading.machine.wants_flush();
         let mut messages = Vec::new();
         for outgoing in leading.streams.values_mut() {
-            while outgoing.next < log.log_end() || news && outgoing.told_high_watermark < high_watermark {
+            while outgoing.next < log.log_end() || news && outgoing.sent_high_watermark < high_watermark {
                 let all = log.from(outgoing.next);
                 let batches: Vec<_> = all.iter().take(frame_batches).cloned().collect();
                 let mut base_offset = batches.first().map_or(outgoing.next, |batch| batch.base);
@@ -345,7 +351,7 @@ impl World {
                     log_start: log.log_start(),
                 };
                 outgoing.next = outgoing.next.max(end_offset);
-                outgoing.told_high_watermark = high_watermark;
+                outgoing.sent_high_watermark = high_watermark;
                 messages.push((outgoing.on, Body::Append(append, batches, wants_flush)));
             }
         }
@@ -369,7 +375,7 @@ impl World {
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
         for requester in late {
-            self.answer_waiter(id, requester, Err(ErrorCode::RequestTimedOut));
+            self.complete_waiter(id, requester, Err(ErrorCode::RequestTimedOut));
         }
         self.propose(id, tp);
         let proposes = self.leading(id, tp).is_some_and(|leading| leading.machine.is_proposing());

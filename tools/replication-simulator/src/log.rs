@@ -98,7 +98,7 @@ pub struct SimLog {
     flushed: i64,
     batches: Vec<Arc<Batch>>,
     /// Raised with each cut, so that a flush that began before a cut doesn't count for later batches.
-    pub cuts: u64,
+    pub truncations: u64,
     /// The last sequence of each producer and where its batch ends. Follows the log.
     producers: BTreeMap<i64, (i32, i64)>,
     /// The same as of the log's start.
@@ -191,9 +191,9 @@ impl SimLog {
         self.transactions.last_stable_offset(self.start, high_watermark, self.flushed)
     }
 
-    /// The disk has everything below `end`, if nothing was cut since `cuts`.
-    pub fn on_flushed(&mut self, end: i64, cuts: u64) {
-        if cuts == self.cuts {
+    /// The disk has everything below `end`, if nothing was cut since `truncations`.
+    pub fn on_flushed(&mut self, end: i64, truncations: u64) {
+        if truncations == self.truncations {
             self.flushed = self.flushed.max(end.min(self.end));
         }
     }
@@ -205,7 +205,7 @@ impl SimLog {
         self.end = self.batches.last().map_or(self.start, |batch| batch.end());
         self.flushed = self.flushed.min(self.end);
         self.cleaned_to = self.cleaned_to.min(self.end);
-        self.cuts += 1;
+        self.truncations += 1;
         self.producers = self.producers_at_start.clone();
         for batch in std::mem::take(&mut self.batches) {
             self.note(&batch);
@@ -217,7 +217,8 @@ impl SimLog {
 
     /// Deletes everything and starts again at `start`.
     pub fn reset(&mut self, start: i64) {
-        *self = Self { start, end: start, flushed: start, cuts: self.cuts + 1, ..Self::default() };
+        *self =
+            Self { start, end: start, flushed: start, truncations: self.truncations + 1, ..Self::default() };
     }
 
     /// Deletes batches below `start`; the last one stays.

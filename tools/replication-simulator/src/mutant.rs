@@ -30,7 +30,7 @@ pub enum Mutant {
     /// A new leader gets an epoch that was used.
     ReuseEpoch,
     /// The quorum answers before its change is durable.
-    AnswerBeforeDurable,
+    RespondBeforeDurable,
     /// A new leader does not know the producers' sequences.
     LoseProducerState,
     /// A coordinator that was deposed answers a commit that it could not replicate.
@@ -50,7 +50,7 @@ pub enum Mutant {
     /// What an aborted transaction had in it is stable before its marker is committed.
     StableBeforeMarker,
     /// One partition gets no marker when a transaction is committed.
-    PartitionLeftOut,
+    PartitionOmitted,
     /// Partitions do not ask the coordinator before a transaction opens there.
     FencedAtCoordinatorOnly,
     /// The coordinator counts on a decision before that is replicated.
@@ -64,7 +64,7 @@ pub enum Mutant {
     /// A marker keeps the producer's next transaction from beginning, if that has asked already.
     MarkerStopsNext,
     /// A coordinator answers from memory, without knowing that it is still in office.
-    AnswerOutOfOffice,
+    StaleCoordinatorResponds,
     /// A batch with the sequence of one that was aborted is taken for a repetition.
     SequenceOfAborted,
 }
@@ -83,7 +83,7 @@ impl Mutant {
         Mutant::ElectOutsideIsr,
         Mutant::ForgetProposal,
         Mutant::ReuseEpoch,
-        Mutant::AnswerBeforeDurable,
+        Mutant::RespondBeforeDurable,
         Mutant::LoseProducerState,
         Mutant::CommitAtDeposed,
         Mutant::ForgetCopies,
@@ -93,14 +93,14 @@ impl Mutant {
         Mutant::AbortedForgotten,
         Mutant::OffsetsOfAborted,
         Mutant::StableBeforeMarker,
-        Mutant::PartitionLeftOut,
+        Mutant::PartitionOmitted,
         Mutant::FencedAtCoordinatorOnly,
         Mutant::DecideBeforeDurable,
         Mutant::TimeoutAbortsCommit,
         Mutant::MarkerCompacted,
         Mutant::NothingToEnd,
         Mutant::MarkerStopsNext,
-        Mutant::AnswerOutOfOffice,
+        Mutant::StaleCoordinatorResponds,
         Mutant::SequenceOfAborted,
     ];
 
@@ -118,7 +118,7 @@ impl Mutant {
             Mutant::ElectOutsideIsr => "electing outside the ISR",
             Mutant::ForgetProposal => "forgetting the ISR change that was in flight",
             Mutant::ReuseEpoch => "reusing an epoch",
-            Mutant::AnswerBeforeDurable => "answering before the metadata change is durable",
+            Mutant::RespondBeforeDurable => "answering before the metadata change is durable",
             Mutant::LoseProducerState => "losing the producer's sequence state on failover",
             Mutant::CommitAtDeposed => "committing a group offset at a deposed coordinator",
             Mutant::ForgetCopies => "taking tombstones away while a follower copies",
@@ -128,14 +128,14 @@ impl Mutant {
             Mutant::AbortedForgotten => "forgetting aborted transactions in recovery",
             Mutant::OffsetsOfAborted => "committing offsets although the transaction aborted",
             Mutant::StableBeforeMarker => "moving the last stable offset before the marker is replicated",
-            Mutant::PartitionLeftOut => "leaving a partition out of a commit",
+            Mutant::PartitionOmitted => "leaving a partition out of a commit",
             Mutant::FencedAtCoordinatorOnly => "fencing a producer at the coordinator only",
             Mutant::DecideBeforeDurable => "answering before the transaction's state is durable",
             Mutant::TimeoutAbortsCommit => "aborting what is being committed, for its timeout",
             Mutant::MarkerCompacted => "compacting a marker away before its transaction",
             Mutant::NothingToEnd => "saying that there is nothing to end at a replaced leader",
             Mutant::MarkerStopsNext => "refusing a transaction because the marker of the last one came late",
-            Mutant::AnswerOutOfOffice => "answering from memory where the coordinator was replaced",
+            Mutant::StaleCoordinatorResponds => "answering from memory where the coordinator was replaced",
             Mutant::SequenceOfAborted => "acknowledging a batch that has the sequence of an aborted one",
         }
     }

@@ -177,7 +177,7 @@ impl World {
         }
     }
 
-    pub(crate) fn mend(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn heal_link(&mut self, from: NodeId, to: NodeId) {
         if let Some(count) = self.net.cuts.get_mut(&(from, to)) {
             *count = count.saturating_sub(1);
         }
@@ -194,13 +194,13 @@ impl World {
         }
     }
 
-    pub(crate) fn mend_all(&mut self) {
+    pub(crate) fn heal_all_links(&mut self) {
         let cuts: Vec<_> = self.net.cuts.keys().copied().collect();
         for (from, to) in cuts {
             if let Some(count) = self.net.cuts.get_mut(&(from, to)) {
                 *count = (*count).min(1);
             }
-            self.mend(from, to);
+            self.heal_link(from, to);
         }
         self.net.slow.clear();
     }

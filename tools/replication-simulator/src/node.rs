@@ -8,11 +8,11 @@ use chronik_coordinator::{GroupCoordinator, WriteToken};
 use chronik_meta::{BrokerHeartbeat, Command, Image, Partition, Reply as MetaReply, Results};
 use chronik_replica::{Follower, Leader, ProposalFailure, StreamId};
 
-use crate::event::{Asker, Connection, Event, NodeEvent, Origin, Process, Tp};
+use crate::event::{ClientAttempt, Connection, Event, NodeEvent, Origin, Process, Tp};
 use crate::log::SimLog;
 use crate::mutant::Mutant;
 use crate::rng::Rng;
-use crate::transactions::{Ids, MarkerFor, Opening};
+use crate::transactions::{MarkerFor, PendingVerification, TransactionCoordinatorState};
 use crate::world::{World, topic_id};
 
 /// How often a broker does what is due now and then, in microseconds.
@@ -24,7 +24,7 @@ const SUBMIT_US: u64 = 1_200_000;
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A producer.
-    Produce { asker: Asker, arrived_us: u64, all: bool, base: i64, end: i64 },
+    Produce { requester: ClientAttempt, arrived_us: u64, all: bool, base: i64, end: i64 },
     /// The group coordinator.
     Group(WriteToken, i64, i64),
     /// The coordinator of transactions.
@@ -39,7 +39,7 @@ pub(crate) struct Outgoing {
     pub(crate) stream: StreamId,
     pub(crate) on: Connection,
     pub(crate) next: i64,
-    pub(crate) told_high_watermark: i64,
+    pub(crate) sent_high_watermark: i64,
     /// The epoch that the follower knows; the leader's, unless that was not checked.
     pub(crate) epoch: i32,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Following {
 
 /// What a node asked the quorum for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum QuorumRequest {
     Register,
     Isr { tp: Tp, epoch: i32, partition_epoch: i32 },
     ProducerId,
@@ -86,7 +86,7 @@ pub(crate) struct Groups {
     pub(crate) loading: Option<i64>,
     pub(crate) loaded: bool,
     /// The clients that wait, each with the offset of its commit.
-    pub(crate) askers: BTreeMap<u64, (Asker, i64)>,
+    pub(crate) requesters: BTreeMap<u64, (ClientAttempt, i64)>,
     pub(crate) requests: u64,
 }
 
@@ -119,13 +119,13 @@ pub(crate) struct Node {
     pub(crate) wants_flush: bool,
     pub(crate) flushed_us: u64,
     pub(crate) heartbeat_us: u64,
-    asked: BTreeMap<u64, (Asked, u64)>,
+    pending: BTreeMap<u64, (QuorumRequest, u64)>,
     /// Results for commands that this node's image does not have yet.
     early: Vec<(u64, Results, u64, u64)>,
     numbers: u64,
     pub(crate) groups: Option<Groups>,
-    pub(crate) ids: Option<Ids>,
-    pub(crate) openings: Vec<Opening>,
+    pub(crate) ids: Option<TransactionCoordinatorState>,
+    pub(crate) verifications: Vec<PendingVerification>,
     /// Calls to coordinators so far.
     pub(crate) calls: u64,
     /// The last time that something slowed it down.
@@ -158,12 +158,12 @@ impl Node {
             wants_flush: false,
             flushed_us: 0,
             heartbeat_us: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             early: Vec::new(),
             numbers: 0,
             groups: None,
             ids: None,
-            openings: Vec::new(),
+            verifications: Vec::new(),
             calls: 0,
             disturbed_us: 0,
         }
@@ -178,11 +178,11 @@ impl Node {
         self.roles.clear();
         self.flush = None;
         self.wants_flush = false;
-        self.asked.clear();
+        self.pending.clear();
         self.early.clear();
         self.groups = None;
         self.ids = None;
-        self.openings.clear();
+        self.verifications.clear();
     }
 
     /// The node's partition, as its metadata has it.
@@ -241,7 +241,7 @@ impl World {
             NodeEvent::Disconnected(on) => self.on_disconnected(id, on),
             NodeEvent::Refused(by) => self.on_refused(id, by),
             NodeEvent::Call(from, call) => self.on_call(id, from, call),
-            NodeEvent::Request(asker, tp, request) => self.on_request(id, asker, tp, request),
+            NodeEvent::Request(requester, tp, request) => self.on_request(id, requester, tp, request),
             NodeEvent::Image(term, image) => self.on_image(id, term, image),
             NodeEvent::Results(number, results, offset, term) => {
                 self.node_mut(id).early.push((number, results, offset, term));
@@ -261,15 +261,15 @@ impl World {
         self.schedule.at(self.now + TICK_US, Event::Node(process, NodeEvent::Tick));
         self.keep_session(id);
         let now = self.now;
-        let asked = &mut self.node_mut(id).asked;
+        let pending = &mut self.node_mut(id).pending;
         let late: Vec<u64> =
-            asked.iter().filter(|(_, (_, at))| at + SUBMIT_US < now).map(|(number, _)| *number).collect();
-        let late: Vec<Asked> =
-            late.iter().filter_map(|number| asked.remove(number)).map(|(a, _)| a).collect();
-        for asked in late {
+            pending.iter().filter(|(_, (_, at))| at + SUBMIT_US < now).map(|(number, _)| *number).collect();
+        let late: Vec<QuorumRequest> =
+            late.iter().filter_map(|number| pending.remove(number)).map(|(a, _)| a).collect();
+        for pending in late {
             // What is asked for again takes its time again.
             self.node_mut(id).disturbed_us = now;
-            self.proposal_failed(id, asked, ProposalFailure::Unknown);
+            self.proposal_failed(id, pending, ProposalFailure::Unknown);
         }
         for tp in self.partitions() {
             self.tick_partition(id, tp);
@@ -279,7 +279,7 @@ impl World {
         }
         self.tick_groups(id);
         self.tick_ids(id);
-        self.tick_openings(id);
+        self.tick_verifications(id);
         if now >= self.node(id).flushed_us + 300_000 {
             self.node_mut(id).wants_flush = true;
         }
@@ -315,7 +315,7 @@ impl World {
                 let offset = self.node(id).image.offset();
                 self.heartbeat(process, BrokerHeartbeat { node: id, epoch, offset, ready: true });
             }
-        } else if !node.asked.values().any(|(asked, _)| matches!(asked, Asked::Register)) {
+        } else if !node.pending.values().any(|(pending, _)| matches!(pending, QuorumRequest::Register)) {
             let mut incarnation = [id as u8; 16];
             incarnation[8..].copy_from_slice(&node.boot.to_be_bytes());
             let mut directory = [id as u8; 16];
@@ -327,18 +327,18 @@ impl World {
                 incarnation: Uuid(incarnation),
                 directory: Uuid(directory),
             };
-            self.ask(id, Asked::Register, vec![command]);
+            self.request_from_quorum(id, QuorumRequest::Register, vec![command]);
         }
     }
 
     /// Gives commands to the quorum.
-    pub(crate) fn ask(&mut self, id: NodeId, what: Asked, commands: Vec<Command>) {
+    pub(crate) fn request_from_quorum(&mut self, id: NodeId, what: QuorumRequest, commands: Vec<Command>) {
         let process = self.process(id);
         let now = self.now;
         let node = self.node_mut(id);
         node.numbers += 1;
         let number = node.numbers;
-        node.asked.insert(number, (what, now));
+        node.pending.insert(number, (what, now));
         self.submit(Origin::Node(process, number), commands);
     }
 
@@ -369,30 +369,30 @@ impl World {
         node.early = early;
         let ready: Vec<(u64, Results, u64, u64)> = ready;
         for (number, results, ..) in ready {
-            let Some((asked, _)) = self.node_mut(id).asked.remove(&number) else { continue };
-            match (asked, results.first()) {
-                (Asked::Register, Some(Ok(MetaReply::Registered { epoch }))) => {
+            let Some((pending, _)) = self.node_mut(id).pending.remove(&number) else { continue };
+            match (pending, results.first()) {
+                (QuorumRequest::Register, Some(Ok(MetaReply::Registered { epoch }))) => {
                     self.node_mut(id).broker_epoch = Some(*epoch);
                     for tp in self.partitions() {
                         self.follow_metadata(id, tp);
                     }
                 }
-                (Asked::ProducerId, Some(Ok(MetaReply::ProducerIds { first, .. }))) => {
+                (QuorumRequest::ProducerId, Some(Ok(MetaReply::ProducerIds { first, .. }))) => {
                     self.on_new_producer_id(id, Ok(*first));
                 }
-                (Asked::Isr { .. }, Some(Err(_))) => {
-                    self.proposal_failed(id, asked, ProposalFailure::Refused);
+                (QuorumRequest::Isr { .. }, Some(Err(_))) => {
+                    self.proposal_failed(id, pending, ProposalFailure::Refused);
                 }
                 _ => {}
             }
         }
     }
 
-    fn proposal_failed(&mut self, id: NodeId, asked: Asked, how: ProposalFailure) {
-        if matches!(asked, Asked::ProducerId) {
+    fn proposal_failed(&mut self, id: NodeId, pending: QuorumRequest, how: ProposalFailure) {
+        if matches!(pending, QuorumRequest::ProducerId) {
             return self.on_new_producer_id(id, Err(ErrorCode::CoordinatorLoadInProgress));
         }
-        let Asked::Isr { tp, epoch, partition_epoch } = asked else { return };
+        let QuorumRequest::Isr { tp, epoch, partition_epoch } = pending else { return };
         let now_ms = self.now / 1000;
         if let Some(ReplicaRole::Leader(leading)) = self.node_mut(id).roles.get_mut(&tp)
             && leading.epoch == epoch

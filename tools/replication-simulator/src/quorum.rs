@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_base::NodeId;
 use chronik_meta::{BrokerHeartbeat, BrokerSessions, Command, Image, MetaError, Reply as MetaReply, Results};
 
-use crate::event::{Asker, Event, NodeEvent, Origin, Process, Reply};
+use crate::event::{ClientAttempt, Event, NodeEvent, Origin, Process, Reply};
 use crate::mutant::Mutant;
 use crate::rng::Rng;
 use crate::world::World;
@@ -90,7 +90,7 @@ impl World {
             return;
         }
         self.quorum.pending.push((origin, commands));
-        if self.mutant == Some(Mutant::AnswerBeforeDurable) {
+        if self.mutant == Some(Mutant::RespondBeforeDurable) {
             self.decide();
         }
         self.begin_commit();
@@ -118,7 +118,7 @@ impl World {
         let before = self.quorum.image.clone();
         for (origin, commands) in std::mem::take(&mut self.quorum.pending) {
             let results = self.apply(&commands);
-            self.answer_origin(origin, results);
+            self.respond_to_origin(origin, results);
         }
         if before.offset() != self.quorum.image.offset() {
             self.publish();
@@ -146,7 +146,7 @@ impl World {
         results
     }
 
-    fn answer_origin(&mut self, origin: Origin, results: Results) {
+    fn respond_to_origin(&mut self, origin: Origin, results: Results) {
         match origin {
             Origin::Node(process, number) => {
                 if !self.quorum.deaf.contains(&process.node) && !self.quorum.rng.chance(15) {
@@ -156,20 +156,20 @@ impl World {
                     self.schedule.at(at, Event::Node(process, event));
                 }
             }
-            Origin::Client(asker) => {
+            Origin::Client(requester) => {
                 let first = match results.first() {
                     Some(Ok(MetaReply::ProducerIds { first, .. })) => Some(*first),
                     _ => None,
                 };
-                self.answer_client(asker, Reply::ProducerId(first));
+                self.respond_to_client(requester, Reply::ProducerId(first));
             }
-            Origin::Nobody => {}
+            Origin::Detached => {}
         }
     }
 
-    fn answer_client(&mut self, asker: Asker, reply: Reply) {
+    fn respond_to_client(&mut self, requester: ClientAttempt, reply: Reply) {
         let at = self.now + self.quorum.rng.about(2_000);
-        self.schedule.at(at, Event::Answered(asker, reply));
+        self.schedule.at(at, Event::Response(requester, reply));
     }
 
     fn publish(&mut self) {
@@ -201,7 +201,7 @@ impl World {
         self.quorum.has.insert(beat.node, beat.offset);
         let image = self.quorum.image.clone();
         match self.quorum.sessions.on_heartbeat(&image, &beat, self.now / 1000) {
-            Ok(Some(command)) => self.on_submit(Origin::Nobody, vec![command]),
+            Ok(Some(command)) => self.on_submit(Origin::Detached, vec![command]),
             Ok(None) => {}
             Err(MetaError::StaleBrokerEpoch { .. }) => {
                 let at = self.now + self.quorum.delay_to(process.node);
@@ -229,7 +229,7 @@ impl World {
             }
             let commands = self.quorum.sessions.tick(&image, self.now / 1000);
             if !commands.is_empty() {
-                self.on_submit(Origin::Nobody, commands);
+                self.on_submit(Origin::Detached, commands);
             }
         }
     }
@@ -258,7 +258,7 @@ impl World {
         self.quorum.committing = false;
         self.quorum.disturbed_us = self.now;
         self.quorum.sessions = BrokerSessions::new(SESSION_MS, self.now / 1000);
-        if self.mutant == Some(Mutant::AnswerBeforeDurable) {
+        if self.mutant == Some(Mutant::RespondBeforeDurable) {
             self.quorum.image = self.quorum.durable.clone();
         }
         for (_, commands) in std::mem::take(&mut self.quorum.pending) {

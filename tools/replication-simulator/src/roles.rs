@@ -8,7 +8,7 @@ use chronik_replica::{AckOutcome, EpochLog, Follower, Leader, LeaderStart, Parti
 use crate::event::Tp;
 use crate::mutant::Mutant;
 use crate::node::{Following, Groups, Leading, ReplicaRole, Waiter};
-use crate::transactions::{IDS, Ids};
+use crate::transactions::{IDS, TransactionCoordinatorState};
 use crate::world::{LAG_MS, OFFSETS, World, topic_id};
 
 impl World {
@@ -98,12 +98,12 @@ impl World {
                 epoch: partition.leader_epoch,
                 loading: None,
                 loaded: false,
-                askers: Default::default(),
+                requesters: Default::default(),
                 requests: 0,
             });
         }
         if tp == IDS {
-            self.node_mut(id).ids = Some(Ids::new(partition.leader_epoch));
+            self.node_mut(id).ids = Some(TransactionCoordinatorState::new(partition.leader_epoch));
         }
         self.after_progress(id, tp, 0);
         self.begin_flush(id);
@@ -138,7 +138,7 @@ impl World {
             replication_factor: partition.needed_in_sync(usize::MAX),
         };
         let mut settled = Vec::new();
-        let _ = leading.machine.on_partition(update, now_ms, |who, how| settled.push((who, how)));
+        let _ = leading.machine.on_partition(update, now_ms, |waiter, how| settled.push((waiter, how)));
         leading.streams.retain(|node, _| partition.replicas.contains(node));
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
@@ -152,10 +152,10 @@ impl World {
         node.checkpoints.insert(tp, high_watermark);
         let Some(ReplicaRole::Leader(mut leading)) = node.roles.remove(&tp) else { return };
         let mut failed = Vec::new();
-        leading.machine.fail_all(|who| failed.push(who));
+        leading.machine.fail_all(|waiter| failed.push(waiter));
         self.trace.line(self.now, || format!("n{id} leads {tp} no more"));
-        for who in failed {
-            self.answer_waiter(id, who, Err(ErrorCode::NotLeaderOrFollower));
+        for waiter in failed {
+            self.complete_waiter(id, waiter, Err(ErrorCode::NotLeaderOrFollower));
         }
         if tp.topic == OFFSETS {
             self.resign_groups(id);
@@ -171,7 +171,7 @@ impl World {
             Some(ReplicaRole::Leader(leading)) => leading.machine.epoch(),
             _ => return,
         };
-        for (who, how) in settled {
+        for (waiter, how) in settled {
             let result = match how {
                 AckOutcome::Acknowledged => Ok(()),
                 AckOutcome::NotEnoughReplicas => Err(ErrorCode::NotEnoughReplicasAfterAppend),
@@ -180,11 +180,11 @@ impl World {
                 let (Waiter::Produce { base, end, .. }
                 | Waiter::Marker { base, end, .. }
                 | Waiter::Group(_, base, end)
-                | Waiter::Ids(_, base, end)) = who;
-                let all = !matches!(who, Waiter::Produce { all: false, .. });
+                | Waiter::Ids(_, base, end)) = waiter;
+                let all = !matches!(waiter, Waiter::Produce { all: false, .. });
                 self.checker.on_ack(tp, epoch, id, all.then_some((base, end)));
             }
-            self.answer_waiter(id, who, result);
+            self.complete_waiter(id, waiter, result);
         }
     }
 }

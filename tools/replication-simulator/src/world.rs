@@ -107,7 +107,7 @@ impl World {
                 configs: configs.into(),
             });
         }
-        self.submit(Origin::Nobody, commands);
+        self.submit(Origin::Detached, commands);
     }
 
     /// Runs all events until nothing is left to happen. Returns the broken promise, if any.
@@ -155,8 +155,8 @@ impl World {
             Event::QuorumTick(term) => self.quorum_tick(term),
             Event::BrokerGone(node, refused) => self.on_broker_gone(node, refused),
             Event::Client(client) => self.client_next(client),
-            Event::ClientTimeout(asker) => self.client_timeout(asker),
-            Event::Answered(asker, reply) => self.client_answered(asker, reply),
+            Event::ClientTimeout(requester) => self.client_timeout(requester),
+            Event::Response(requester, reply) => self.on_client_response(requester, reply),
             Event::Fault(fault) => self.begin_fault(fault),
             Event::End(fault) => self.end_fault(&fault),
             Event::Start(node) => self.start(node),

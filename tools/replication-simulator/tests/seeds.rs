@@ -38,7 +38,7 @@ fn a_trace_changes_nothing() {
 }
 
 #[test]
-fn a_mistake_is_found_and_its_history_shortened() {
+fn a_mutant_is_caught_and_its_history_shortened() {
     let mutant = Some(Mutant::NoTruncation);
     let found = search(FIRST, 100, mutant, Some(1));
     let failure = found.failures.first().expect("the mutant is found");

@@ -87,9 +87,9 @@ struct Contents {
     /// The thread of this name waits before it lists a folder.
     held_thread: Option<String>,
     /// Files and folders that can still be opened.
-    openings: Option<u64>,
+    opens_left: Option<u64>,
     /// So many more can be opened before some can't, and so many can't then.
-    refused_openings: (u64, u64),
+    failing_opens: (u64, u64),
     /// Flushes that find more bytes than this written wait.
     slow_from: Option<usize>,
     time_ms: i64,
@@ -169,11 +169,11 @@ impl Contents {
     }
 
     /// Opens a file or folder, if one more can be.
-    fn opening(&mut self) -> io::Result<()> {
+    fn count_open(&mut self) -> io::Result<()> {
         self.count_use()?;
         // EMFILE
         let refused = || Err(io::Error::from_raw_os_error(24));
-        match &mut self.refused_openings {
+        match &mut self.failing_opens {
             (0, 0) => {}
             (0, left) => {
                 *left -= 1;
@@ -181,7 +181,7 @@ impl Contents {
             }
             (before, _) => *before -= 1,
         }
-        match &mut self.openings {
+        match &mut self.opens_left {
             Some(0) => return refused(),
             Some(left) => *left -= 1,
             None => {}
@@ -385,13 +385,13 @@ impl SimulatedDisk {
     /// After so many more files and folders, none can be opened, as where a process has too many. `None` lifts
     /// the limit.
     pub fn limit_open_files(&self, more: Option<u64>) {
-        hold(&self.contents).openings = more;
+        hold(&self.contents).opens_left = more;
     }
 
     /// After `before` more files and folders, `count` can't be opened, as where a process has too many for a
     /// moment.
     pub fn fail_opens(&self, before: u64, count: u64) {
-        hold(&self.contents).refused_openings = (before, count);
+        hold(&self.contents).failing_opens = (before, count);
     }
 
     /// Lets every write fail, or work again.
@@ -437,7 +437,7 @@ impl Disk for SimulatedDisk {
         if contents.stopped {
             return Err(stopped());
         }
-        contents.opening()?;
+        contents.count_open()?;
         let inode = match contents.names.get(path) {
             Some(Entry::File(inode)) => *inode,
             Some(Entry::Folder) => return Err(io::ErrorKind::IsADirectory.into()),
@@ -530,7 +530,7 @@ impl Disk for SimulatedDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut contents = hold(&self.contents);
-        contents.opening()?;
+        contents.count_open()?;
         if contents.operation()? {
             return Err(stopped());
         }
@@ -560,7 +560,7 @@ impl Disk for SimulatedDisk {
         if contents.stopped {
             return Err(stopped());
         }
-        contents.opening()?;
+        contents.count_open()?;
         let names = Contents::children(&contents.names, path);
         Ok(names.iter().filter_map(|(p, _)| Some(p.file_name()?.to_str()?.to_owned())).collect())
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a node may take for an answer over HTTP.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What a node copies at least, in bytes a second, while the clients and the other nodes share its processors.
 const COPIED_A_SECOND: u64 = 50 << 20;
 /// Room on a node's own file system; the run's data must fit beside the ballast that fills it.
@@ -100,7 +100,7 @@ impl Cluster {
                 .set("socket.connection.setup.timeout.ms", "1500")
                 .set("topic.metadata.refresh.interval.ms", "500");
         }
-        self.console.secured.iter().for_each(|secured| secured.sign_in(&mut config));
+        self.console.secured.iter().for_each(|secured| secured.configure_authentication(&mut config));
         config
     }
 
@@ -110,11 +110,11 @@ impl Cluster {
     }
 
     /// Where a node is asked over HTTP, and as whom.
-    pub fn asked_at(&self, node: &Node) -> String {
+    pub fn http_address(&self, node: &Node) -> String {
         self.console
             .secured
             .as_ref()
-            .map_or_else(|| node.address().to_owned(), |secured| secured.asks(node.address()))
+            .map_or_else(|| node.address().to_owned(), |secured| secured.with_credentials(node.address()))
     }
 
     pub fn node(&mut self, number: usize) -> Result<&mut Node> {
@@ -149,7 +149,7 @@ impl Cluster {
     pub fn out_of_sync(&mut self) -> Vec<String> {
         let count = self.nodes.len();
         let mut missing = Vec::new();
-        let addresses: Vec<String> = self.nodes.iter().map(|node| self.asked_at(node)).collect();
+        let addresses: Vec<String> = self.nodes.iter().map(|node| self.http_address(node)).collect();
         for ((number, node), address) in (1..).zip(&mut self.nodes).zip(addresses) {
             if let Err(error) = node.check_running() {
                 missing.push(format!("node {number}: {error:#}"));
@@ -243,7 +243,7 @@ fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
 
 /// What a node says of the cluster.
 pub fn status(address: &str) -> Option<Value> {
-    serde_json::from_str(&launch::get(address, "/v1/cluster/status", ANSWER_WITHIN)?.1).ok()
+    serde_json::from_str(&launch::get(address, "/v1/cluster/status", RESPONSE_TIMEOUT)?.1).ok()
 }
 
 /// A count from the status.

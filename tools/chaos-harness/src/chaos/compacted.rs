@@ -32,7 +32,8 @@ impl Compacted {
             SETTINGS.into_iter().chain([("min.insync.replicas", min_isr)]).collect();
         let topic = admin::Topic { name: TOPIC, partitions: PARTITIONS as i32, settings: &settings };
         admin::create_replicated(clients, &[topic], replicas)?;
-        let writer = Writer::start(super::load::patient(clients), TOPIC, PARTITIONS as i32, RATE, seed)?;
+        let writer =
+            Writer::start(super::load::producer_config(clients), TOPIC, PARTITIONS as i32, RATE, seed)?;
         Ok(Self { writer })
     }
 

@@ -4,11 +4,11 @@
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
+use super::group_history::{self, GroupHistory, Positions, Shared};
 use super::load::{Pace, partitions_in_turn};
 use super::secured::{ENCRYPTED, Secured};
-use super::seen::{self, Positions, Seen, Shared};
 use super::{PARTITIONS, TOPIC};
-use crate::crash::ledger::{Fate, Ledger};
+use crate::crash::ledger::{DeliveryState, Ledger};
 use crate::crash::record::{self, Identity};
 use anyhow::{Context, Result};
 use chronik_client::{Client, ClientOptions, Login, ReadOptions, Security};
@@ -25,9 +25,9 @@ const RATE: f64 = 50.0;
 /// Then the client signs in again.
 const CONNECTED_FOR: Duration = Duration::from_secs(3);
 /// A paused node answers nothing.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// No fault lasts as long, and no change of a password either.
-const SIGNED_IN_WITHIN: Duration = Duration::from_secs(30);
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running client.
 pub struct Encrypted {
@@ -43,7 +43,7 @@ struct State {
     ledger: Mutex<Ledger>,
     acknowledgements: Arc<Acknowledgements>,
     seen: Shared,
-    sign_ins: AtomicU64,
+    authentications: AtomicU64,
     failures: Mutex<Vec<String>>,
     paused: AtomicBool,
     stop: AtomicBool,
@@ -65,8 +65,8 @@ impl Encrypted {
             seed,
             ledger: Mutex::new(Ledger::new(PARTITIONS)),
             acknowledgements: acknowledgements.clone(),
-            seen: Seen::new(GROUP),
-            sign_ins: AtomicU64::new(0),
+            seen: GroupHistory::new(GROUP),
+            authentications: AtomicU64::new(0),
             failures: Mutex::default(),
             paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -103,8 +103,8 @@ impl Encrypted {
     }
 
     /// How often it signed in.
-    pub fn sign_ins(&self) -> u64 {
-        self.state.sign_ins.load(Ordering::Relaxed)
+    pub fn authentications(&self) -> u64 {
+        self.state.authentications.load(Ordering::Relaxed)
     }
 
     /// Ends it, and tells what should not have happened.
@@ -137,7 +137,7 @@ impl State {
     }
 
     /// Signs in with the password and the authorities that count now.
-    async fn sign_in(&self) -> Result<Client> {
+    async fn authenticate(&self) -> Result<Client> {
         let file = self.secured.password_file(ENCRYPTED);
         let password = std::fs::read_to_string(&file).with_context(|| format!("reading {file}"))?;
         let login = Login::new("SCRAM-SHA-512".parse()?, ENCRYPTED, password.trim().into());
@@ -149,24 +149,24 @@ impl State {
         let options = ClientOptions {
             bootstrap: self.console.bootstrap.clone(),
             connect_timeout: Duration::from_millis(1500),
-            request_timeout: ANSWER_WITHIN,
+            request_timeout: RESPONSE_TIMEOUT,
             security: Security::new(Some(&tls), Some(login))?,
             ..ClientOptions::default()
         };
         let client = Client::connect(options).await?;
-        self.sign_ins.fetch_add(1, Ordering::Relaxed);
+        self.authentications.fetch_add(1, Ordering::Relaxed);
         Ok(client)
     }
 }
 
 /// A client that is replaced after a while, and after an error.
-struct Fresh<'a> {
+struct ReconnectingClient<'a> {
     state: &'a State,
     client: Option<(Client, Instant)>,
     connected_at: Instant,
 }
 
-impl<'a> Fresh<'a> {
+impl<'a> ReconnectingClient<'a> {
     fn new(state: &'a State) -> Self {
         Self { state, client: None, connected_at: Instant::now() }
     }
@@ -176,16 +176,16 @@ impl<'a> Fresh<'a> {
         if let Some((client, _)) = self.client.as_ref().filter(|(_, since)| since.elapsed() < CONNECTED_FOR) {
             return Some(client.clone());
         }
-        match self.state.sign_in().await {
+        match self.state.authenticate().await {
             Ok(client) => {
                 self.connected_at = Instant::now();
                 self.client = Some((client.clone(), self.connected_at));
                 Some(client)
             }
             Err(error) => {
-                if self.connected_at.elapsed() > SIGNED_IN_WITHIN {
+                if self.connected_at.elapsed() > AUTHENTICATION_TIMEOUT {
                     self.connected_at = Instant::now();
-                    let seconds = SIGNED_IN_WITHIN.as_secs();
+                    let seconds = AUTHENTICATION_TIMEOUT.as_secs();
                     self.state.failure(format!("nobody could sign in over TLS for {seconds} s: {error:#}"));
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -202,7 +202,7 @@ impl<'a> Fresh<'a> {
 fn write(state: &State) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut fresh = Fresh::new(state);
+        let mut fresh = ReconnectingClient::new(state);
         let mut partitions = partitions_in_turn(state.producer);
         let mut pace = Pace::new(RATE);
         while !state.is_stopped() {
@@ -234,15 +234,15 @@ async fn send_one(state: &State, client: &Client, partition: usize) -> Result<bo
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(now_ms, Some(&state.producer.to_be_bytes()), Some(&bytes), &[])?;
-    let sent = client.produce(TOPIC, partition as i32, batch.finish()?, -1, ANSWER_WITHIN).await;
+    let sent = client.produce(TOPIC, partition as i32, batch.finish()?, -1, RESPONSE_TIMEOUT).await;
     let fate = match &sent {
         Ok(appended) => {
             state.acknowledgements.acknowledged(partition);
-            Fate::Acknowledged(appended.base_offset)
+            DeliveryState::Acknowledged(appended.base_offset)
         }
         Err(_) => {
             state.acknowledgements.failed();
-            Fate::Failed
+            DeliveryState::Failed
         }
     };
     state.ledger().settled(partition, sequence, fate);
@@ -252,7 +252,7 @@ async fn send_one(state: &State, client: &Client, partition: usize) -> Result<bo
 fn read(state: &State) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut fresh = Fresh::new(state);
+        let mut fresh = ReconnectingClient::new(state);
         let mut next: BTreeMap<i32, i64> = (0..PARTITIONS as i32).map(|partition| (partition, 0)).collect();
         let mut positions = Positions::new();
         let options = ReadOptions { max_wait: Duration::from_millis(200), ..ReadOptions::default() };
@@ -261,7 +261,7 @@ fn read(state: &State) -> Result<()> {
             let mut reader = client.read(TOPIC, next.clone(), options.clone());
             let read = reader.poll(|partition, record| {
                 let checksum = crc32c::crc32c(record.value.unwrap_or_default());
-                seen::lock(&state.seen).given(&mut positions, partition, record.offset, checksum);
+                group_history::lock(&state.seen).given(&mut positions, partition, record.offset, checksum);
                 true
             });
             if read.await.is_err() {

@@ -13,7 +13,7 @@ pub const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
-pub enum Kind {
+pub enum FaultKind {
     /// `kill -9`, and a start after a while.
     Kill,
     /// SIGSTOP, and SIGCONT after a while.
@@ -42,7 +42,7 @@ pub enum Kind {
     Coordinators,
 }
 
-impl Kind {
+impl FaultKind {
     pub const ALL: [Self; 13] = [
         Self::Kill,
         Self::Pause,
@@ -118,27 +118,27 @@ impl Kind {
 }
 
 /// Why some kinds are left out of this run: shown at the start.
-pub fn left_out(cluster: &Cluster) -> Vec<(Kind, &'static str)> {
-    let reason = |kind: Kind| {
+pub fn skipped(cluster: &Cluster) -> Vec<(FaultKind, &'static str)> {
+    let reason = |kind: FaultKind| {
         if kind.needs_links() && cluster.network != Network::Namespaces {
             Some("needs network namespaces")
-        } else if kind == Kind::FullDisk && cluster.disks.is_empty() {
+        } else if kind == FaultKind::FullDisk && cluster.disks.is_empty() {
             Some("needs a file system for each node")
-        } else if kind == Kind::Wipe && cluster.mode == Mode::Raft && cluster.nodes.len() < 3 {
+        } else if kind == FaultKind::Wipe && cluster.mode == Mode::Raft && cluster.nodes.len() < 3 {
             Some("two voters cannot do without one")
-        } else if kind == Kind::Reassign && cluster.nodes.len() < 3 {
+        } else if kind == FaultKind::Reassign && cluster.nodes.len() < 3 {
             Some("needs a third node")
         } else {
             None
         }
     };
-    Kind::ALL.into_iter().filter_map(|kind| Some((kind, reason(kind)?))).collect()
+    FaultKind::ALL.into_iter().filter_map(|kind| Some((kind, reason(kind)?))).collect()
 }
 
 /// One fault.
 #[derive(Clone, Debug)]
 pub struct Fault {
-    pub kind: Kind,
+    pub kind: FaultKind,
     pub node: usize,
     /// The other end of the link, or the replica that is taken away.
     other: usize,
@@ -149,13 +149,13 @@ pub struct Fault {
 
 impl Fault {
     /// Draws one of these kinds.
-    pub fn draw(random: &mut fastrand::Rng, kinds: &[Kind], cluster: &Cluster) -> Option<Self> {
+    pub fn draw(random: &mut fastrand::Rng, kinds: &[FaultKind], cluster: &Cluster) -> Option<Self> {
         let kind = *random.choice(kinds)?;
         let nodes = cluster.nodes.len();
         // The only voter's disk is all there is of the metadata; of its followers, only the one that asks to
         // join may lose its own: the others would serve clients as a cluster of their own until they are
         // invited.
-        let first = if kind == Kind::Wipe && cluster.mode == Mode::Followers { nodes } else { 1 };
+        let first = if kind == FaultKind::Wipe && cluster.mode == Mode::Followers { nodes } else { 1 };
         let node = random.usize(first..=nodes);
         let other = (node + random.usize(1..nodes) - 1) % nodes + 1;
         let amount = random.u32(500..8000);
@@ -163,11 +163,16 @@ impl Fault {
     }
 
     /// Draws one that may come beside this one.
-    pub fn draw_beside(&self, random: &mut fastrand::Rng, kinds: &[Kind], cluster: &Cluster) -> Option<Self> {
-        let kinds: Vec<Kind> =
+    pub fn draw_beside(
+        &self,
+        random: &mut fastrand::Rng,
+        kinds: &[FaultKind],
+        cluster: &Cluster,
+    ) -> Option<Self> {
+        let kinds: Vec<FaultKind> =
             kinds.iter().copied().filter(|kind| kind.goes_along() && *kind != self.kind).collect();
         // A node without a disk counts as one that is gone: what else is there has to stay whole.
-        if matches!(self.kind, Kind::Wipe | Kind::Rolling) {
+        if matches!(self.kind, FaultKind::Wipe | FaultKind::Rolling) {
             return None;
         }
         Self::draw(random, &kinds, cluster).filter(|fault| fault.node != self.node)
@@ -176,11 +181,11 @@ impl Fault {
     pub fn describe(&self) -> String {
         let (name, node, other) = (self.kind.name(), self.node, self.other);
         match self.kind {
-            Kind::CutOneWay => format!("{name} {node}→{other}"),
-            Kind::Cut => format!("{name} {node}↔{other}"),
-            Kind::Slow => format!("{name} of {node}, {} kbit/s", self.amount),
-            Kind::Rolling | Kind::Elect => name.to_owned(),
-            Kind::Reassign => format!("{name} {:?} off {other}", self.moving()),
+            FaultKind::CutOneWay => format!("{name} {node}→{other}"),
+            FaultKind::Cut => format!("{name} {node}↔{other}"),
+            FaultKind::Slow => format!("{name} of {node}, {} kbit/s", self.amount),
+            FaultKind::Rolling | FaultKind::Elect => name.to_owned(),
+            FaultKind::Reassign => format!("{name} {:?} off {other}", self.moving()),
             _ => format!("{name} {node}"),
         }
     }
@@ -188,20 +193,20 @@ impl Fault {
     pub fn begin(&self, cluster: &mut Cluster) -> Result<()> {
         let network = cluster.network;
         match self.kind {
-            Kind::Kill => cluster.node(self.node)?.kill(),
-            Kind::Pause => cluster.node(self.node)?.signal(Signal::STOP),
-            Kind::CutOneWay => network.cut(self.node, self.other),
-            Kind::Cut => network.cut(self.node, self.other).and(network.cut(self.other, self.node)),
-            Kind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.cut(from, to)),
-            Kind::Slow => network.slow(self.node, self.amount, 2000),
-            Kind::FullDisk => cluster.disk(self.node)?.fill(),
-            Kind::Wipe => {
+            FaultKind::Kill => cluster.node(self.node)?.kill(),
+            FaultKind::Pause => cluster.node(self.node)?.signal(Signal::STOP),
+            FaultKind::CutOneWay => network.cut(self.node, self.other),
+            FaultKind::Cut => network.cut(self.node, self.other).and(network.cut(self.other, self.node)),
+            FaultKind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.cut(from, to)),
+            FaultKind::Slow => network.slow(self.node, self.amount, 2000),
+            FaultKind::FullDisk => cluster.disk(self.node)?.fill(),
+            FaultKind::Wipe => {
                 let node = cluster.node(self.node)?;
                 node.kill()?;
                 node.wipe()
             }
-            Kind::Term => cluster.node(self.node)?.stop(),
-            Kind::Rolling => {
+            FaultKind::Term => cluster.node(self.node)?.stop(),
+            FaultKind::Rolling => {
                 for number in 1..=cluster.nodes.len() {
                     let node = cluster.node(number)?;
                     node.stop()?;
@@ -211,30 +216,30 @@ impl Fault {
                 }
                 Ok(())
             }
-            Kind::Reassign => self.reassign(cluster, false),
-            Kind::Elect => cluster.command(&["topic", "elect"]).map(drop),
-            Kind::Coordinators => leaders::coordinate(cluster, Some(self.node)),
+            FaultKind::Reassign => self.reassign(cluster, false),
+            FaultKind::Elect => cluster.command(&["topic", "elect"]).map(drop),
+            FaultKind::Coordinators => leaders::coordinate(cluster, Some(self.node)),
         }
     }
 
     pub fn end(&self, cluster: &mut Cluster) -> Result<()> {
         let network = cluster.network;
         match self.kind {
-            Kind::Kill | Kind::Wipe | Kind::Term => cluster.node(self.node)?.spawn(),
-            Kind::Pause => cluster.node(self.node)?.signal(Signal::CONT),
-            Kind::CutOneWay => network.join(self.node, self.other),
-            Kind::Cut => network.join(self.node, self.other).and(network.join(self.other, self.node)),
-            Kind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.join(from, to)),
-            Kind::Slow => network.full_speed(self.node),
-            Kind::FullDisk => {
+            FaultKind::Kill | FaultKind::Wipe | FaultKind::Term => cluster.node(self.node)?.spawn(),
+            FaultKind::Pause => cluster.node(self.node)?.signal(Signal::CONT),
+            FaultKind::CutOneWay => network.join(self.node, self.other),
+            FaultKind::Cut => network.join(self.node, self.other).and(network.join(self.other, self.node)),
+            FaultKind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.join(from, to)),
+            FaultKind::Slow => network.full_speed(self.node),
+            FaultKind::FullDisk => {
                 cluster.disk(self.node)?.free()?;
                 let node = cluster.node(self.node)?;
                 // It may end over a full disk; then it has to come back.
                 if node.ended().is_some() { node.spawn() } else { Ok(()) }
             }
-            Kind::Reassign => self.reassign(cluster, true),
-            Kind::Coordinators => leaders::coordinate(cluster, None),
-            Kind::Rolling | Kind::Elect => Ok(()),
+            FaultKind::Reassign => self.reassign(cluster, true),
+            FaultKind::Coordinators => leaders::coordinate(cluster, None),
+            FaultKind::Rolling | FaultKind::Elect => Ok(()),
         }
     }
 

@@ -12,24 +12,24 @@ pub fn compare(cluster: &Cluster, ends: &[i64], within: Duration) -> Result<()> 
     let started = Instant::now();
     let records = ends.iter().sum::<i64>() as usize;
     for (number, node) in (1..).zip(&cluster.nodes) {
-        let address = cluster.asked_at(node);
+        let address = cluster.http_address(node);
         let place = || format!("searching at node {number}");
         loop {
-            let answer = search::ask(&address, TOPIC, "*").with_context(place)?;
-            if answer.is_of_all(records) {
+            let response = search::query(&address, TOPIC, "*").with_context(place)?;
+            if response.is_of_all(records) {
                 break;
             }
             ensure!(
                 started.elapsed() < within,
                 "node {number}'s answer is not of all {records} records after {} s: {}",
                 started.elapsed().as_secs(),
-                answer.missing()
+                response.missing()
             );
             std::thread::sleep(Duration::from_millis(100));
         }
         for (partition, end) in (0..PARTITIONS).zip(ends) {
             let found =
-                search::ask(&address, TOPIC, &format!("partition:{partition}")).with_context(place)?;
+                search::query(&address, TOPIC, &format!("partition:{partition}")).with_context(place)?;
             ensure!(
                 found.count as i64 == *end,
                 "node {number} finds {} records in {TOPIC}-{partition}, which has {end}",

@@ -3,10 +3,10 @@
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
+use super::group_history::{self, GroupHistory, Positions, Shared};
 use super::load::{Pace, partitions_in_turn};
-use super::seen::{self, Positions, Seen, Shared};
 use super::{PARTITIONS, TOPIC};
-use crate::crash::ledger::{Fate, Ledger};
+use crate::crash::ledger::{DeliveryState, Ledger};
 use crate::crash::record::{self, Identity};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
@@ -87,7 +87,7 @@ impl Java {
         let state = Arc::new(State {
             ledger: Mutex::new(Ledger::new(PARTITIONS)),
             acknowledgements: acknowledgements.clone(),
-            seen: Seen::new(GROUP),
+            seen: GroupHistory::new(GROUP),
             failures: Mutex::default(),
             paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -197,9 +197,9 @@ impl State {
         }
     }
 
-    fn settled(&self, partition: usize, sequence: u64, fate: Fate) {
+    fn settled(&self, partition: usize, sequence: u64, fate: DeliveryState) {
         match fate {
-            Fate::Acknowledged(_) => self.acknowledgements.acknowledged(partition),
+            DeliveryState::Acknowledged(_) => self.acknowledgements.acknowledged(partition),
             _ => self.acknowledgements.failed(),
         }
         self.ledger().settled(partition, sequence, fate);
@@ -215,18 +215,18 @@ impl State {
                 self.settled(
                     partition,
                     sequence,
-                    Fate::Acknowledged(Some(offset).filter(|offset| *offset >= 0)),
+                    DeliveryState::Acknowledged(Some(offset).filter(|offset| *offset >= 0)),
                 );
             }
             "f" => {
                 let (partition, sequence) = (next(&mut words)?, next(&mut words)?);
                 self.failure(format!("the Java producer: {line}"));
-                self.settled(partition, sequence, Fate::Failed);
+                self.settled(partition, sequence, DeliveryState::Failed);
             }
             "r" => {
                 let positions = members.entry(next(&mut words)?).or_default();
                 let (partition, offset, checksum) = (next(&mut words)?, next(&mut words)?, next(&mut words)?);
-                seen::lock(&self.seen).given(positions, partition, offset, checksum);
+                group_history::lock(&self.seen).given(positions, partition, offset, checksum);
             }
             "x" => {
                 let positions = members.entry(next(&mut words)?).or_default();
@@ -240,7 +240,7 @@ impl State {
                     let (partition, offset) = word.split_once('=')?;
                     Some((partition.parse().ok()?, offset.parse().ok()?))
                 });
-                seen::lock(&self.seen).committed(offsets);
+                group_history::lock(&self.seen).committed(offsets);
             }
             "e" => self.failure(format!("a Java client ended: {line}")),
             _ => return None,
@@ -313,7 +313,7 @@ mod tests {
         State {
             ledger: Mutex::new(Ledger::new(PARTITIONS)),
             acknowledgements: Arc::new(Acknowledgements::new(Instant::now(), PARTITIONS)),
-            seen: Seen::new(GROUP),
+            seen: GroupHistory::new(GROUP),
             failures: Mutex::default(),
             paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -335,9 +335,9 @@ mod tests {
         ] {
             assert!(state.take(line, &mut members).is_some(), "{line}");
         }
-        assert_eq!(state.ledger().fate(3, 0), Some(Fate::Acknowledged(Some(17))));
-        assert_eq!(state.ledger().fate(3, 1), Some(Fate::Failed));
-        assert_eq!(state.ledger().fate(3, 2), Some(Fate::Acknowledged(None)));
+        assert_eq!(state.ledger().fate(3, 0), Some(DeliveryState::Acknowledged(Some(17))));
+        assert_eq!(state.ledger().fate(3, 1), Some(DeliveryState::Failed));
+        assert_eq!(state.ledger().fate(3, 2), Some(DeliveryState::Acknowledged(None)));
         assert_eq!(state.ledger().unsettled(), 0);
         assert_eq!(state.failures.lock().unwrap().len(), 1);
         assert_eq!(members[&0][&3], 18);
@@ -346,7 +346,7 @@ mod tests {
         assert!(state.take("c 0 3=18 4=2", &mut members).is_some());
         // Given from 17 on after 18 was committed.
         assert!(state.take("r 1 3 17 99", &mut members).is_some());
-        assert_eq!(seen::lock(&state.seen).wrong, 1);
+        assert_eq!(group_history::lock(&state.seen).wrong, 1);
         assert!(state.take("warning: something", &mut members).is_none());
         assert!(state.take("a 3", &mut members).is_none());
     }

@@ -2,9 +2,9 @@
 
 use super::gaps::Acknowledgements;
 use super::{PARTITIONS, TOPIC};
-use crate::crash::ledger::{Fate, Ledger};
+use crate::crash::ledger::{DeliveryState, Ledger};
 use crate::crash::record::{self, Identity};
-use crate::keyed::hear_until;
+use crate::keyed::poll_until;
 use anyhow::{Context, Result};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// How many different reasons of failure are kept in words.
 const REASONS: usize = 12;
 
-struct Kind {
+struct ProducerProfile {
     idempotent: bool,
     linger_ms: &'static str,
     compression: &'static str,
@@ -29,11 +29,11 @@ struct Kind {
 
 /// All with acks=all. The client repeats some requests whatever its settings are, so the one that isn't
 /// idempotent may leave copies; what it gave up on counts for nothing.
-const KINDS: [Kind; 4] = [
-    Kind { idempotent: true, linger_ms: "0", compression: "none" },
-    Kind { idempotent: true, linger_ms: "2", compression: "lz4" },
-    Kind { idempotent: true, linger_ms: "5", compression: "none" },
-    Kind { idempotent: false, linger_ms: "1", compression: "none" },
+const KINDS: [ProducerProfile; 4] = [
+    ProducerProfile { idempotent: true, linger_ms: "0", compression: "none" },
+    ProducerProfile { idempotent: true, linger_ms: "2", compression: "lz4" },
+    ProducerProfile { idempotent: true, linger_ms: "5", compression: "none" },
+    ProducerProfile { idempotent: false, linger_ms: "1", compression: "none" },
 ];
 
 /// The producers of which records may be there more than once.
@@ -87,7 +87,7 @@ impl ProducerContext for Delivery {
         let fate = match result {
             Ok(message) => {
                 self.acknowledgements.acknowledged(partition);
-                Fate::Acknowledged(Some(message.offset()).filter(|offset| *offset >= 0))
+                DeliveryState::Acknowledged(Some(message.offset()).filter(|offset| *offset >= 0))
             }
             Err((error, _)) => {
                 self.acknowledgements.failed();
@@ -95,7 +95,7 @@ impl ProducerContext for Delivery {
                 if self.idempotent && reasons.len() < REASONS {
                     reasons.push(format!("{TOPIC}-{partition} record {sequence}: {error}"));
                 }
-                Fate::Failed
+                DeliveryState::Failed
             }
         };
         self.ledger().settled(partition, sequence, fate);
@@ -180,7 +180,7 @@ impl Drop for Load {
 }
 
 /// The settings of every producer: it outlives any fault.
-pub fn patient(clients: &ClientConfig) -> ClientConfig {
+pub fn producer_config(clients: &ClientConfig) -> ClientConfig {
     let mut config = clients.clone();
     config
         .set("queue.buffering.max.messages", "50000")
@@ -189,8 +189,8 @@ pub fn patient(clients: &ClientConfig) -> ClientConfig {
     config
 }
 
-fn config(clients: &ClientConfig, kind: &Kind) -> ClientConfig {
-    let mut config = patient(clients);
+fn config(clients: &ClientConfig, kind: &ProducerProfile) -> ClientConfig {
+    let mut config = producer_config(clients);
     config.set("acks", "all").set("linger.ms", kind.linger_ms).set("compression.type", kind.compression);
     if kind.idempotent {
         config.set("enable.idempotence", "true");
@@ -210,7 +210,7 @@ fn send(producer: &BaseProducer<Delivery>, index: u16, rate: f64, seed: u64, sta
                 send_one(producer, index, partition, seed);
             }
         }
-        hear_until(producer, pace.next);
+        poll_until(producer, pace.next);
     }
 }
 
@@ -267,7 +267,7 @@ fn send_one(producer: &BaseProducer<Delivery>, index: u16, partition: usize, see
         if error.rdkafka_error_code() == Some(RDKafkaErrorCode::QueueFull) {
             delivery.ledger().not_sent(partition);
         } else {
-            delivery.ledger().settled(partition, sequence, Fate::Failed);
+            delivery.ledger().settled(partition, sequence, DeliveryState::Failed);
         }
     }
 }

@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 /// Set for the process inside, so that it doesn't go in again.
 const INSIDE: &str = "CHRONIK_CHAOS_INSIDE";
 const BRIDGE: &str = "chaos";
-const NOBODY: &str = "02:00:00:00:00:66";
+const UNUSED_MAC_ADDRESS: &str = "02:00:00:00:00:66";
 const PORT: u16 = 9092;
 
 /// Where the nodes are.
@@ -107,7 +107,10 @@ impl Network {
     /// Lets nothing through any more from one node to another; the other direction stays as it is.
     pub fn cut(self, from: usize, to: usize) -> Result<()> {
         let address = format!("10.77.0.{to}");
-        self.ip(from, &["neigh", "replace", &address, "lladdr", NOBODY, "dev", "eth0", "nud", "permanent"])
+        self.ip(
+            from,
+            &["neigh", "replace", &address, "lladdr", UNUSED_MAC_ADDRESS, "dev", "eth0", "nud", "permanent"],
+        )
     }
 
     /// Undoes [`Network::cut`]. Where two faults cut the same direction, the first one that ends joins it.

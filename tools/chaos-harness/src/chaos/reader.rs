@@ -2,7 +2,7 @@
 //! given.
 
 use super::TOPIC;
-use super::seen::{self, Positions, Seen, Shared};
+use super::group_history::{self, GroupHistory, Positions, Shared};
 use anyhow::{Context, Result};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::KafkaError;
@@ -41,7 +41,7 @@ impl ConsumerContext for Member {
 
 impl Readers {
     pub fn start(clients: &ClientConfig) -> Result<Self> {
-        let seen = Seen::new(GROUP);
+        let seen = GroupHistory::new(GROUP);
         let stop = Arc::<AtomicBool>::default();
         let mut threads = Vec::new();
         for _ in 0..MEMBERS {
@@ -86,7 +86,7 @@ fn read(consumer: &BaseConsumer<Member>, seen: &Shared, stop: &AtomicBool) {
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(50)) {
             let checksum = crc32c::crc32c(message.payload().unwrap_or_default());
             let mut positions = consumer.context().0.lock().unwrap_or_else(PoisonError::into_inner);
-            seen::lock(seen).given(&mut positions, message.partition(), message.offset(), checksum);
+            group_history::lock(seen).given(&mut positions, message.partition(), message.offset(), checksum);
         }
         if last_commit.elapsed() >= COMMIT_EVERY {
             last_commit = Instant::now();
@@ -111,5 +111,5 @@ fn commit(consumer: &BaseConsumer<Member>, seen: &Shared) {
         Offset::Offset(offset) => Some((element.partition(), offset)),
         _ => None,
     });
-    seen::lock(seen).committed(offsets);
+    group_history::lock(seen).committed(offsets);
 }

@@ -1,11 +1,11 @@
 //! What came out of a run.
 
 use super::Event;
-use super::faults::Kind;
+use super::faults::FaultKind;
 use super::gaps::percentile;
-use super::seen::Seen;
+use super::group_history::GroupHistory;
+use super::rotation::RotationReport;
 use super::transactions;
-use super::upkeep::Done;
 use super::watch::Sample;
 use crate::crash::verify::Findings;
 use anyhow::Result;
@@ -36,10 +36,10 @@ pub struct Summary {
     pub transactions: Option<transactions::Report>,
     pub events: Vec<Event>,
     pub samples: Vec<Sample>,
-    pub left_out: Vec<String>,
+    pub skipped: Vec<String>,
     findings: Vec<String>,
-    gaps: BTreeMap<Kind, Vec<Duration>>,
-    whole: BTreeMap<Kind, Vec<Duration>>,
+    gaps: BTreeMap<FaultKind, Vec<Duration>>,
+    whole: BTreeMap<FaultKind, Vec<Duration>>,
 }
 
 /// What became of a consumer group.
@@ -56,12 +56,12 @@ struct Group {
 struct Secured {
     acknowledged: u64,
     sign_ins: u64,
-    changed: Done,
+    changed: RotationReport,
 }
 
 /// One line of the table.
 struct Row {
-    kind: Kind,
+    kind: FaultKind,
     goal: Option<Duration>,
     faults: usize,
     gaps: Vec<Duration>,
@@ -96,24 +96,24 @@ impl Summary {
     }
 
     /// What was acknowledged over TLS, how often that client signed in, and what was changed meanwhile.
-    pub fn secured(&mut self, acknowledged: u64, sign_ins: u64, changed: Done) {
+    pub fn secured(&mut self, acknowledged: u64, sign_ins: u64, changed: RotationReport) {
         self.secured = Some(Secured { acknowledged, sign_ins, changed });
     }
 
     /// What a consumer group was given and committed.
-    pub fn group(&mut self, seen: &Seen) {
+    pub fn group(&mut self, seen: &GroupHistory) {
         seen.details.iter().for_each(|detail| self.finding(detail.clone()));
         let (name, wrong) = (seen.group, seen.wrong);
         self.groups.push(Group { name, read: seen.read, commits: seen.commits, wrong });
     }
 
     /// The longest gap of each partition in the course of a fault that came alone.
-    pub fn gaps(&mut self, kind: Kind, longest: &[Duration]) {
+    pub fn gaps(&mut self, kind: FaultKind, longest: &[Duration]) {
         self.gaps.entry(kind).or_default().extend(longest);
     }
 
     /// How long it took until everything was in sync after a fault.
-    pub fn whole_after(&mut self, kind: Kind, took: Duration) {
+    pub fn whole_after(&mut self, kind: FaultKind, took: Duration) {
         self.whole.entry(kind).or_default().push(took);
     }
 
@@ -130,14 +130,14 @@ impl Summary {
             values.sort_unstable();
             values
         };
-        let row = |kind: Kind| Row {
+        let row = |kind: FaultKind| Row {
             kind,
             goal: kind.goal(self.has_tuned_clients),
             faults: self.events.iter().filter(|event| event.fault.kind == kind).count(),
             gaps: sorted(self.gaps.get(&kind)),
             whole: sorted(self.whole.get(&kind)),
         };
-        Kind::ALL.into_iter().map(row).filter(|row| row.faults > 0).collect()
+        FaultKind::ALL.into_iter().map(row).filter(|row| row.faults > 0).collect()
     }
 
     pub fn print(&self, as_json: bool) -> Result<()> {
@@ -169,7 +169,7 @@ impl Summary {
             "seed": self.seed, "seconds": self.seconds, "clean": self.is_clean(),
             "acknowledged": self.acknowledged, "failed_without_retries": self.failed, "log": self.log,
             "groups": self.groups, "compacted": { "sent": self.compacted.0, "left": self.compacted.1 }, "secured": self.secured,
-            "transactions": self.transactions, "digests_compared": self.digests, "faults": faults, "left_out": self.left_out,
+            "transactions": self.transactions, "digests_compared": self.digests, "faults": faults, "left_out": self.skipped,
             "findings": self.findings,
         })
     }
@@ -221,8 +221,8 @@ impl Summary {
                 if row.misses() { "  MISSED" } else { "" }
             );
         }
-        for left_out in &self.left_out {
-            println!("  left out: {left_out}");
+        for skipped in &self.skipped {
+            println!("  left out: {skipped}");
         }
     }
 }

@@ -99,7 +99,7 @@ impl Secured {
     }
 
     /// Lets librdkafka sign in.
-    pub fn sign_in(&self, config: &mut ClientConfig) {
+    pub fn configure_authentication(&self, config: &mut ClientConfig) {
         config
             .set("security.protocol", "sasl_plaintext")
             .set("sasl.mechanism", "PLAIN")
@@ -108,7 +108,7 @@ impl Secured {
     }
 
     /// How a node is asked over HTTP.
-    pub fn asks(&self, address: &str) -> String {
+    pub fn with_credentials(&self, address: &str) -> String {
         format!("{ADMINISTRATOR}:{ADMINISTRATORS_PASSWORD}@{address}")
     }
 

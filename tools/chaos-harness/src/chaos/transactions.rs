@@ -10,21 +10,21 @@ mod history;
 mod java;
 mod once;
 mod processors;
-mod tellers;
+mod transfers;
 
 use super::cluster::{Cluster, Console};
 use super::report::Summary;
 use crate::admin;
 use anyhow::{Context, Result, bail};
 use bank::Outcome;
-use history::{Along, Histories, History, Topic};
+use history::{Histories, History, TailingReader, Topic};
 use java::Java;
 use processors::Processors;
 use rdkafka::ClientConfig;
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tellers::Tellers;
+use transfers::TransferProducers;
 
 /// Where transfers are written.
 pub const BANK: Topic = ("chaos-bank", 6);
@@ -55,7 +55,7 @@ pub struct Processed {
 }
 
 /// What the Java clients need.
-pub struct Place<'a> {
+pub struct JavaEnvironment<'a> {
     pub class_path: &'a str,
     pub console: &'a Console,
     pub home: &'a Path,
@@ -64,17 +64,17 @@ pub struct Place<'a> {
 /// Everybody who uses transactions.
 pub struct Transactions {
     outputs: Vec<Output>,
-    tellers: Tellers,
+    producers: TransferProducers,
     processors: Processors,
     java: Option<Java>,
-    along: Along,
+    along: TailingReader,
 }
 
 impl Transactions {
     /// Makes the topics, and works from now on; Java's clients do where there is a place for them.
     pub fn start(
         clients: &ClientConfig,
-        place: Option<&Place<'_>>,
+        place: Option<&JavaEnvironment<'_>>,
         (replicas, min_isr): (i32, &str),
         seed: u64,
     ) -> Result<Self> {
@@ -88,17 +88,17 @@ impl Transactions {
             .collect();
         admin::create_replicated(clients, &new, replicas)?;
         Ok(Self {
-            along: Along::start(clients, &topics)?,
+            along: TailingReader::start(clients, &topics)?,
             java: place.map(|place| Java::start(place, replicas, seed)).transpose()?,
             processors: Processors::start(clients, seed),
-            tellers: Tellers::start(clients, seed),
+            producers: TransferProducers::start(clients, seed),
             outputs,
         })
     }
 
     /// Lets all work end, and compares what was done with what readers are given.
     pub fn settle(&mut self, cluster: &Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
-        let (ledger, failures) = self.tellers.finish();
+        let (ledger, failures) = self.producers.finish();
         let clients = cluster.clients();
         let transfers = history::read_all(&clients, &[BANK], within)?;
         self.wait_processed(transfers.get(BANK.0).map_or(0, History::count), within);
@@ -112,16 +112,16 @@ impl Transactions {
         let (first, failures) = self.along.finish(&last, within);
         failures.into_iter().for_each(|failure| summary.finding(failure));
         let of = |histories: &Histories, (topic, _): Topic| histories.get(topic).cloned().unwrap_or_default();
-        let mut tell = |topic: Topic, findings: Vec<String>| {
+        let mut report = |topic: Topic, findings: Vec<String>| {
             findings.into_iter().for_each(|finding| summary.finding(format!("{}: {finding}", topic.0)));
         };
-        topics.into_iter().for_each(|topic| tell(topic, of(&first, topic).compare(&of(&last, topic))));
+        topics.into_iter().for_each(|topic| report(topic, of(&first, topic).compare(&of(&last, topic))));
         let transfers = of(&last, BANK);
-        tell(BANK, ledger.compare(&transfers));
+        report(BANK, ledger.compare(&transfers));
         let mut processed = Vec::new();
         for (topic, compare) in &self.outputs {
             let records = of(&last, *topic);
-            tell(*topic, compare(&transfers, &records));
+            report(*topic, compare(&transfers, &records));
             let starts = match &self.java {
                 Some(java) if *topic != processors::OUTPUT => java.starts(),
                 _ => self.processors.starts(),

@@ -23,7 +23,7 @@ pub struct Sample {
 }
 
 /// The newest that a node said.
-struct Said {
+struct StatusReport {
     when: Instant,
     commit_offset: u64,
     under_replicated: u64,
@@ -77,8 +77,8 @@ impl Watch {
     }
 }
 
-fn read(status: &Value) -> Option<Said> {
-    Some(Said {
+fn read(status: &Value) -> Option<StatusReport> {
+    Some(StatusReport {
         when: Instant::now(),
         commit_offset: status.get("metadata")?.get("commit_offset")?.as_u64()?,
         under_replicated: total(status, "under_replicated")?,
@@ -88,7 +88,7 @@ fn read(status: &Value) -> Option<Said> {
 
 fn sample(
     started: Instant,
-    said: &[Arc<Mutex<Option<Said>>>],
+    said: &[Arc<Mutex<Option<StatusReport>>>],
     acknowledgements: &Acknowledgements,
 ) -> Sample {
     let mut sample =

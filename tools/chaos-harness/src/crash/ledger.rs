@@ -2,7 +2,7 @@
 
 /// What is known about one record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum DeliveryState {
     /// Handed to the client, no answer yet.
     Sent,
     /// The client gave up: it may be there or not.
@@ -13,7 +13,7 @@ pub enum Fate {
 
 /// One producer's records: for each target, in the order of their sequence numbers.
 pub struct Ledger {
-    fates: Vec<Vec<Fate>>,
+    fates: Vec<Vec<DeliveryState>>,
     unsettled: u64,
     acknowledged: u64,
 }
@@ -31,7 +31,7 @@ impl Ledger {
     /// Enters the next record of a target.
     pub fn sent(&mut self, target: usize) {
         if let Some(fates) = self.fates.get_mut(target) {
-            fates.push(Fate::Sent);
+            fates.push(DeliveryState::Sent);
             self.unsettled += 1;
         }
     }
@@ -44,16 +44,16 @@ impl Ledger {
     }
 
     /// Notes the answer to a record.
-    pub fn settled(&mut self, target: usize, sequence: u64, fate: Fate) {
+    pub fn settled(&mut self, target: usize, sequence: u64, fate: DeliveryState) {
         let slot = self.fates.get_mut(target).and_then(|fates| fates.get_mut(sequence as usize));
-        if let Some(slot @ Fate::Sent) = slot {
+        if let Some(slot @ DeliveryState::Sent) = slot {
             *slot = fate;
             self.unsettled -= 1;
-            self.acknowledged += u64::from(matches!(fate, Fate::Acknowledged(_)));
+            self.acknowledged += u64::from(matches!(fate, DeliveryState::Acknowledged(_)));
         }
     }
 
-    pub fn fate(&self, target: usize, sequence: u64) -> Option<Fate> {
+    pub fn fate(&self, target: usize, sequence: u64) -> Option<DeliveryState> {
         self.fates.get(target)?.get(usize::try_from(sequence).ok()?).copied()
     }
 

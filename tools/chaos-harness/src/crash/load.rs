@@ -1,10 +1,10 @@
 //! The load: producers of every kind that live through all the crashes.
 
 use super::Target;
-use super::ledger::{Fate, Ledger};
+use super::ledger::{DeliveryState, Ledger};
 use super::record::{self, Identity};
 use crate::admin;
-use crate::keyed::hear_until;
+use crate::keyed::poll_until;
 use anyhow::{Context, Result, bail};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
@@ -21,7 +21,7 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(60);
 const SEQUENCE_BITS: u32 = 48;
 
 /// One kind of producer.
-struct Kind {
+struct ProducerProfile {
     acks: &'static str,
     idempotent: bool,
     linger_ms: &'static str,
@@ -29,11 +29,11 @@ struct Kind {
 }
 
 /// Without idempotence nothing is sent twice, so order and uniqueness hold for all of them.
-const KINDS: [Kind; 4] = [
-    Kind { acks: "1", idempotent: false, linger_ms: "0", compression: "none" },
-    Kind { acks: "all", idempotent: false, linger_ms: "1", compression: "lz4" },
-    Kind { acks: "all", idempotent: true, linger_ms: "0", compression: "none" },
-    Kind { acks: "all", idempotent: true, linger_ms: "2", compression: "snappy" },
+const KINDS: [ProducerProfile; 4] = [
+    ProducerProfile { acks: "1", idempotent: false, linger_ms: "0", compression: "none" },
+    ProducerProfile { acks: "all", idempotent: false, linger_ms: "1", compression: "lz4" },
+    ProducerProfile { acks: "all", idempotent: true, linger_ms: "0", compression: "none" },
+    ProducerProfile { acks: "all", idempotent: true, linger_ms: "2", compression: "snappy" },
 ];
 
 /// The running producers.
@@ -71,8 +71,8 @@ impl ProducerContext for Delivery {
         let target = opaque >> SEQUENCE_BITS;
         let sequence = opaque as u64 & ((1 << SEQUENCE_BITS) - 1);
         let fate = match result {
-            Ok(message) => Fate::Acknowledged(Some(message.offset()).filter(|offset| *offset >= 0)),
-            Err(_) => Fate::Failed,
+            Ok(message) => DeliveryState::Acknowledged(Some(message.offset()).filter(|offset| *offset >= 0)),
+            Err(_) => DeliveryState::Failed,
         };
         self.ledger().settled(target, sequence, fate);
     }
@@ -136,7 +136,7 @@ impl Drop for Load {
     }
 }
 
-fn config(bootstrap: &str, kind: &Kind) -> ClientConfig {
+fn config(bootstrap: &str, kind: &ProducerProfile) -> ClientConfig {
     let mut config = admin::client_config(bootstrap);
     config
         .set("acks", kind.acks)
@@ -163,7 +163,7 @@ fn send(
     let mut random = fastrand::Rng::with_seed(seed.wrapping_add(u64::from(index) + 1));
     while !state.stop.load(Ordering::SeqCst) {
         if state.paused.load(Ordering::SeqCst) {
-            hear_until(producer, Instant::now() + Duration::from_millis(1));
+            poll_until(producer, Instant::now() + Duration::from_millis(1));
             continue;
         }
         for _ in 0..random.u8(1..40) {
@@ -172,7 +172,7 @@ fn send(
                 break;
             }
         }
-        hear_until(producer, Instant::now() + Duration::from_micros(random.u64(..4000)));
+        poll_until(producer, Instant::now() + Duration::from_micros(random.u64(..4000)));
     }
 }
 
@@ -205,7 +205,7 @@ fn send_one(
             if full {
                 delivery.ledger().not_sent(target);
             } else {
-                delivery.ledger().settled(target, sequence, Fate::Failed);
+                delivery.ledger().settled(target, sequence, DeliveryState::Failed);
             }
             false
         }

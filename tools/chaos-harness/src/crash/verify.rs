@@ -1,7 +1,7 @@
 //! Reads everything back and compares it with the ledgers.
 
 use super::Target;
-use super::ledger::{Fate, Ledger};
+use super::ledger::{DeliveryState, Ledger};
 use super::record::{self, Identity};
 use anyhow::{Context, Result, bail};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -12,7 +12,7 @@ use serde::Serialize;
 use std::ops::Deref;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const DETAILS: usize = 20;
 
 /// What is wrong, in numbers, and the first few in words.
@@ -91,12 +91,14 @@ impl Verifier {
         self.prepare(ledgers.len());
         for state in &self.targets {
             let Target { topic, partition } = state.target;
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             let end = loop {
-                match consumer.fetch_watermarks(topic, partition, PATIENCE) {
+                match consumer.fetch_watermarks(topic, partition, TIMEOUT) {
                     Ok((_, end)) => break end,
                     // A leader may change at any time, also when all is well.
-                    Err(_) if asked.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(100)),
+                    Err(_) if requested_at.elapsed() < TIMEOUT => {
+                        std::thread::sleep(Duration::from_millis(100))
+                    }
                     Err(error) => bail!("asking for the end of {topic}-{partition}: {error}"),
                 }
             };
@@ -120,10 +122,10 @@ impl Verifier {
                 }
                 Some(Err(error)) if is_transient(&error) => {}
                 Some(Err(error)) => bail!("reading back: {error}"),
-                None if last_arrival.elapsed() > PATIENCE => {
+                None if last_arrival.elapsed() > TIMEOUT => {
                     bail!(
                         "nothing to read for {} s, before the end: {}",
-                        PATIENCE.as_secs(),
+                        TIMEOUT.as_secs(),
                         self.behind(&ends)
                     )
                 }
@@ -202,7 +204,7 @@ impl TargetState {
         let Some(read) = self.read.get_mut(usize::from(identity.producer)) else { return };
         let sequence = identity.sequence as usize;
         let fate = ledgers.get(usize::from(identity.producer)).and_then(|l| l.fate(index, identity.sequence));
-        let promised = if let Some(Fate::Acknowledged(promised)) = fate { promised } else { None };
+        let promised = if let Some(DeliveryState::Acknowledged(promised)) = fate { promised } else { None };
         let careless = repeating.contains(&identity.producer);
         if careless && promised.is_some_and(|promised| promised != offset) {
             // A copy of what is, or has to be, elsewhere.
@@ -235,7 +237,9 @@ impl TargetState {
             let end = ledger.next(index);
             for sequence in *checked..end {
                 let there = read.get(sequence as usize).copied().unwrap_or(false);
-                if let (false, Some(Fate::Acknowledged(offset))) = (there, ledger.fate(index, sequence)) {
+                if let (false, Some(DeliveryState::Acknowledged(offset))) =
+                    (there, ledger.fate(index, sequence))
+                {
                     let Target { topic, partition } = self.target;
                     let at =
                         offset.map_or("an unnamed offset".to_owned(), |offset| format!("offset {offset}"));
@@ -293,7 +297,7 @@ mod tests {
         let mut ledger = Ledger::new(1);
         for sequence in 0..3 {
             ledger.sent(0);
-            ledger.settled(0, sequence, Fate::Acknowledged(Some(sequence as i64)));
+            ledger.settled(0, sequence, DeliveryState::Acknowledged(Some(sequence as i64)));
         }
         ledger
     }
@@ -330,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_tail_is_a_loss() {
+    fn a_truncated_tail_is_a_loss() {
         assert_eq!(found(&[bytes(0), bytes(1)]), [1, 0, 0, 0]);
     }
 
@@ -340,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn two_records_in_the_wrong_order_are_also_not_where_the_answers_said() {
+    fn two_reordered_records_are_also_not_at_their_acknowledged_offsets() {
         assert_eq!(found(&[bytes(0), bytes(2), bytes(1)]), [2, 0, 0, 1]);
     }
 

@@ -1,7 +1,7 @@
 //! The consumer group of the demonstration: reads along, and compares every record with the source.
 
 use super::data::{DATA_SETS, SourceRecord};
-use super::stream::Place;
+use super::stream::RecordLocation;
 use crate::admin;
 use anyhow::{Context, Result, bail};
 use rdkafka::Message;
@@ -9,7 +9,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// After the last acknowledged record nothing more may come; this long it is waited for.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
@@ -82,10 +82,10 @@ impl Reader {
             }
             if count > last.1 {
                 last = (Instant::now(), count);
-            } else if last.0.elapsed() > PATIENCE {
+            } else if last.0.elapsed() > TIMEOUT {
                 bail!(
                     "the group received {count} of {wanted} records, then none for {} s",
-                    PATIENCE.as_secs()
+                    TIMEOUT.as_secs()
                 );
             }
         }
@@ -96,17 +96,17 @@ impl Reader {
 
 impl Received {
     /// Compares with the source, byte by byte, each record at the place its acknowledgement named.
-    pub fn compare(mut self, source: &[SourceRecord], places: &[Option<Place>]) -> Verdict {
+    pub fn compare(mut self, source: &[SourceRecord], places: &[Option<RecordLocation>]) -> Verdict {
         let mut verdict = Verdict::default();
         let mut without_offset = Vec::new();
         for (record, place) in source.iter().zip(places) {
             match place {
                 None => {}
-                Some(Place { partition, offset: Some(offset) }) => {
+                Some(RecordLocation { partition, offset: Some(offset) }) => {
                     let found = self.records.remove(&(record.topic, *partition, *offset));
                     verdict.lost += u64::from(!found.is_some_and(|found| is_same(&found, record)));
                 }
-                Some(Place { partition, offset: None }) => without_offset.push((record, *partition)),
+                Some(RecordLocation { partition, offset: None }) => without_offset.push((record, *partition)),
             }
         }
         // A retried record may be answered without its offset: any record left over with its bytes is it.
@@ -144,8 +144,8 @@ mod tests {
         Received { records, redelivered: 0 }
     }
 
-    fn at(offset: i64) -> Option<Place> {
-        Some(Place { partition: 0, offset: Some(offset) })
+    fn at(offset: i64) -> Option<RecordLocation> {
+        Some(RecordLocation { partition: 0, offset: Some(offset) })
     }
 
     #[test]
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn an_acknowledgement_without_an_offset_takes_any_place_with_its_bytes() {
         let source = [record("a"), record("b")];
-        let places = [Some(Place { partition: 0, offset: None }), at(1)];
+        let places = [Some(RecordLocation { partition: 0, offset: None }), at(1)];
         let verdict = received(&[(0, "a"), (1, "b")]).compare(&source, &places);
         assert_eq!((verdict.lost, verdict.surplus), (0, 0));
     }

@@ -16,7 +16,7 @@ const DISTANCE: i64 = 300;
 const INDEXED_WITHIN: Duration = Duration::from_secs(300);
 
 /// What the search came to.
-pub struct Found {
+pub struct SearchReport {
     /// From switching search on to the last record's being found.
     pub indexed_within: Duration,
     pub indexed: usize,
@@ -31,7 +31,7 @@ struct Flight {
 }
 
 /// Switches search on for the flights, which are there already, and asks.
-pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize) -> Result<Found> {
+pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize) -> Result<SearchReport> {
     let flights: Vec<Flight> = source
         .iter()
         .filter(|record| record.topic == topic)
@@ -42,15 +42,15 @@ pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize
     output(chronik(binary).args(words)).context("switching search on")?;
     let began = Instant::now();
     loop {
-        let asked = Instant::now();
-        let answer = search::ask(bootstrap, TOPIC, &query());
-        let took = asked.elapsed();
-        match answer {
-            Ok(answer) if answer.is_of_all(flights.len()) => {
-                let count = answer.count;
+        let requested_at = Instant::now();
+        let response = search::query(bootstrap, TOPIC, &query());
+        let took = requested_at.elapsed();
+        match response {
+            Ok(response) if response.is_of_all(flights.len()) => {
+                let count = response.count;
                 ensure!(count == expected, "{} finds {count} flights, and there are {expected}", query());
                 let indexed_within = began.elapsed();
-                return Ok(Found { indexed_within, indexed: flights.len(), count, took });
+                return Ok(SearchReport { indexed_within, indexed: flights.len(), count, took });
             }
             // Until the setting has reached the index, the topic is not searched.
             Err(error) if began.elapsed() > INDEXED_WITHIN => return Err(error),

@@ -17,7 +17,7 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(60);
 
 /// Where a record went.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct RecordLocation {
     pub partition: i32,
     /// None where the answer named no offset.
     pub offset: Option<i64>,
@@ -31,7 +31,7 @@ pub struct Acknowledgements {
 
 struct Inner {
     /// For each source record, where it was acknowledged.
-    places: Vec<Option<Place>>,
+    places: Vec<Option<RecordLocation>>,
     acknowledged: u64,
     sent_us: Vec<u64>,
     latencies_us: Histogram<u64>,
@@ -73,7 +73,7 @@ impl Acknowledgements {
         self.lock().failure.clone()
     }
 
-    pub fn places(&self) -> Vec<Option<Place>> {
+    pub fn places(&self) -> Vec<Option<RecordLocation>> {
         self.lock().places.clone()
     }
 
@@ -116,7 +116,7 @@ impl ProducerContext for Delivery {
                 inner.acknowledged += 1;
                 if let Some(place) = inner.places.get_mut(index) {
                     let offset = Some(message.offset()).filter(|offset| *offset >= 0);
-                    *place = Some(Place { partition: message.partition(), offset });
+                    *place = Some(RecordLocation { partition: message.partition(), offset });
                 }
                 let sent = inner.sent_us.get(index).copied().unwrap_or(now);
                 let over_the_outage =

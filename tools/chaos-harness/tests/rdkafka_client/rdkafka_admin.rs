@@ -118,9 +118,9 @@ async fn list_describe_and_delete_groups() {
     read(&member, 5).await;
     member.commit_consumer_state(CommitMode::Sync).unwrap();
 
-    let asker = consumer("unused", &[]);
-    let state = || asker.fetch_group_list(Some(&topic), LONG).unwrap().groups()[0].state().to_owned();
-    let described = asker.fetch_group_list(Some(&topic), LONG).unwrap();
+    let observer = consumer("unused", &[]);
+    let state = || observer.fetch_group_list(Some(&topic), LONG).unwrap().groups()[0].state().to_owned();
+    let described = observer.fetch_group_list(Some(&topic), LONG).unwrap();
     let group = &described.groups()[0];
     assert_eq!((group.state(), group.protocol_type(), group.protocol()), ("Stable", "consumer", "range"));
     assert_eq!(group.members().len(), 1);
@@ -131,11 +131,11 @@ async fn list_describe_and_delete_groups() {
     assert_eq!(delete().await, Err((topic.clone(), RDKafkaErrorCode::NonEmptyGroup)));
     drop(member);
     eventually("the group is empty", || state() == "Empty").await;
-    let listed = asker.fetch_group_list(None, LONG).unwrap();
+    let listed = observer.fetch_group_list(None, LONG).unwrap();
     assert!(listed.groups().iter().any(|group| group.name() == topic), "the empty group is listed");
     assert_eq!(delete().await, Ok(topic.clone()));
     assert_eq!(delete().await, Err((topic.clone(), RDKafkaErrorCode::GroupIdNotFound)));
-    let listed = asker.fetch_group_list(None, LONG).unwrap();
+    let listed = observer.fetch_group_list(None, LONG).unwrap();
     assert!(listed.groups().iter().all(|group| group.name() != topic), "the deleted group is still listed");
 }
 

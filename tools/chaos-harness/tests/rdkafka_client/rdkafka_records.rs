@@ -156,13 +156,13 @@ async fn seek_by_time() {
     }
     let reader = assigned(&topic, &[(0, Offset::Beginning)], &[]);
     assert_eq!(payloads(&read(&reader, 1).await), numbered(0..1));
-    let ask = |stamp| {
+    let offset_at = |stamp| {
         let found = reader.offsets_for_times(list(&topic, &[(0, Offset::Offset(stamp))]), LONG).unwrap();
         found.elements()[0].offset()
     };
-    assert_eq!(ask(FIRST), Offset::Offset(0));
-    assert_eq!(ask(1_800_000_000_000), Offset::End);
-    let found = ask(FIRST + 4500);
+    assert_eq!(offset_at(FIRST), Offset::Offset(0));
+    assert_eq!(offset_at(1_800_000_000_000), Offset::End);
+    let found = offset_at(FIRST + 4500);
     assert_eq!(found, Offset::Offset(5));
     reader.seek(&topic, 0, found, LONG).unwrap();
     assert_eq!(payloads(&read(&reader, 5).await), numbered(5..10));

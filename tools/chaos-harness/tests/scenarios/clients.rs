@@ -12,7 +12,7 @@ use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
-use crate::nodes::{PATIENCE, eventually};
+use crate::nodes::{TIMEOUT, eventually};
 
 pub fn config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -43,7 +43,7 @@ pub fn create_topic(bootstrap: &str, name: &str, partitions: i32, replicas: i32,
     let admin = admin(bootstrap);
     let new = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
     let new = settings.iter().fold(new, |new, (key, value)| new.set(key, value));
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE)).operation_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     for result in runtime.block_on(admin.create_topics(&[new], &options)).unwrap() {
         result.unwrap();
@@ -55,7 +55,7 @@ pub fn create_topic(bootstrap: &str, name: &str, partitions: i32, replicas: i32,
 pub fn delete_records(bootstrap: &str, topic: &str, before: i64) {
     let mut places = TopicPartitionList::new();
     places.add_partition_offset(topic, 0, Offset::Offset(before)).unwrap();
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE)).operation_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let deleted = runtime.block_on(admin(bootstrap).delete_records(&places, &options)).unwrap();
     deleted.elements().iter().for_each(|place| place.error().unwrap());
@@ -170,7 +170,7 @@ impl Load {
 
     /// Waits for the deliveries of everything that was sent.
     pub fn finish(self) -> Outcomes {
-        self.producer.flush(PATIENCE).unwrap();
+        self.producer.flush(TIMEOUT).unwrap();
         std::mem::take(&mut *self.context.0.lock().unwrap())
     }
 }
@@ -206,7 +206,7 @@ pub fn read_all(bootstrap: &str, topic: &str, partitions: i32) -> BTreeMap<(i32,
     let mut found = BTreeMap::new();
     let started = Instant::now();
     while found.len() < left {
-        assert!(started.elapsed() < PATIENCE, "{} of {left} messages were read", found.len());
+        assert!(started.elapsed() < TIMEOUT, "{} of {left} messages were read", found.len());
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             let text = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
             let before = found.insert((message.partition(), message.offset()), text);

@@ -19,7 +19,7 @@ use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 use tempfile::TempDir;
 
 use crate::clients::{partitions, wait_for_brokers, wait_in_sync};
-use crate::nodes::{PATIENCE, command, eventually};
+use crate::nodes::{TIMEOUT, command, eventually};
 
 const TOPIC: &str = "orders";
 const OBSERVER: i32 = 4;
@@ -69,7 +69,7 @@ impl Cluster {
         let mut leader = -1;
         eventually("there is a metadata leader", || {
             let (_, status) =
-                chronik_node_launcher::get(self.nodes[0].address(), "/v1/cluster/status", PATIENCE).unwrap();
+                chronik_node_launcher::get(self.nodes[0].address(), "/v1/cluster/status", TIMEOUT).unwrap();
             let status: serde_json::Value = serde_json::from_str(&status).unwrap();
             leader = status["metadata"]["leader"].as_i64().map_or(-1, |id| i32::try_from(id).unwrap());
             leader > 0
@@ -172,7 +172,7 @@ fn write(producer: &ThreadedProducer<Deliveries>, value: &str) -> Result<(), RDK
 fn transact(producer: &ThreadedProducer<Deliveries>, value: &str) {
     producer.begin_transaction().unwrap();
     write(producer, value).unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
 }
 
 fn at(offset: i64) -> TopicPartitionList {
@@ -205,11 +205,11 @@ fn clients_leave(choose: impl Fn(&Cluster) -> i32) {
 
     // The first use creates the coordinators' topics.
     commit(&cluster.consumer("first"), 0);
-    cluster.producer(&[("transactional.id", "first")]).init_transactions(PATIENCE).unwrap();
+    cluster.producer(&[("transactional.id", "first")]).init_transactions(TIMEOUT).unwrap();
     let committer = cluster.consumer(&cluster.name_coordinated_by(node, "__consumer_offsets"));
     let id = cluster.name_coordinated_by(node, "__transaction_state");
     let transactional = cluster.producer(&[("transactional.id", &id)]);
-    transactional.init_transactions(PATIENCE).unwrap();
+    transactional.init_transactions(TIMEOUT).unwrap();
     let (default, acks_1) = (cluster.producer(&[]), cluster.producer(&[("acks", "1")]));
     let without_retries = cluster.producer(&[("retries", "0")]);
     // It commits nothing, so only its fetches can tell it of the new leader.

@@ -71,7 +71,7 @@ fn standalone_with_followers_acks_all() {
 }
 
 #[test]
-fn followers_named_at_ports_where_nobody_listens() {
+fn followers_configured_at_closed_ports() {
     let mut nodes = Nodes::with_followers(2, &[]);
     nodes.nodes[0].start().unwrap();
     let bootstrap = nodes.nodes[0].address().to_owned();
@@ -89,7 +89,7 @@ fn followers_named_at_ports_where_nobody_listens() {
     let warning = format!("failed to add a follower; retrying address={follower}");
     let line = nodes.nodes[0].wait_for_log(&warning).unwrap();
     assert!(line.contains("connection refused"), "{line}");
-    let (_, status) = chronik_node_launcher::get(&bootstrap, "/v1/cluster/status", PATIENCE).unwrap();
+    let (_, status) = chronik_node_launcher::get(&bootstrap, "/v1/cluster/status", TIMEOUT).unwrap();
     assert!(status.contains(&follower), "{status}");
     assert!(status.contains("refused"), "{status}");
 }
@@ -247,7 +247,7 @@ fn a_leader_that_stops_in_order_hands_over_first() {
 }
 
 #[test]
-fn without_a_majority_producers_are_told_at_once() {
+fn without_a_majority_producers_fail_at_once() {
     let mut nodes = Nodes::raft(3, &[]).start();
     let bootstrap = nodes.bootstrap();
     create_topic(&bootstrap, "t", 3, 3, &[("min.insync.replicas", "2")]);
@@ -269,7 +269,7 @@ fn without_a_majority_producers_are_told_at_once() {
 }
 
 #[test]
-fn a_leader_that_hears_of_nobody_sends_producers_to_look_for_another() {
+fn an_isolated_leader_makes_producers_look_for_another() {
     let nodes = Nodes::raft(3, &[]).start();
     create_topic(&nodes.bootstrap(), "t", 3, 3, &[("min.insync.replicas", "1")]);
     let bootstrap = nodes.nodes[0].address().to_owned();
@@ -293,13 +293,16 @@ fn a_follower_that_missed_leaving_and_coming_back_follows_again() {
         let away = (1..=3).rev().find(|id| *id != leader).unwrap();
         let stay = 6 - leader - away;
         let paused = &nodes.nodes[usize::try_from(away).unwrap() - 1];
-        let asked = nodes.nodes[usize::try_from(leader).unwrap() - 1].address().to_owned();
+        let leader_address = nodes.nodes[usize::try_from(leader).unwrap() - 1].address().to_owned();
         paused.signal(Signal::STOP).unwrap();
         // Shorter than anybody takes it for dead. The first change is on its way to it when the others are
         // made: when it goes on, it hears of both moves at once.
-        chronik(&asked, &["topic", "alter", "t", "--set", "retention.ms=100000000"]);
-        chronik(&asked, &["topic", "reassign", "t", "--replicas", &format!("0={leader},{stay}")]);
-        chronik(&asked, &["topic", "reassign", "t", "--replicas", &format!("0={leader},{stay},{away}")]);
+        chronik(&leader_address, &["topic", "alter", "t", "--set", "retention.ms=100000000"]);
+        chronik(&leader_address, &["topic", "reassign", "t", "--replicas", &format!("0={leader},{stay}")]);
+        chronik(
+            &leader_address,
+            &["topic", "reassign", "t", "--replicas", &format!("0={leader},{stay},{away}")],
+        );
         paused.signal(Signal::CONT).unwrap();
         wait_in_sync(&bootstrap, "t", 3);
         all_acknowledged(&produce(&bootstrap, "t", 100, &[("acks", "all")]), 100);
@@ -342,7 +345,7 @@ fn a_compacted_topic_keeps_its_state_on_every_replica() {
     std::thread::sleep(Duration::from_secs(2));
     chronik(&bootstrap, &["topic", "reassign", "t", "--replicas", "0=1,2,3", "1=1,2,3"]);
     wait_in_sync(&bootstrap, "t", 3);
-    assert_eq!(writer.finish(PATIENCE), [""; 0]);
+    assert_eq!(writer.finish(TIMEOUT), [""; 0]);
     // By then tombstones are gone, and nothing that they deleted may be back.
     std::thread::sleep(Duration::from_secs(6));
     for order in ["1,2,3", "2,3,1", "3,1,2"] {
@@ -356,7 +359,7 @@ fn a_compacted_topic_keeps_its_state_on_every_replica() {
         eventually("the node leads", || {
             partitions(&bootstrap, "t").iter().all(|(leads, _)| *leads == leader)
         });
-        let state = keyed::State::read(config(&bootstrap), "t", 2, PATIENCE).unwrap();
+        let state = keyed::State::read(config(&bootstrap), "t", 2, TIMEOUT).unwrap();
         assert_eq!(writer.compare(&state), [""; 0], "led by node {leader}");
         assert!(state.records < writer.sent() / 2, "{} of {} records are left", state.records, writer.sent());
     }

@@ -9,7 +9,7 @@ use chronik_node_launcher::{Node, beside_this_test, free_ports, output};
 use tempfile::TempDir;
 
 /// Longest wait for anything, on a machine that has much else to do.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A command of the binary under test.
 pub fn command() -> std::process::Command {
@@ -91,7 +91,7 @@ pub fn refused(bootstrap: &str, words: &[&str], input: &str) -> String {
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(started.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

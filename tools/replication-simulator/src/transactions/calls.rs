@@ -43,7 +43,9 @@ impl World {
 
     pub(crate) fn on_call(&mut self, id: NodeId, from: Process, call: Call) {
         match call {
-            Call::Join(number, request) => self.ask_ids(id, Caller::Node(from, number), request),
+            Call::Join(number, request) => {
+                self.on_transaction_request(id, Caller::Node(from, number), request)
+            }
             Call::Joined(number, result) => self.on_joined(id, number, result),
             // A marker of the older kind ends whatever is open. So nothing may repeat it once it is confirmed:
             // nodes have one connection for their calls, and ask again when the one before has failed.

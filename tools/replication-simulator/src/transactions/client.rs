@@ -12,8 +12,8 @@ use chronik_coordinator::transactions::{
 
 use super::inputs::{self, Inputs};
 use super::older::Older;
-use super::{IDS, InTransaction, Which, Within};
-use crate::event::{Asker, Reply, Request, Tp};
+use super::{IDS, InTransaction, TransactionContext, TransactionKey};
+use crate::event::{ClientAttempt, Reply, Request, Tp};
 use crate::groups::GROUPS;
 use crate::log::Batch;
 use crate::rng::Rng;
@@ -92,7 +92,7 @@ impl Writer {
     }
 
     /// The transaction that it is in.
-    fn which(&self) -> Option<Which> {
+    fn which(&self) -> Option<TransactionKey> {
         Some((self.producer?, self.older.as_ref().map(|older| older.number)))
     }
 
@@ -109,7 +109,7 @@ impl Writer {
             return None;
         }
         let transactional_id = self.id.clone();
-        let within = Within { id: self.id.clone(), joins: self.older.is_none() };
+        let within = TransactionContext { id: self.id.clone(), joins: self.older.is_none() };
         let Some(which @ (producer, of_epoch)) = self.which().filter(|_| self.step != Step::Renew) else {
             let init = InitRequest { transactional_id, timeout_ms: TIMEOUT_MS, current: self.producer };
             return Some((IDS, Request::Transaction(TransactionRequest::Init(init))));
@@ -236,7 +236,7 @@ impl World {
         if let Request::Transaction(TransactionRequest::End(end)) = &request
             && let Some(which) = writer.which()
         {
-            self.checker.transactions.on_asked(which, end.commit);
+            self.checker.transactions.on_requested(which, end.commit);
         }
         if let Request::Write(_, batch) = &request
             && let Some(input) = self.clients[number].writer.as_ref().and_then(Writer::input)
@@ -266,9 +266,9 @@ impl World {
         self.partitions().into_iter().any(|tp| self.is_dead(tp) || self.checker.may_lose(tp))
     }
 
-    pub(crate) fn writer_answered(&mut self, asker: Asker, reply: Reply) {
-        self.check_refusal(asker.client, &reply);
-        let number = asker.client;
+    pub(crate) fn on_writer_response(&mut self, requester: ClientAttempt, reply: Reply) {
+        self.check_refusal(requester.client, &reply);
+        let number = requester.client;
         let client = &mut self.clients[number];
         let Some(writer) = client.writer.as_mut() else { return };
         let again_us = match reply {
@@ -309,13 +309,13 @@ impl World {
             Reply::Transaction(TransactionResponse::Init(Ok(producer))) => {
                 writer.begin_anew(Some(producer));
                 writer.forget_inputs();
-                self.checker.transactions.holders.on_given(&writer.id, asker);
+                self.checker.transactions.holders.on_given(&writer.id, requester);
                 self.checker.transactions.on_begun(producer);
                 2_000
             }
             Reply::Transaction(TransactionResponse::End(Ok(next))) => {
                 if let (Some(which), Step::End(commit)) = (writer.which(), writer.step) {
-                    self.checker.transactions.on_told(which, commit);
+                    self.checker.transactions.on_acknowledged(which, commit);
                 }
                 if writer.step != Step::End(true) {
                     writer.forget_inputs();

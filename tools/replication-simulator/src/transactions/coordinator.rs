@@ -16,10 +16,10 @@ use chronik_replica::EpochLog;
 
 use super::client::TIMEOUT_MS;
 use super::{Call, IDS};
-use crate::event::{Asker, Process, Reply, Tp};
+use crate::event::{ClientAttempt, Process, Reply, Tp};
 use crate::log::{Batch, Records};
 use crate::mutant::Mutant;
-use crate::node::{Asked, ReplicaRole, Waiter};
+use crate::node::{QuorumRequest, ReplicaRole, Waiter};
 use crate::world::{TOPICS, World};
 
 /// A marker that was not confirmed is written again after that, in microseconds.
@@ -28,7 +28,7 @@ const AGAIN_US: u64 = 300_000;
 /// Who asked the coordinator.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
-    Client(Asker),
+    Client(ClientAttempt),
     /// A partition's leader, under that number.
     Node(Process, u64),
 }
@@ -49,7 +49,7 @@ pub(crate) type MarkerKey = (i32, EndingId, Tp);
 
 /// The coordinator.
 #[derive(Debug)]
-pub(crate) struct Ids {
+pub(crate) struct TransactionCoordinatorState {
     machine: TransactionCoordinator,
     epoch: i32,
     /// Where the log ended when loading began.
@@ -61,7 +61,7 @@ pub(crate) struct Ids {
     markers: BTreeMap<(EndingId, Tp), (MarkerFor, u64, u64)>,
 }
 
-impl Ids {
+impl TransactionCoordinatorState {
     pub(crate) fn new(epoch: i32) -> Self {
         Self {
             machine: TransactionCoordinator::new(Default::default()),
@@ -132,7 +132,7 @@ impl World {
         self.run_transaction_actions(id, actions);
     }
 
-    fn tell_ids(&mut self, id: NodeId, event: TransactionEvent) {
+    fn notify_transaction_coordinator(&mut self, id: NodeId, event: TransactionEvent) {
         let now = self.now_at(id);
         if let Some(ids) = self.node_mut(id).ids.as_mut() {
             let actions = ids.machine.handle(now, event);
@@ -140,14 +140,19 @@ impl World {
         }
     }
 
-    pub(crate) fn ask_ids(&mut self, id: NodeId, caller: Caller, mut request: TransactionRequest) {
-        if let (TransactionRequest::Init(init), Caller::Client(asker)) = (&request, caller) {
-            self.checker.transactions.holders.on_asked(&init.transactional_id, asker);
+    pub(crate) fn on_transaction_request(
+        &mut self,
+        id: NodeId,
+        caller: Caller,
+        mut request: TransactionRequest,
+    ) {
+        if let (TransactionRequest::Init(init), Caller::Client(requester)) = (&request, caller) {
+            self.checker.transactions.holders.on_requested(&init.transactional_id, requester);
         }
         let takes_old_ends = self.mutant == Some(Mutant::OldEndTaken);
         let Some(ids) = self.node_mut(id).ids.as_mut() else {
             let refusal = TransactionResponse::refusal(&request, ErrorCode::NotCoordinator);
-            return self.answer_caller(id, caller, refusal);
+            return self.respond_to_caller(id, caller, refusal);
         };
         if let TransactionRequest::End(end) = &mut request
             && let Some(value) = ids.machine.transaction(&end.transactional_id)
@@ -158,14 +163,15 @@ impl World {
         ids.requests += 1;
         let number = ids.requests;
         ids.callers.insert(number, caller);
-        self.tell_ids(id, TransactionEvent::Request { id: RequestId(number), request });
+        self.notify_transaction_coordinator(id, TransactionEvent::Request { id: RequestId(number), request });
     }
 
-    fn answer_caller(&mut self, id: NodeId, caller: Caller, response: TransactionResponse) {
+    fn respond_to_caller(&mut self, id: NodeId, caller: Caller, response: TransactionResponse) {
         match caller {
-            Caller::Client(asker) => {
-                self.trace.line(self.now, || format!("n{id} answers client {} {response:?}", asker.client));
-                self.answer(id, asker, Reply::Transaction(response));
+            Caller::Client(requester) => {
+                self.trace
+                    .line(self.now, || format!("n{id} answers client {} {response:?}", requester.client));
+                self.answer(id, requester, Reply::Transaction(response));
             }
             Caller::Node(process, number) => {
                 let result = joined(&response);
@@ -175,23 +181,23 @@ impl World {
     }
 
     pub(crate) fn on_ids_persisted(&mut self, id: NodeId, token: WriteToken, result: Result<(), ErrorCode>) {
-        self.tell_ids(id, TransactionEvent::Persisted { token, result });
+        self.notify_transaction_coordinator(id, TransactionEvent::Persisted { token, result });
     }
 
     pub(crate) fn on_new_producer_id(&mut self, id: NodeId, result: Result<i64, ErrorCode>) {
-        self.tell_ids(id, TransactionEvent::ProducerId(result));
+        self.notify_transaction_coordinator(id, TransactionEvent::ProducerId(result));
     }
 
     pub(crate) fn tick_ids(&mut self, id: NodeId) {
         self.load_ids(id);
         let now = self.now;
         let Some(ids) = self.node_mut(id).ids.as_mut() else { return };
-        let late = ids.markers.values().filter(|(_, _, asked_us)| asked_us + AGAIN_US <= now);
+        let late = ids.markers.values().filter(|(_, _, sent_us)| sent_us + AGAIN_US <= now);
         let late: Vec<MarkerFor> = late.map(|(marker, ..)| *marker).collect();
         let is_due = ids.machine.next_deadline().is_some_and(|at| at <= now / 1000);
-        late.into_iter().for_each(|marker| self.ask_for_marker(id, marker));
+        late.into_iter().for_each(|marker| self.request_marker(id, marker));
         if is_due {
-            self.tell_ids(id, TransactionEvent::Tick);
+            self.notify_transaction_coordinator(id, TransactionEvent::Tick);
         }
     }
 
@@ -201,7 +207,7 @@ impl World {
             if let TransactionAction::Reply { request, response } = action
                 && let Some(caller) = ids.callers.remove(&request.0)
             {
-                self.answer_caller(id, caller, response);
+                self.respond_to_caller(id, caller, response);
             }
         }
     }
@@ -212,7 +218,7 @@ impl World {
                 TransactionAction::Reply { request, response } => {
                     let ids = self.node_mut(id).ids.as_mut();
                     if let Some(caller) = ids.and_then(|ids| ids.callers.remove(&request.0)) {
-                        self.answer_caller(id, caller, response);
+                        self.respond_to_caller(id, caller, response);
                     }
                 }
                 TransactionAction::Persist { token, records, .. } => {
@@ -229,7 +235,7 @@ impl World {
                     let appended = self.append(id, IDS, batch, true, None, waiter);
                     let is_early = match self.mutant {
                         Some(Mutant::DecideBeforeDurable) => true,
-                        Some(Mutant::AnswerOutOfOffice) => changes_nothing,
+                        Some(Mutant::StaleCoordinatorResponds) => changes_nothing,
                         _ => false,
                     };
                     if appended.is_err() || is_early {
@@ -238,17 +244,24 @@ impl World {
                 }
                 TransactionAction::WriteMarkers { ending, marker, mut partitions } => {
                     let Some(epoch) = self.node(id).ids.as_ref().map(|ids| ids.epoch) else { return };
-                    if self.mutant == Some(Mutant::PartitionLeftOut) && marker.commit && partitions.len() > 1
+                    if self.mutant == Some(Mutant::PartitionOmitted) && marker.commit && partitions.len() > 1
                     {
-                        let left_out = partitions.split_off(partitions.len() - 1);
-                        self.tell_ids(id, TransactionEvent::Marked { ending, partitions: left_out });
+                        let omitted = partitions.split_off(partitions.len() - 1);
+                        self.notify_transaction_coordinator(
+                            id,
+                            TransactionEvent::Marked { ending, partitions: omitted },
+                        );
                     }
                     for tp in partitions.iter().filter_map(tp_of) {
-                        self.ask_for_marker(id, MarkerFor { tp, ending, marker, epoch });
+                        self.request_marker(id, MarkerFor { tp, ending, marker, epoch });
                     }
                 }
                 TransactionAction::NeedProducerId => {
-                    self.ask(id, Asked::ProducerId, vec![Command::AllocateProducerIds { count: 1 }]);
+                    self.request_from_quorum(
+                        id,
+                        QuorumRequest::ProducerId,
+                        vec![Command::AllocateProducerIds { count: 1 }],
+                    );
                 }
                 TransactionAction::LimitExceeded(_) => {}
                 TransactionAction::TimedOut { transactional_id, .. } => {
@@ -259,14 +272,14 @@ impl World {
         }
     }
 
-    fn ask_for_marker(&mut self, id: NodeId, mut marker: MarkerFor) {
+    fn request_marker(&mut self, id: NodeId, mut marker: MarkerFor) {
         let now = self.now;
         let leader = self.node(id).partition(marker.tp).map_or(-1, |partition| partition.leader);
         let aborts_late = self.mutant == Some(Mutant::TimeoutAbortsCommit);
         let Some(ids) = self.node_mut(id).ids.as_mut() else { return };
-        let asked = ids.markers.entry((marker.ending, marker.tp)).or_insert((marker, now, now));
-        asked.2 = now;
-        if aborts_late && now >= asked.1 + TIMEOUT_MS as u64 * 1000 {
+        let entry = ids.markers.entry((marker.ending, marker.tp)).or_insert((marker, now, now));
+        entry.2 = now;
+        if aborts_late && now >= entry.1 + TIMEOUT_MS as u64 * 1000 {
             marker.marker.commit = false;
         }
         self.call(id, leader, Call::Mark(marker));
@@ -283,7 +296,10 @@ impl World {
                 ids.markers.remove(&(marker.ending, marker.tp));
                 self.marked.insert((marker.epoch, marker.ending, marker.tp));
                 let partitions = vec![named(marker.tp)];
-                self.tell_ids(id, TransactionEvent::Marked { ending: marker.ending, partitions });
+                self.notify_transaction_coordinator(
+                    id,
+                    TransactionEvent::Marked { ending: marker.ending, partitions },
+                );
             }
             Err(ErrorCode::TransactionCoordinatorFenced) => {
                 ids.markers.retain(|(ending, _), _| *ending != marker.ending);

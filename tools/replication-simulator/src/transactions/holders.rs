@@ -4,32 +4,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::event::Asker;
+use crate::event::ClientAttempt;
 
 /// Who holds the ids.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     /// Who was the last to ask for each id. `None` after a request that arrived twice: that one fences
     /// itself.
-    last: BTreeMap<Arc<str>, Option<Asker>>,
+    last: BTreeMap<Arc<str>, Option<ClientAttempt>>,
     /// All who asked.
-    asked: BTreeSet<Asker>,
+    requesters: BTreeSet<ClientAttempt>,
     /// The clients that hold an id.
     clients: BTreeMap<Arc<str>, usize>,
 }
 
 impl Holders {
     /// A request for an id has arrived at a coordinator. It may be taken from its holder from now on.
-    pub(super) fn on_asked(&mut self, id: &Arc<str>, asker: Asker) {
-        let is_first = self.asked.insert(asker);
-        self.last.insert(id.clone(), is_first.then_some(asker));
+    pub(super) fn on_requested(&mut self, id: &Arc<str>, requester: ClientAttempt) {
+        let is_first = self.requesters.insert(requester);
+        self.last.insert(id.clone(), is_first.then_some(requester));
         self.clients.remove(id);
     }
 
     /// A client was given an id.
-    pub(super) fn on_given(&mut self, id: &Arc<str>, asker: Asker) {
-        if self.last.get(id) == Some(&Some(asker)) {
-            self.clients.insert(id.clone(), asker.client);
+    pub(super) fn on_given(&mut self, id: &Arc<str>, requester: ClientAttempt) {
+        if self.last.get(id) == Some(&Some(requester)) {
+            self.clients.insert(id.clone(), requester.client);
         }
     }
 

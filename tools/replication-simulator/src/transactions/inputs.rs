@@ -8,7 +8,7 @@ use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator as group;
 use chronik_replica::EpochLog;
 
-use super::{Which, Within};
+use super::{TransactionContext, TransactionKey};
 use crate::event::{Request, Tp};
 use crate::world::{TOPICS, World};
 
@@ -59,7 +59,11 @@ pub(super) fn committed(response: &group::GroupResponse) -> Result<(), ErrorCode
 }
 
 /// Commits an offset with a transaction. Which one that is goes with the offset, for the checks.
-pub(super) fn commit(within: Within, (producer, of_epoch): Which, offset: i64) -> Request {
+pub(super) fn commit(
+    within: TransactionContext,
+    (producer, of_epoch): TransactionKey,
+    offset: i64,
+) -> Request {
     let metadata = of_epoch.map(|number| number.to_string().into());
     let partition = group::OffsetCommitPartition { partition: 0, offset, leader_epoch: -1, metadata };
     let topic = group::OffsetCommitTopic {

@@ -9,8 +9,8 @@ use chronik_records::{BatchHeader, EndTransaction};
 use chronik_replica::EpochLog;
 
 use super::coordinator::{MarkerFor, partitions};
-use super::{Call, IDS, Within};
-use crate::event::{Asker, Process, Reply, Tp};
+use super::{Call, IDS, TransactionContext};
+use crate::event::{ClientAttempt, Process, Reply, Tp};
 use crate::groups::GROUPS;
 use crate::log::{Batch, Sequence, SimLog};
 use crate::mutant::Mutant;
@@ -18,7 +18,7 @@ use crate::node::{ReplicaRole, Waiter};
 use crate::world::World;
 
 /// How long the coordinator has, in microseconds.
-const PATIENCE_US: u64 = 1_500_000;
+const VERIFICATION_TIMEOUT_US: u64 = 1_500_000;
 
 /// What a client writes in a transaction.
 #[derive(Debug)]
@@ -44,41 +44,55 @@ impl Write {
 
 /// Writes that wait until the coordinator has had their partition join, in their order.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct PendingVerification {
     number: u64,
     tp: Tp,
     /// The question that they wait for.
     guard: VerificationGuard,
     until_us: u64,
-    within: Within,
-    writes: Vec<(Asker, Write)>,
+    within: TransactionContext,
+    writes: Vec<(ClientAttempt, Write)>,
 }
 
 impl World {
     /// Writes in a transaction, at once or when the coordinator has said that it may.
-    pub(crate) fn begin_write(&mut self, id: NodeId, asker: Asker, tp: Tp, write: Write, within: Within) {
+    pub(crate) fn begin_write(
+        &mut self,
+        id: NodeId,
+        requester: ClientAttempt,
+        tp: Tp,
+        write: Write,
+        within: TransactionContext,
+    ) {
         let now = self.now;
-        let asks = self.mutant != Some(Mutant::FencedAtCoordinatorOnly);
+        let verifies = self.mutant != Some(Mutant::FencedAtCoordinatorOnly);
         let node = self.node_mut(id);
         let (Some(ReplicaRole::Leader(_)), Some(log), Some((header, _))) =
             (node.roles.get(&tp), node.logs.get_mut(&tp), write.noted())
         else {
-            return self.answer(id, asker, Reply::Produced(Err(ErrorCode::NotLeaderOrFollower)));
+            return self.answer(id, requester, Reply::Produced(Err(ErrorCode::NotLeaderOrFollower)));
         };
         let guard = log.transactions.begin_verification(&header, within.joins, now as i64 / 1000);
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
-        let Some(guard) = guard.filter(|_| asks) else {
-            return self.go_on_writing(id, asker, tp, write, guard);
+        let Some(guard) = guard.filter(|_| verifies) else {
+            return self.go_on_writing(id, requester, tp, write, guard);
         };
-        if let Some(before) = node.openings.iter_mut().find(|before| before.guard == guard) {
-            return before.writes.push((asker, write));
+        if let Some(before) = node.verifications.iter_mut().find(|before| before.guard == guard) {
+            return before.writes.push((requester, write));
         }
         node.calls += 1;
-        let (number, until_us) = (node.calls, now + PATIENCE_US);
-        let writes = vec![(asker, write)];
-        node.openings.push(Opening { number, tp, guard, until_us, within: within.clone(), writes });
+        let (number, until_us) = (node.calls, now + VERIFICATION_TIMEOUT_US);
+        let writes = vec![(requester, write)];
+        node.verifications.push(PendingVerification {
+            number,
+            tp,
+            guard,
+            until_us,
+            within: within.clone(),
+            writes,
+        });
         let coordinator = node.partition(IDS).map_or(-1, |partition| partition.leader);
-        let Within { id: transactional_id, joins } = within;
+        let TransactionContext { id: transactional_id, joins } = within;
         let request = AddPartitionsRequest { transactional_id, producer, partitions: partitions(tp) };
         let request = match joins {
             true => TransactionRequest::AddPartitions(request),
@@ -90,7 +104,7 @@ impl World {
     fn go_on_writing(
         &mut self,
         id: NodeId,
-        asker: Asker,
+        requester: ClientAttempt,
         tp: Tp,
         write: Write,
         guard: Option<VerificationGuard>,
@@ -99,43 +113,46 @@ impl World {
             Write::Batch(batch) => batch,
             Write::Offsets(mut request) => {
                 request.transaction.guard = guard.map(VerificationGuard::number);
-                return self.on_group_request(id, asker, GroupRequest::TxnOffsetCommit(request));
+                return self.on_group_request(id, requester, GroupRequest::TxnOffsetCommit(request));
             }
         };
         let arrived_us = self.now;
-        let waiter = |base, end| Waiter::Produce { asker, arrived_us, all: true, base, end };
+        let waiter = |base, end| Waiter::Produce { requester, arrived_us, all: true, base, end };
         if let Err(error) = self.append(id, tp, batch, true, guard, waiter) {
-            self.answer(id, asker, Reply::Produced(Err(error)));
+            self.answer(id, requester, Reply::Produced(Err(error)));
         }
     }
 
     /// The coordinator has answered.
     pub(crate) fn on_joined(&mut self, id: NodeId, number: u64, result: Result<(), ErrorCode>) {
         let node = self.node_mut(id);
-        let Some(at) = node.openings.iter().position(|opening| opening.number == number) else { return };
-        let opening = node.openings.remove(at);
-        for (place, (asker, write)) in opening.writes.into_iter().enumerate() {
+        let Some(at) = node.verifications.iter().position(|verification| verification.number == number)
+        else {
+            return;
+        };
+        let verification = node.verifications.remove(at);
+        for (place, (requester, write)) in verification.writes.into_iter().enumerate() {
             if let (Err(_), Some((header, _)), Some(log)) =
-                (result, write.noted(), self.node_mut(id).logs.get_mut(&opening.tp))
+                (result, write.noted(), self.node_mut(id).logs.get_mut(&verification.tp))
             {
-                log.transactions.cancel_verification(&header, opening.guard);
+                log.transactions.cancel_verification(&header, verification.guard);
             }
             match result {
                 // The partition may have joined between the question and this write.
                 Err(ErrorCode::TransactionAbortable) if place > 0 => {
-                    self.begin_write(id, asker, opening.tp, write, opening.within.clone());
+                    self.begin_write(id, requester, verification.tp, write, verification.within.clone());
                 }
-                Ok(()) => self.go_on_writing(id, asker, opening.tp, write, Some(opening.guard)),
-                Err(error) => self.answer(id, asker, Reply::Produced(Err(error))),
+                Ok(()) => self.go_on_writing(id, requester, verification.tp, write, Some(verification.guard)),
+                Err(error) => self.answer(id, requester, Reply::Produced(Err(error))),
             }
         }
     }
 
     /// Refuses what waits for a coordinator that does not answer.
-    pub(crate) fn tick_openings(&mut self, id: NodeId) {
+    pub(crate) fn tick_verifications(&mut self, id: NodeId) {
         let now = self.now;
         let late: Vec<u64> =
-            self.node(id).openings.iter().filter(|o| o.until_us <= now).map(|o| o.number).collect();
+            self.node(id).verifications.iter().filter(|o| o.until_us <= now).map(|o| o.number).collect();
         for number in late {
             self.on_joined(id, number, Err(ErrorCode::CoordinatorNotAvailable));
         }
@@ -169,7 +186,10 @@ impl World {
             let is_committed = marker.marker.commit || self.mutant == Some(Mutant::OffsetsOfAborted);
             let ProducerIdAndEpoch { id: producer_id, epoch } = marker.marker.producer;
             let next_epoch = epoch + i16::from(!marker.marker.bumps_epoch);
-            self.tell_groups(id, Event::TransactionEnded { producer_id, next_epoch, is_committed });
+            self.notify_group_coordinator(
+                id,
+                Event::TransactionEnded { producer_id, next_epoch, is_committed },
+            );
         }
         self.call(id, from.node, Call::Marked(marker, result));
     }

@@ -24,8 +24,8 @@ use crate::world::TRANSACTIONS;
 
 pub(crate) use calls::Call;
 pub(crate) use client::Writer;
-pub(crate) use coordinator::{Caller, Ids, MarkerFor, MarkerKey};
-pub(crate) use leader::{Opening, Write, judge};
+pub(crate) use coordinator::{Caller, MarkerFor, MarkerKey, TransactionCoordinatorState};
+pub(crate) use leader::{PendingVerification, Write, judge};
 pub(crate) use outcomes::Outcomes;
 pub(crate) use reader::shown;
 
@@ -34,14 +34,14 @@ pub(crate) const IDS: Tp = Tp { topic: TRANSACTIONS, index: 0 };
 
 /// A transaction: its producer, and which one it is of that epoch. Clients of the older generation keep their
 /// epoch for many; `None` where each has one of its own (KIP-890).
-pub(crate) type Which = (ProducerIdAndEpoch, Option<u64>);
+pub(crate) type TransactionKey = (ProducerIdAndEpoch, Option<u64>);
 
 /// What makes a batch part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct InTransaction {
     /// The producer.
     pub producer: ProducerIdAndEpoch,
-    /// See [`Which`]. Any number in a marker.
+    /// See [`TransactionKey`]. Any number in a marker.
     pub of_epoch: Option<u64>,
     /// Sequence number of the first record; -1 without one.
     pub sequence: i32,
@@ -51,7 +51,7 @@ pub struct InTransaction {
 
 /// What a client says of itself when it writes.
 #[derive(Clone, Debug)]
-pub struct Within {
+pub struct TransactionContext {
     /// Its transactional id.
     pub id: Arc<str>,
     /// Whether a partition joins by being written to; else it has to have joined before.

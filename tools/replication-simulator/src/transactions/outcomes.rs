@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 
-use super::Which;
+use super::TransactionKey;
 use super::client::TIMEOUT_MS;
 use super::holders::Holders;
 use super::inputs::INPUT;
@@ -18,11 +18,11 @@ const SLACK_US: u64 = 8_000_000;
 
 /// One transaction.
 #[derive(Debug, Default)]
-struct Known {
+struct TransactionHistory {
     /// Its producer asked to commit it.
-    asked: bool,
+    commit_requested: bool,
     /// What its producer was told.
-    told: Option<bool>,
+    acknowledged: Option<bool>,
     /// What a marker says.
     ended: Option<bool>,
     /// The batches whose write was acknowledged, and those that the marker of their partition covers.
@@ -37,7 +37,7 @@ struct Known {
 struct Open {
     first: i64,
     since_us: u64,
-    batches: Vec<(Which, u64, i64)>,
+    batches: Vec<(TransactionKey, u64, i64)>,
 }
 
 /// What is committed of one partition.
@@ -54,7 +54,7 @@ struct Partition {
 /// Everything about transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
-    all: BTreeMap<Which, Known>,
+    all: BTreeMap<TransactionKey, TransactionHistory>,
     partitions: BTreeMap<Tp, Partition>,
     pub(super) holders: Holders,
     /// The last epoch that somebody began with, by producer id.
@@ -75,17 +75,17 @@ impl Outcomes {
         *epoch = producer.epoch.max(*epoch);
     }
 
-    pub(crate) fn on_asked(&mut self, of: Which, commit: bool) {
-        self.all.entry(of).or_default().asked |= commit;
+    pub(crate) fn on_requested(&mut self, of: TransactionKey, commit: bool) {
+        self.all.entry(of).or_default().commit_requested |= commit;
     }
 
-    pub(crate) fn on_written(&mut self, of: Which, tp: Tp, id: u64) {
+    pub(crate) fn on_written(&mut self, of: TransactionKey, tp: Tp, id: u64) {
         self.all.entry(of).or_default().written.insert((tp, id));
     }
 
-    pub(crate) fn on_told(&mut self, of: Which, commit: bool) {
+    pub(crate) fn on_acknowledged(&mut self, of: TransactionKey, commit: bool) {
         self.committed += u64::from(commit);
-        self.all.entry(of).or_default().told = Some(commit);
+        self.all.entry(of).or_default().acknowledged = Some(commit);
     }
 
     /// A client makes a batch of an input.
@@ -122,7 +122,7 @@ impl Outcomes {
                     let before = known.ended.replace(marker.commit);
                     if before.is_some_and(|before| before != marker.commit) {
                         wrong = Some(format!("the transaction of {of:?} is committed in part: {known:?}"));
-                    } else if marker.commit && !known.asked {
+                    } else if marker.commit && !known.commit_requested {
                         wrong = Some(format!("the transaction of {of:?} is committed, unasked: {known:?}"));
                     }
                 }
@@ -193,9 +193,13 @@ impl Outcomes {
     /// What is wrong at the end, when everything has come to rest.
     pub(super) fn wrong_at_end(&self) -> Option<String> {
         self.all.iter().find_map(|(producer, known)| {
-            let told_wrong = known.told.zip(known.ended).is_some_and(|(told, ended)| told != ended);
-            let lost = known.told == Some(true) && !known.written.is_subset(&known.covered);
-            (told_wrong || lost).then(|| format!("the transaction of {producer:?} is not as told: {known:?}"))
+            let is_misreported = known
+                .acknowledged
+                .zip(known.ended)
+                .is_some_and(|(acknowledged, ended)| acknowledged != ended);
+            let lost = known.acknowledged == Some(true) && !known.written.is_subset(&known.covered);
+            (is_misreported || lost)
+                .then(|| format!("the transaction of {producer:?} is not as told: {known:?}"))
         })
     }
 }

@@ -24,17 +24,17 @@ pub(crate) fn shown(
     aborted.retain(|(_, first)| *first >= known_from);
     aborted.sort_by_key(|(_, first)| *first);
     let mut aborted = aborted.into_iter().peekable();
-    let mut left_out = BTreeSet::new();
+    let mut omitted = BTreeSet::new();
     let mut shown = Vec::new();
     for batch in batches {
         while let Some((id, _)) = aborted.next_if(|(_, first)| *first < batch.end()) {
-            left_out.insert(id);
+            omitted.insert(id);
         }
         match batch.transaction.map(|transaction| (transaction.producer.id, transaction.marker)) {
             None => shown.push((batch.clone(), true)),
-            Some((id, None)) => shown.push((batch.clone(), !left_out.contains(&id))),
+            Some((id, None)) => shown.push((batch.clone(), !omitted.contains(&id))),
             Some((id, Some(marker))) if !marker.commit && !batch.is_hollow => {
-                left_out.remove(&id);
+                omitted.remove(&id);
             }
             _ => {}
         }

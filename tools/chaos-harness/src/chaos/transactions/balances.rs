@@ -53,19 +53,27 @@ mod tests {
         for (offset, (account, transfer)) in (0..).zip([("1", "0 1 -5"), ("7", "0 1 5"), ("1", "0 2 20")]) {
             transfers.give(1, offset, account, transfer);
         }
-        let told = |balances: &[(&str, &str)]| {
+        let count_findings = |balances: &[(&str, &str)]| {
             let mut found = History::default();
             for (offset, (account, balance)) in (0..).zip(balances) {
                 found.give(0, offset, account, balance);
             }
             compare(&transfers, &found).len()
         };
-        assert_eq!(told(&[("1", "-5"), ("1", "15"), ("7", "5")]), 0);
-        assert_eq!(told(&[("1", "-5"), ("7", "5")]), 1, "one is missing");
-        assert_eq!(told(&[("1", "20"), ("7", "5")]), 1, "one was not counted");
-        assert_eq!(told(&[("1", "-5"), ("1", "-10"), ("1", "10"), ("7", "5")]), 1, "one was counted twice");
-        assert_eq!(told(&[("1", "-5"), ("1", "15"), ("1", "15"), ("7", "5")]), 1, "one was written twice");
-        assert_eq!(told(&[("1", "-5"), ("1", "15"), ("7", "5"), ("8", "0")]), 1, "invented");
-        assert_eq!(told(&[("1", "-5"), ("1", "15"), ("7", "5"), ("7", "much")]), 1, "no balance");
+        assert_eq!(count_findings(&[("1", "-5"), ("1", "15"), ("7", "5")]), 0);
+        assert_eq!(count_findings(&[("1", "-5"), ("7", "5")]), 1, "one is missing");
+        assert_eq!(count_findings(&[("1", "20"), ("7", "5")]), 1, "one was not counted");
+        assert_eq!(
+            count_findings(&[("1", "-5"), ("1", "-10"), ("1", "10"), ("7", "5")]),
+            1,
+            "one was counted twice"
+        );
+        assert_eq!(
+            count_findings(&[("1", "-5"), ("1", "15"), ("1", "15"), ("7", "5")]),
+            1,
+            "one was written twice"
+        );
+        assert_eq!(count_findings(&[("1", "-5"), ("1", "15"), ("7", "5"), ("8", "0")]), 1, "invented");
+        assert_eq!(count_findings(&[("1", "-5"), ("1", "15"), ("7", "5"), ("7", "much")]), 1, "no balance");
     }
 }

@@ -109,8 +109,8 @@ impl Ledger {
                 ));
             }
         }
-        findings.extend(seen.keys().map(|(teller, number)| {
-            format!("transfer {number} of teller {teller} was seen, but never made")
+        findings.extend(seen.keys().map(|(producer, number)| {
+            format!("transfer {number} of teller {producer} was seen, but never made")
         }));
         findings
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     /// What is found wrong when a transfer that ended so is seen like this.
-    fn told(outcome: Outcome, seen: &[Leg]) -> usize {
+    fn count_findings(outcome: Outcome, seen: &[Leg]) -> usize {
         let mut ledger = Ledger::default();
         ledger.ended((0, 7), legs(7), outcome);
         let mut given = History::default();
@@ -140,15 +140,15 @@ mod tests {
         let whole = legs(7);
         let half = &whole[..2];
         let twice = [legs(7), legs(7)].concat();
-        assert_eq!(told(Outcome::Committed, &whole), 0);
-        assert_eq!(told(Outcome::Committed, &[]), 1, "lost");
-        assert_eq!(told(Outcome::Committed, half), 2, "half of it, and the sum is another one");
-        assert_eq!(told(Outcome::Committed, &twice), 1, "doubled");
-        assert_eq!(told(Outcome::Aborted, &[]), 0);
-        assert_eq!(told(Outcome::Aborted, &whole), 1, "seen although it was aborted");
-        assert_eq!(told(Outcome::Unknown, &[]), 0);
-        assert_eq!(told(Outcome::Unknown, &whole), 0);
-        assert_eq!(told(Outcome::Unknown, half), 2);
-        assert_eq!(told(Outcome::Aborted, &legs(8)), 1, "invented");
+        assert_eq!(count_findings(Outcome::Committed, &whole), 0);
+        assert_eq!(count_findings(Outcome::Committed, &[]), 1, "lost");
+        assert_eq!(count_findings(Outcome::Committed, half), 2, "half of it, and the sum is another one");
+        assert_eq!(count_findings(Outcome::Committed, &twice), 1, "doubled");
+        assert_eq!(count_findings(Outcome::Aborted, &[]), 0);
+        assert_eq!(count_findings(Outcome::Aborted, &whole), 1, "seen although it was aborted");
+        assert_eq!(count_findings(Outcome::Unknown, &[]), 0);
+        assert_eq!(count_findings(Outcome::Unknown, &whole), 0);
+        assert_eq!(count_findings(Outcome::Unknown, half), 2);
+        assert_eq!(count_findings(Outcome::Aborted, &legs(8)), 1, "invented");
     }
 }

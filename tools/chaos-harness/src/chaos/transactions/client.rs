@@ -11,7 +11,7 @@ use rdkafka::topic_partition_list::TopicPartitionList;
 use std::time::{Duration, Instant};
 
 /// No fault lasts as long.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any fault: a transaction that is at work is never aborted for its age.
 const TRANSACTION_TIMEOUT_MS: &str = "120000";
 const TRY: Duration = Duration::from_secs(5);
@@ -28,14 +28,14 @@ pub struct Ended {
 impl Client {
     /// Takes over a transactional id: what another one left open ends.
     pub fn start(clients: &ClientConfig, id: &str) -> Result<Self> {
-        let mut config = load::patient(clients);
+        let mut config = load::producer_config(clients);
         config
             .set("transactional.id", id)
             .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS)
             .set("message.timeout.ms", TRANSACTION_TIMEOUT_MS)
             .set("linger.ms", "1");
         let client = Self(config.create().context("making a transactional producer")?);
-        client.repeat(PATIENCE, || client.0.init_transactions(TRY)).context("taking over the id")?;
+        client.repeat(TIMEOUT, || client.0.init_transactions(TRY)).context("taking over the id")?;
         Ok(client)
     }
 
@@ -58,7 +58,7 @@ impl Client {
 
     /// Makes a group's offsets part of the transaction. False if it has to be aborted.
     pub fn send_offsets(&self, offsets: &TopicPartitionList, group: &ConsumerGroupMetadata) -> Result<bool> {
-        let sent = self.repeat(PATIENCE, || self.0.send_offsets_to_transaction(offsets, group, TRY));
+        let sent = self.repeat(TIMEOUT, || self.0.send_offsets_to_transaction(offsets, group, TRY));
         match sent {
             Err(error) if requires_abort(&error) => Ok(false),
             sent => sent.context("adding offsets").map(|()| true),
@@ -68,7 +68,7 @@ impl Client {
     /// Commits, or aborts where the library says that nothing else is left.
     pub fn commit(self) -> Result<Ended> {
         self.flush(TRY);
-        match self.repeat(PATIENCE, || self.0.commit_transaction(TRY)) {
+        match self.repeat(TIMEOUT, || self.0.commit_transaction(TRY)) {
             Ok(()) => Ok(Ended { is_committed: true, client: Some(self) }),
             Err(error) if requires_abort(&error) => self.abort(),
             Err(error) => Err(error).context("committing"),
@@ -81,7 +81,7 @@ impl Client {
     }
 
     pub fn abort(self) -> Result<Ended> {
-        let client = match self.repeat(PATIENCE, || self.0.abort_transaction(TRY)) {
+        let client = match self.repeat(TIMEOUT, || self.0.abort_transaction(TRY)) {
             Ok(()) => Some(self),
             // The library does not know whether its partitions were added before something failed. If they
             // were not, there is nothing to abort: it is told so, and takes that as the end of the client.

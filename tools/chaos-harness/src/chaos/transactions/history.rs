@@ -78,7 +78,7 @@ pub type Topic = (&'static str, i32);
 pub type Histories = BTreeMap<String, History>;
 
 /// Reads along all the time.
-pub struct Along {
+pub struct TailingReader {
     state: Arc<State>,
     thread: Option<JoinHandle<()>>,
 }
@@ -96,7 +96,7 @@ impl State {
     }
 }
 
-impl Along {
+impl TailingReader {
     pub fn start(clients: &ClientConfig, topics: &[Topic]) -> Result<Self> {
         let consumer = reader(clients, topics)?;
         let state = Arc::<State>::default();
@@ -138,7 +138,7 @@ impl Along {
     }
 }
 
-impl Drop for Along {
+impl Drop for TailingReader {
     fn drop(&mut self) {
         self.state.stop.store(true, Ordering::SeqCst);
     }

@@ -1,7 +1,7 @@
 //! The Java side of what uses transactions (`Processors.java`), in a process that is killed all the time.
 
 use super::history::Topic;
-use super::{BANK, Place, panicked};
+use super::{BANK, JavaEnvironment, panicked};
 use crate::chaos::java;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::File;
@@ -35,7 +35,7 @@ struct State {
 
 impl Java {
     /// Compiles the program, and runs it until it is stopped. What Kafka Streams stores has so many replicas.
-    pub fn start(place: &Place<'_>, replicas: i32, seed: u64) -> Result<Self> {
+    pub fn start(place: &JavaEnvironment<'_>, replicas: i32, seed: u64) -> Result<Self> {
         let (source, classes) = (place.home.join("Processors.java"), place.home.join("classes"));
         std::fs::write(&source, SOURCE).with_context(|| format!("writing {}", source.display()))?;
         let mut compiler = Command::new("javac");

@@ -39,16 +39,16 @@ mod tests {
         let mut input = History::default();
         input.give(3, 5, "1", "a");
         input.give(3, 9, "1", "a");
-        let told = |outputs: &[&str]| {
+        let count_findings = |outputs: &[&str]| {
             let mut output = History::default();
             (0..).zip(outputs).for_each(|(offset, value)| {
                 output.give(0, offset, "1", value);
             });
             compare(&input, &output).len()
         };
-        assert_eq!(told(&["3 9 a", "3 5 a"]), 0);
-        assert_eq!(told(&["3 5 a"]), 1, "left out");
-        assert_eq!(told(&["3 5 a", "3 9 a", "3 5 a"]), 1, "doubled");
-        assert_eq!(told(&["3 5 a", "3 9 a", "3 7 a"]), 1, "from nowhere: it was aborted");
+        assert_eq!(count_findings(&["3 9 a", "3 5 a"]), 0);
+        assert_eq!(count_findings(&["3 5 a"]), 1, "left out");
+        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 5 a"]), 1, "doubled");
+        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 7 a"]), 1, "from nowhere: it was aborted");
     }
 }

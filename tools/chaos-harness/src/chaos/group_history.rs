@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 const DETAILS: usize = 10;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where a member is in the partitions it has: the offset that comes next.
 pub type Positions = BTreeMap<i32, i64>;
 
 /// What one group was given, and what it committed.
-pub struct Seen {
+pub struct GroupHistory {
     pub group: &'static str,
     /// By partition and offset, the CRC-32C of the record; `None` where nothing was read yet.
     records: Vec<Vec<Option<u32>>>,
@@ -29,14 +29,14 @@ pub struct Seen {
 }
 
 /// The same for all of a group's members.
-pub type Shared = Arc<Mutex<Seen>>;
+pub type Shared = Arc<Mutex<GroupHistory>>;
 
 /// Locks what a group has seen.
-pub fn lock(seen: &Shared) -> MutexGuard<'_, Seen> {
+pub fn lock(seen: &Shared) -> MutexGuard<'_, GroupHistory> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Seen {
+impl GroupHistory {
     /// Nothing yet.
     pub fn new(group: &'static str) -> Shared {
         Arc::new(Mutex::new(Self {
@@ -123,7 +123,7 @@ impl Log {
         let consumer = consumer(clients, "chaos-last")?;
         let mut ends = Vec::new();
         for partition in 0..PARTITIONS {
-            let marks = consumer.fetch_watermarks(TOPIC, partition as i32, PATIENCE / 2);
+            let marks = consumer.fetch_watermarks(TOPIC, partition as i32, TIMEOUT / 2);
             ends.push(marks.with_context(|| format!("asking for the end of {TOPIC}-{partition}"))?.1);
         }
         Ok(Self { clients: clients.clone(), ends })
@@ -157,11 +157,11 @@ impl Log {
         self.read_again(groups)
     }
 
-    fn compare_offsets(&self, seen: &mut Seen) -> Result<()> {
+    fn compare_offsets(&self, seen: &mut GroupHistory) -> Result<()> {
         let mut list = TopicPartitionList::new();
         list.add_partition_range(TOPIC, 0, PARTITIONS as i32 - 1);
         let now = consumer(&self.clients, seen.group)?
-            .committed_offsets(list, PATIENCE / 2)
+            .committed_offsets(list, TIMEOUT / 2)
             .with_context(|| format!("asking for what {} committed", seen.group))?;
         for element in now.elements() {
             let committed = seen.committed.get(element.partition() as usize).copied().unwrap_or_default();
@@ -195,9 +195,9 @@ impl Log {
                 }
                 let checksum = crc32c::crc32c(message.payload().unwrap_or_default());
                 groups.iter().for_each(|seen| lock(seen).note(partition, message.offset(), checksum));
-            } else if last_arrival.elapsed() > PATIENCE {
-                let (patience, ends) = (PATIENCE.as_secs(), &self.ends);
-                bail!("nothing came for {patience} s when all was read again; offsets {next:?} of {ends:?}");
+            } else if last_arrival.elapsed() > TIMEOUT {
+                let (seconds, ends) = (TIMEOUT.as_secs(), &self.ends);
+                bail!("nothing came for {seconds} s when all was read again; offsets {next:?} of {ends:?}");
             }
         }
         for seen in groups {
@@ -231,7 +231,7 @@ mod tests {
 
     /// What is wrong after the group was given these offsets of partition 0 by one member.
     fn wrong(committed: i64, given: &[(i64, u32)]) -> u64 {
-        let seen = Seen::new("g");
+        let seen = GroupHistory::new("g");
         let mut seen = lock(&seen);
         seen.committed([(0, committed)]);
         let mut positions = Positions::new();
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn what_is_read_again_must_be_the_same() {
-        let seen = Seen::new("g");
+        let seen = GroupHistory::new("g");
         let mut seen = lock(&seen);
         for checksum in [7, 7, 8] {
             seen.given(&mut Positions::new(), 0, 0, checksum);

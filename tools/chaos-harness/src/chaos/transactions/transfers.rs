@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const TELLERS: u16 = 2;
+const PRODUCERS: u16 = 2;
 /// Transfers a second of each teller.
 const RATE: f64 = 15.0;
 const ACCOUNTS: u32 = 60;
@@ -23,23 +23,23 @@ const AMOUNT: i64 = 1000;
 const WORTH_A_LINE: Duration = Duration::from_secs(5);
 
 /// The running tellers.
-pub struct Tellers {
+pub struct TransferProducers {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<(Ledger, Vec<String>)>>,
 }
 
-impl Tellers {
+impl TransferProducers {
     pub fn start(clients: &ClientConfig, seed: u64) -> Self {
         let stop = Arc::<AtomicBool>::default();
-        let threads = (0..TELLERS).map(|number| {
-            let teller = Teller {
+        let threads = (0..PRODUCERS).map(|number| {
+            let producer = TransferProducer {
                 number,
                 clients: clients.clone(),
                 random: fastrand::Rng::with_seed(seed ^ u64::from(number) << 32),
                 ledger: Ledger::default(),
             };
             let stop = stop.clone();
-            std::thread::spawn(move || teller.work(&stop))
+            std::thread::spawn(move || producer.work(&stop))
         });
         Self { threads: threads.collect(), stop }
     }
@@ -58,20 +58,20 @@ impl Tellers {
     }
 }
 
-impl Drop for Tellers {
+impl Drop for TransferProducers {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
     }
 }
 
-struct Teller {
+struct TransferProducer {
     number: u16,
     clients: ClientConfig,
     random: fastrand::Rng,
     ledger: Ledger,
 }
 
-impl Teller {
+impl TransferProducer {
     fn work(mut self, stop: &AtomicBool) -> (Ledger, Vec<String>) {
         let mut failures = Vec::new();
         let mut pace = Pace::new(RATE);
@@ -109,42 +109,42 @@ impl Teller {
         let legs = self.draw(id);
         // Counts until something else is known.
         self.ledger.ended(id, legs.clone(), Outcome::Unknown);
-        let teller = match client.take() {
-            Some(teller) => teller,
+        let producer = match client.take() {
+            Some(producer) => producer,
             None => self.client()?,
         };
-        teller.begin()?;
+        producer.begin()?;
         let (before, after) = legs.split_at(self.random.usize(0..=legs.len()));
-        let is_sent = send(&teller, before).is_ok();
+        let is_sent = send(&producer, before).is_ok();
         let (outcome, stays) = match self.random.u8(0..100) {
             // Goes away with an open transaction.
             0..4 => (Outcome::Aborted, None),
             // The next one with the same id is there before this one goes on.
             4..8 => {
-                teller.flush(Duration::from_millis(self.random.u64(0..50)));
+                producer.flush(Duration::from_millis(self.random.u64(0..50)));
                 let successor = self.client()?;
                 // What it may still write must not be seen either.
-                let _ = send(&teller, after);
-                if teller.commit().is_ok_and(|ended| ended.is_committed) {
+                let _ = send(&producer, after);
+                if producer.commit().is_ok_and(|ended| ended.is_committed) {
                     bail!("a producer committed after another one had taken over its transactional id");
                 }
                 (Outcome::Aborted, Some(successor))
             }
             // Goes away while it commits.
-            8..12 if is_sent && send(&teller, after).is_ok() => {
-                match teller.commit_in_vain(Duration::from_millis(self.random.u64(0..20))) {
-                    true => (Outcome::Committed, Some(teller)),
+            8..12 if is_sent && send(&producer, after).is_ok() => {
+                match producer.commit_in_vain(Duration::from_millis(self.random.u64(0..20))) {
+                    true => (Outcome::Committed, Some(producer)),
                     false => (Outcome::Unknown, None),
                 }
             }
-            28.. if is_sent && send(&teller, after).is_ok() => {
-                let ended = teller.commit()?;
+            28.. if is_sent && send(&producer, after).is_ok() => {
+                let ended = producer.commit()?;
                 (if ended.is_committed { Outcome::Committed } else { Outcome::Aborted }, ended.client)
             }
             // On purpose, or because the client takes no more for this transaction.
             _ => {
-                teller.flush(Duration::from_millis(self.random.u64(0..50)));
-                (Outcome::Aborted, teller.abort()?.client)
+                producer.flush(Duration::from_millis(self.random.u64(0..50)));
+                (Outcome::Aborted, producer.abort()?.client)
             }
         };
         self.ledger.ended(id, legs, outcome);

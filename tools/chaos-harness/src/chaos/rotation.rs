@@ -20,7 +20,7 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(60);
 
 /// What was done.
 #[derive(Clone, Default, Serialize)]
-pub struct Done {
+pub struct RotationReport {
     pub certificates: usize,
     pub passwords: usize,
     pub secrets: usize,
@@ -30,7 +30,7 @@ pub struct Done {
 }
 
 /// The running operator.
-pub struct Upkeep {
+pub struct CredentialRotation {
     state: Arc<State>,
     thread: Option<JoinHandle<()>>,
 }
@@ -38,10 +38,10 @@ pub struct Upkeep {
 #[derive(Default)]
 struct State {
     stop: AtomicBool,
-    done: Mutex<Done>,
+    done: Mutex<RotationReport>,
 }
 
-impl Upkeep {
+impl CredentialRotation {
     /// Begins with the certificates.
     pub fn start(console: &Console, secured: &Arc<Secured>, nodes: usize) -> Self {
         let state = Arc::<State>::default();
@@ -51,7 +51,7 @@ impl Upkeep {
     }
 
     /// Ends after the step that is under way. Every step leaves a cluster that works.
-    pub fn finish(&mut self) -> Done {
+    pub fn finish(&mut self) -> RotationReport {
         self.state.stop.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -60,7 +60,7 @@ impl Upkeep {
     }
 }
 
-impl Drop for Upkeep {
+impl Drop for CredentialRotation {
     fn drop(&mut self) {
         self.state.stop.store(true, Ordering::SeqCst);
     }
@@ -101,7 +101,7 @@ impl Operator {
         !self.state.stop.load(Ordering::SeqCst)
     }
 
-    fn note(&self, what: impl FnOnce(&mut Done)) {
+    fn note(&self, what: impl FnOnce(&mut RotationReport)) {
         what(&mut self.state.done.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
