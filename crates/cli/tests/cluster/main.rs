@@ -41,9 +41,9 @@ fn a_drain_waits_and_forgets_the_node() {
     fake.0.lock().unwrap().voters = vec![2, 3, 4];
     let printed = fake.ok(&["cluster", "drain", "1", "--unregister"]);
     let lines = lines(&printed);
-    assert_eq!(lines[0], "3 partitions to change, 3 replicas to copy, onto node 4");
+    assert_eq!(lines[0], "3 partitions to reassign, 3 replicas to copy, onto node 4");
     assert_eq!(lines[1], "0 of 3 partitions moved");
-    assert_eq!(lines[lines.len() - 2..], ["3 of 3 partitions moved", "node 1 is forgotten"]);
+    assert_eq!(lines[lines.len() - 2..], ["3 of 3 partitions moved", "node 1 is unregistered"]);
     let done = fake.done();
     assert_eq!(done.len(), 5, "{done:?}");
     assert_eq!([&done[0], &done[4]], ["alter cordoned.log.dirs of 1", "unregister 1"]);
@@ -52,14 +52,17 @@ fn a_drain_waits_and_forgets_the_node() {
         assert!(replicas.len() == 2 && !replicas.contains(&1), "{replicas:?}");
     }
     assert_eq!(fake.ok(&["cluster", "drain", "1"]), "nothing to move\n");
-    assert!(fake.fails(&["cluster", "drain", "9"]).contains("there is no node 9: the cluster has 1,2,3,4"));
+    assert!(
+        fake.fails(&["cluster", "drain", "9"])
+            .contains("node 9 does not exist; the cluster's nodes are 1,2,3,4")
+    );
 }
 
 #[test]
 fn a_voter_or_a_running_node_is_not_unregistered() {
     let fake = cluster();
     let unregister = |node| fake.fails(&["cluster", "drain", node, "--unregister", "--timeout", "2"]);
-    assert!(unregister("4").contains("node 4 is running, and would register again"));
+    assert!(unregister("4").contains("node 4 is running and would register again"));
     assert!(unregister("1").contains("node 1 is a running voter"));
     fake.0.lock().unwrap().fenced = vec![1];
     assert!(unregister("1").contains("node 1 is one of only 3 voters"));
@@ -83,7 +86,7 @@ fn a_dry_run_changes_nothing() {
     assert_eq!(
         lines(&printed),
         [
-            "2 partitions to change, 2 replicas to copy, onto node 4",
+            "2 partitions to reassign, 2 replicas to copy, onto node 4",
             "PARTITION  FROM  TO",
             "orders-2   1,3   1,4",
             "orders-3   3,2   2,4",
@@ -100,14 +103,14 @@ fn a_drain_that_can_not_be_says_what_to_do() {
     let fake = cluster();
     fake.0.lock().unwrap().fenced = vec![2, 3, 4];
     let error = fake.fails(&["cluster", "drain", "1"]);
-    assert!(error.contains("orders-0 is to have 2 replicas, and 1 node is there for them (2)"), "{error}");
+    assert!(error.contains("orders-0 needs 2 replicas, but only 1 node is available (2)"), "{error}");
 }
 
 #[test]
 fn a_rebalance_fills_an_empty_node_and_elects() {
     let fake = cluster();
     let printed = fake.ok(&["cluster", "rebalance"]);
-    assert!(printed.ends_with("1 partition has another leader\n"), "{printed}");
+    assert!(printed.ends_with("1 partition has a new leader\n"), "{printed}");
     let done = fake.done();
     assert_eq!(done.last().unwrap(), "elect 0 of all");
     let loads = |id| (0..4).filter(|partition| fake.replicas("orders", *partition).contains(&id)).count();
@@ -123,8 +126,8 @@ fn a_topic_moves_where_it_is_told_and_is_watched() {
     assert_eq!(
         lines(&printed),
         [
-            "1 partition to change, 1 replica to copy, onto node 4",
-            "under way; `chronik topic reassign --watch` shows how far"
+            "1 partition to reassign, 1 replica to copy, onto node 4",
+            "reassignment started; `chronik topic reassign --watch` shows its progress"
         ]
     );
     // What moves is where it is going, not where it was.
@@ -148,7 +151,7 @@ fn a_topic_moves_where_it_is_told_and_is_watched() {
         ("0 of 1 partition moved, 3.0 MiB to copy", "1 of 1 partition moved")
     );
     assert_eq!(fake.replicas("orders", 0), [4, 1]);
-    assert_eq!(fake.ok(&["topic", "reassign", "orders", "--watch"]), "nothing is moving\n");
+    assert_eq!(fake.ok(&["topic", "reassign", "orders", "--watch"]), "no reassignments in progress\n");
 }
 
 #[test]
@@ -157,10 +160,10 @@ fn a_move_can_be_stopped() {
     fake.0.lock().unwrap().partitions.get_mut(&("orders".to_owned(), 1)).unwrap().looks = 1000;
     fake.ok(&["topic", "reassign", "orders", "--to-nodes", "3,4"]);
     assert_eq!(fake.done().len(), 4);
-    assert_eq!(fake.ok(&["topic", "reassign", "orders", "--cancel"]), "4 moves stopped\n");
+    assert_eq!(fake.ok(&["topic", "reassign", "orders", "--cancel"]), "4 moves cancelled\n");
     assert_eq!(fake.done().iter().filter(|line| line.ends_with("to None")).count(), 4);
     assert_eq!(fake.replicas("orders", 1), [2, 1]);
-    assert_eq!(fake.ok(&["topic", "reassign", "--cancel"]), "0 moves stopped\n");
+    assert_eq!(fake.ok(&["topic", "reassign", "--cancel"]), "0 moves cancelled\n");
 }
 
 #[test]
@@ -168,9 +171,9 @@ fn what_the_cluster_refuses_is_an_error() {
     let fake = cluster();
     let error =
         fake.fails(&["topic", "reassign", "orders", "--to-nodes", "1,2,3,4", "--replication-factor", "5"]);
-    assert!(error.contains("orders-0 is to have 5 replicas, and 4 nodes are there"), "{error}");
+    assert!(error.contains("orders-0 needs 5 replicas, but only 4 nodes are available"), "{error}");
     let error = fake.fails(&["topic", "reassign", "orders", "--replicas", "0=7"]);
-    assert!(error.contains("there is no node 7"), "{error}");
+    assert!(error.contains("node 7 does not exist"), "{error}");
 }
 
 #[test]
@@ -181,23 +184,25 @@ fn voters_come_and_go() {
         lines(&printed),
         [
             "node 4 votes; voters are 1,2,3,4",
-            "4 voters survive the loss of 1, no more than 3 would: an odd number is better"
+            "4 voters tolerate the loss of 1, the same as 3 would: prefer an odd number of voters"
         ]
     );
     assert_eq!(fake.done(), [format!("add voter 4 at 10.0.0.4:9092, directory {}", directory(4))]);
-    assert!(fake.fails(&["cluster", "add-voter", "4@10.0.0.4:9092"]).contains("node 4 has a vote already"));
+    assert!(fake.fails(&["cluster", "add-voter", "4@10.0.0.4:9092"]).contains("node 4 is already a voter"));
     let printed: Value = serde_json::from_str(&fake.ok(&["cluster", "remove-voter", "1", "--json"])).unwrap();
     assert_eq!(printed["voters"], serde_json::json!([2, 3, 4]));
     assert_eq!(fake.done(), [format!("remove voter 1, directory {}", directory(1))]);
-    assert!(fake.fails(&["cluster", "remove-voter", "1"]).contains("node 1 has no vote; voters are 2,3,4"));
+    assert!(
+        fake.fails(&["cluster", "remove-voter", "1"]).contains("node 1 is not a voter; voters are 2,3,4")
+    );
     assert_eq!(fake.run(&["cluster", "add-voter", "5"]).status.code(), Some(2));
 }
 
 #[test]
 fn elections_by_hand() {
     let fake = cluster();
-    assert_eq!(fake.ok(&["topic", "elect"]), "1 partition has another leader\n");
-    assert_eq!(fake.ok(&["topic", "elect", "orders", "--unclean"]), "1 partition has another leader\n");
+    assert_eq!(fake.ok(&["topic", "elect"]), "1 partition has a new leader\n");
+    assert_eq!(fake.ok(&["topic", "elect", "orders", "--unclean"]), "1 partition has a new leader\n");
     assert_eq!(fake.done(), ["elect 0 of all", "elect 1 of orders[0, 1, 2, 3]"]);
     assert_eq!(fake.run(&["topic", "elect", "--unclean"]).status.code(), Some(2));
 }
@@ -217,10 +222,10 @@ fn status_and_lag_over_http() {
     let refused = fake.run(&["cluster", "lag", "--topic", "a/b"]);
     assert_eq!(refused.status.code(), Some(2));
     let refused = String::from_utf8(refused.stderr).unwrap();
-    assert!(refused.contains("invalid value 'a/b'") && refused.contains("not of '/'"), "{refused}");
+    assert!(refused.contains("invalid value 'a/b'") && refused.contains("found '/'"), "{refused}");
     let would = fake.ok(&["cluster", "promote"]);
-    assert!(would.contains("node 2 would go on") && would.contains("--voters-are-gone"), "{would}");
-    assert!(fake.ok(&["cluster", "promote", "--voters-are-gone"]).contains("node 2 goes on"));
+    assert!(would.contains("node 2 would continue") && would.contains("--voters-are-gone"), "{would}");
+    assert!(fake.ok(&["cluster", "promote", "--voters-are-gone"]).contains("node 2 continues"));
 }
 
 #[test]
@@ -232,5 +237,5 @@ fn nobody_there_is_said_plainly() {
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(error.starts_with(&format!("error: no node answers: {free}: Connection refused")), "{error}");
+    assert!(error.starts_with(&format!("error: no node responded: {free}: Connection refused")), "{error}");
 }

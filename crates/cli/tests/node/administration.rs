@@ -58,7 +58,10 @@ fn a_topic_is_emptied_and_goes_on() {
     let done = node.admin(&["topic", "empty", "orders", "latest", "order"]);
     assert_eq!((done.status.code(), &*stdout(&done)), (Some(1), "emptied orders\n"));
     let refused = stderr(&done);
-    assert!(refused.contains("only compacted") && refused.contains("did you mean orders?"), "{refused}");
+    assert!(
+        refused.contains("cleanup.policy is compact only") && refused.contains("did you mean orders?"),
+        "{refused}"
+    );
     assert_eq!(stdout(&node.admin(&["consume", "orders"])), "");
     assert_eq!(stdout(&node.admin(&["consume", "latest"])), "1\n");
     write("orders", "a:4\n");

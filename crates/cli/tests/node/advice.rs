@@ -117,7 +117,7 @@ fn start_nodes(advice: Advice) {
     assert!(advised(&fleet, advice).starts_with("start node 3"));
     assert!(!fleet.ok("cluster status").contains("--unclean"), "no replica could be elected");
     fleet.ok("topic delete strict");
-    assert!(fleet.fails("cluster drain 3").contains("alone-0 can't be reassigned while node 3 is down"));
+    assert!(fleet.fails("cluster drain 3").contains("alone-0 cannot be reassigned while node 3 is down"));
     fleet.start(3);
     fleet.wait_healthy();
 }
@@ -200,7 +200,7 @@ fn remove_from_peers(advice: Advice) {
         fleet.wait_healthy();
     }
     follow(&fleet, Advice::ElectPreferred);
-    wait_until("no problem", || fleet.ok("cluster status").contains("nothing is wrong"));
+    wait_until("no problem", || fleet.ok("cluster status").contains("no problems found"));
 }
 
 fn start_a_follower(advice: Advice) {
@@ -255,11 +255,11 @@ fn watch_and_cancel(advice: Advice) {
     fleet.ok("topic reassign orders --replicas 0=2");
     let action = advised(&fleet, advice);
     let [watch, cancel] = commands(&action)[..] else { panic!("{action}") };
-    assert_eq!(fleet.ok(cancel), "1 move stopped\n");
+    assert_eq!(fleet.ok(cancel), "1 move cancelled\n");
     fleet.ok("topic reassign orders --replicas 0=2");
     fleet.unthrottle();
     fleet.ok(watch);
-    assert!(fleet.ok("cluster status --wait").contains("nothing is wrong"));
+    assert!(fleet.ok("cluster status --wait").contains("no problems found"));
 }
 
 fn elect_preferred(advice: Advice) {
@@ -268,7 +268,7 @@ fn elect_preferred(advice: Advice) {
     fleet.crash(2);
     fleet.start(2);
     follow(&fleet, advice);
-    wait_until("no problem", || fleet.ok("cluster status").contains("nothing is wrong"));
+    wait_until("no problem", || fleet.ok("cluster status").contains("no problems found"));
 }
 
 const SCRUB_OFTEN: &str = "--log-scrubber-interval-ms=500";

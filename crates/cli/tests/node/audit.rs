@@ -102,7 +102,7 @@ fn the_filter_of_the_log_knows_changes_by_their_own_name() {
     node.signal(chronik_node_launcher::Signal::TERM);
     node.wait();
     let log = node.log_lines().join("\n");
-    assert!(!log.contains("CreateTopics") && log.contains("stopped"), "{log}");
+    assert!(!log.contains("CreateTopics") && log.contains("shutdown complete"), "{log}");
 }
 
 #[test]

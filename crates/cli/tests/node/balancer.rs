@@ -155,7 +155,7 @@ fn a_broker_with_its_own_mode_is_named() {
         fleet.set(ConfigOwner::Broker(id), "balancer.mode", "on").unwrap();
     }
     crate::fleet::wait_until("both are named", || {
-        stderr(&fleet.attempt("cluster balance --mode off")).contains("metadata: 2,3.")
+        stderr(&fleet.attempt("cluster balance --mode off")).contains("metadata leader: 2,3.")
     });
 }
 
@@ -265,6 +265,6 @@ fn a_new_metadata_leader_cancels_the_throttled_move_to_a_target_that_dies() {
     let restored =
         |report: &Value| is_idle(report) && cluster.replicas("orders") == [(1, 4), (2, 4), (3, 4)].into();
     let report = cluster.wait_for("the move cancelled", restored);
-    assert!(waits(&report, "4 partitions can't be re-replicated"), "{report}");
+    assert!(waits(&report, "4 partitions cannot be re-replicated"), "{report}");
     assert_eq!((cluster.changes("cancel"), cluster.records("orders")), (1.0, 16_000));
 }

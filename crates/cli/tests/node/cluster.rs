@@ -209,10 +209,10 @@ fn a_node_dies_and_is_taken_out() {
 
     assert_eq!(
         ok(&nodes[1], &["cluster", "remove-voter", "3", "--force"]).lines().next(),
-        Some("node 3 votes no more; voters are 1,2")
+        Some("node 3 is no longer a voter; voters are 1,2")
     );
     let printed = ok(&nodes[1], &["cluster", "drain", "3", "--unregister"]);
-    assert!(printed.ends_with("node 3 is forgotten\n"), "{printed}");
+    assert!(printed.ends_with("node 3 is unregistered\n"), "{printed}");
     let described: Value =
         serde_json::from_str(&ok(&nodes[0], &["topic", "describe", "orders", "--json"])).unwrap();
     for partition in described[0]["partitions"].as_array().unwrap() {

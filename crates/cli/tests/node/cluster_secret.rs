@@ -29,7 +29,7 @@ fn a_node_with_another_secret_stays_outside_until_its_file_is_right() {
     nodes.push(start(2));
     wait_for_status(&nodes[0], "two nodes", |status| brokers(status) == Some(2));
     for node in [0, 2] {
-        nodes[node].expect_log("node 3 has another secret than node 1");
+        nodes[node].expect_log("node 3 has a different cluster secret than node 1");
     }
 
     fs::write(file(2), "shared\n").unwrap();
@@ -53,8 +53,8 @@ fn a_node_that_waits_to_join_takes_the_right_secret_when_it_comes() {
     let mut joining =
         chronik_node_launcher::Node::new(&joins, &address, &directory.path().join("joining")).unwrap();
     joining.spawn().unwrap();
-    let line = joining.wait_for_log("can't join the cluster").unwrap();
-    assert!(line.contains("has another secret"), "{line}");
+    let line = joining.wait_for_log("failed to join the cluster").unwrap();
+    assert!(line.contains("has a different cluster secret"), "{line}");
     fs::copy(right, wrong).unwrap();
     joining.wait_ready().unwrap();
 }
@@ -110,5 +110,5 @@ fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() 
     let mut joining =
         chronik_node_launcher::Node::new(&command, &address, &directory.path().join("joining")).unwrap();
     joining.spawn().unwrap();
-    joining.wait_for_log("does not prove that it knows the cluster's secret").unwrap();
+    joining.wait_for_log("did not authenticate with the cluster secret").unwrap();
 }

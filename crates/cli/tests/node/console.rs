@@ -31,7 +31,7 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     let again = post(&node, "/console/topics", "", "name=orders");
     assert_eq!(again.status, 409);
     assert!(
-        again.body.contains("That did not work") && again.body.contains("TOPIC_ALREADY_EXISTS"),
+        again.body.contains("Request rejected") && again.body.contains("TOPIC_ALREADY_EXISTS"),
         "{}",
         again.body
     );
@@ -43,13 +43,13 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     assert!(records.contains("&lt;script&gt;alert(1)") && !records.contains("<script>alert"), "{records}");
     assert!(records.contains("k&amp;1") && records.contains("1 record<"), "{records}");
     let none = get(&node, "/console/topics/orders/records?text=nothing+like+it").body;
-    assert!(none.contains("0 records of 1 fit"), "{none}");
+    assert!(none.contains("0 records of 1 matched"), "{none}");
 
     let consumed =
         node.admin(&["group", "reset-offsets", "billing", "--topic", "orders", "--to-latest", "--execute"]);
     assert!(consumed.status.success(), "{}", stderr(&consumed));
     let preview = get(&node, "/console/groups/billing?to=earliest&value=&topic=").body;
-    assert!(preview.contains("Move them"), "{preview}");
+    assert!(preview.contains(">Reset offsets</button>"), "{preview}");
     assert_eq!(
         post(&node, "/console/groups/billing/offsets", "", "to=earliest&value=&topic=orders").status,
         303
@@ -117,7 +117,7 @@ fn long_lists_come_in_parts() {
         found.contains(">topic-200<") && found.contains(">topic-020<") == found.contains("c-20<"),
         "{found}"
     );
-    assert!(get(&node, "/console/topics?find=none").body.contains("No name has none in it"));
+    assert!(get(&node, "/console/topics?find=none").body.contains("No topics match none."));
 }
 
 #[test]
@@ -131,17 +131,19 @@ fn replicas_are_moved_after_a_look_at_what_would_move() {
     assert!(node.admin(&["topic", "create", "orders", "--replication-factor", "2"]).status.success());
     let move_it = "plan=topic&topic=orders&onto=1&onto=2&onto=3&replicas=3";
     let preview = get(node, &format!("/console/moves?{move_it}")).body;
-    assert!(preview.contains("1 partition to change, 1 replica to copy"), "{preview}");
+    assert!(preview.contains("1 partition to reassign, 1 replica to copy"), "{preview}");
     assert!(
         preview.contains("chronik topic reassign orders --to-nodes 1,2,3 --replication-factor 3"),
         "{preview}"
     );
     assert_eq!(post(node, "/console/moves", "", move_it).status, 303);
     wait_for_status(node, "nothing moves", |status| status["totals"]["reassigning"] == 0);
-    assert!(get(node, &format!("/console/moves?{move_it}")).body.contains("There is nothing to move"));
+    assert!(
+        get(node, &format!("/console/moves?{move_it}")).body.contains("No partitions need to be reassigned")
+    );
     let full = get(node, "/console/moves?plan=drain&node=3").body;
-    assert!(full.contains("is to have 3 replicas, and 2 nodes are there"), "{full}");
-    assert!(get(node, "/console/moves?plan=drain&node=7").body.contains("there is no node 7"));
+    assert!(full.contains("needs 3 replicas, but only 2 nodes are available"), "{full}");
+    assert!(get(node, "/console/moves?plan=drain&node=7").body.contains("node 7 does not exist"));
     assert_eq!(get(node, "/console/moves?plan=fly").status, 400);
     assert_eq!(post(node, "/console/moves/stop", "", "").status, 303);
 }
@@ -205,7 +207,7 @@ fn who_signs_in_sees_what_they_may() {
     let theirs = "subject=orders-value&type=AVRO&schema=%22string%22";
     assert_eq!(post(&node, "/console/new-schema", &cookie, theirs).status, 403);
     let denied = post(&node, "/console/new-schema/check", &cookie, theirs).body;
-    assert!(denied.contains("may not Write") && !denied.contains(">Register<"), "{denied}");
+    assert!(denied.contains("is not authorized to Write") && !denied.contains(">Register<"), "{denied}");
     assert!(matches!(with_cookie("/console/topics/wages").status, 403 | 404));
     assert_eq!(post(&node, "/console/topics/orders/delete", &cookie, "name=orders").status, 403);
     assert_eq!(with_cookie("/console").status, 403);
@@ -244,7 +246,7 @@ fn an_administrator_manages_users_and_rules() {
     assert_eq!(change("/console/access/quotas", "ip=x&limit=connection_creation_rate&value=50"), 400);
     let page = send(&node, "GET", "/console/access", &admin, "").body;
     assert!(
-        page.contains("User bob") && page.contains("1.0 MiB") && page.contains("Client id: all others"),
+        page.contains("User bob") && page.contains("1.0 MiB") && page.contains("Client id (default)"),
         "{page}"
     );
     assert_eq!(change("/console/access/quotas", "user=bob&limit=producer_byte_rate"), 303);
@@ -253,7 +255,10 @@ fn an_administrator_manages_users_and_rules() {
 
     let bob = sign_in("bob", "bob-secret");
     let theirs = send(&node, "GET", "/console/access", &bob, "").body;
-    assert!(theirs.contains("You may not see the users") && !theirs.contains("New rule"), "{theirs}");
+    assert!(
+        theirs.contains("You are not authorized to view users") && !theirs.contains("New ACL"),
+        "{theirs}"
+    );
     assert_eq!(post(&node, "/console/access/users", &bob, "name=eve&password=x").status, 403);
 
     let status = |session: &str| send(&node, "GET", "/console/access", session, "").status;
@@ -267,8 +272,10 @@ fn an_administrator_manages_users_and_rules() {
     assert_eq!(change("/console/access/users/delete", "name=bob"), 303);
     assert_eq!(status(&bob), 303, "and with the user");
     let page = send(&node, "GET", "/console/access", &admin, "").body;
-    assert!(!page.contains("User:bob") && page.contains("There are no rules"), "{page}");
-    assert!(send(&node, "GET", "/console/transactions", &admin, "").body.contains("No transaction is open"));
+    assert!(!page.contains("User:bob") && page.contains("There are no ACLs"), "{page}");
+    assert!(
+        send(&node, "GET", "/console/transactions", &admin, "").body.contains("No transactions are open")
+    );
 }
 
 #[test]
@@ -306,7 +313,7 @@ fn schemas_are_shown_and_values_decoded_by_them() {
     let records = get(&node, "/console/topics/orders/records").body;
     for (part, amount) in [("Key", 21), ("Value", 22)] {
         assert!(records.contains(&format!("{{&quot;amount&quot;:{amount}}}")), "{records}");
-        assert!(records.contains(&format!("{part}, by schema {id}<")), "{records}");
+        assert!(records.contains(&format!("{part}, decoded with schema {id}<")), "{records}");
     }
     let lines = get(&node, &link(&records, ">JSON lines<")).body;
     assert_eq!(lines, stdout(&node.admin(&["consume", "orders", "--schema", "--json"])));
@@ -337,10 +344,10 @@ fn a_schema_is_registered_after_a_look_at_what_does_not_fit() {
         made.body
     );
 
-    assert!(check(amount).contains("It is version 1 of orders-value already"));
+    assert!(check(amount).contains("already registered as version 1 of orders-value"));
     let note = format!(r#"{amount},{{"name":"note","type":"string"}}"#);
     let misfit = check(&note);
-    assert!(misfit.contains("does not fit version 1 (compatibility BACKWARD)"), "{misfit}");
+    assert!(misfit.contains("is incompatible with version 1 (compatibility BACKWARD)"), "{misfit}");
     assert!(misfit.contains("<li>The field 'note'"), "{misfit}");
     assert!(!misfit.contains(">Register<") && misfit.contains("&quot;note&quot;"), "{misfit}");
     assert_eq!(post(&node, "/console/new-schema", "", &form(&note)).status, 409);
@@ -349,5 +356,5 @@ fn a_schema_is_registered_after_a_look_at_what_does_not_fit() {
     assert!(check(&with_default).contains("<ins>+ "));
     let again = get(&node, "/console/new-schema?subject=orders-value").body;
     assert!(again.contains("&quot;amount&quot;"), "{again}");
-    node.expect_log("version 1 of orders-value is the schema 1");
+    node.expect_log("registered schema 1 as version 1 of orders-value");
 }

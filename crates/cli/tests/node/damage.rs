@@ -71,7 +71,7 @@ fn a_leader_with_a_damaged_log_hands_over_copies_it_and_leads_again() {
     wait_until("it leads again", || leader(node) == Some(id));
 
     wait_until("all records", || consume(node) == lines());
-    node.expect_log("is damaged: other nodes lead");
+    node.expect_log("transferred leaderships to in-sync replicas reason=\"the log of partition");
     wait_until("it leads a whole copy", || leader(node) == Some(id) && has_damaged(node, 0));
     assert_eq!(consume(node), lines());
 }
@@ -117,7 +117,7 @@ fn the_scrubber_repairs_a_follower_and_a_leader() {
     for (at, node) in nodes.iter_mut().enumerate() {
         let file = std::fs::OpenOptions::new().write(true).open(segment(at).unwrap()).unwrap();
         std::os::unix::fs::FileExt::write_all_at(&file, &[intact[100] ^ 1], 100).unwrap();
-        node.expect_log("the scrubber found damaged records");
+        node.expect_log("scrubber found corrupt records");
         wait_until("repaired", || has_damaged(node, 0));
         wait_for_status(node, "nothing wrong after the repair", is_well);
     }
@@ -195,7 +195,7 @@ fn without_other_replicas_the_scrubber_reports_damage_and_the_rest_is_served() {
     stop_and_flip(&mut node, Path::new(&data), 69);
     let node = Node::start(&["--data-dir", &data, SCRUB_OFTEN]);
     let status = wait_for_status(&node, "damage", |status| status["problems"][0].is_object());
-    assert_eq!(status["problems"][0]["what"], "offsets 0 to 0 of orders-0 are damaged on node 1");
+    assert_eq!(status["problems"][0]["what"], "offsets 0 to 0 of orders-0 are corrupt on node 1");
     assert!(has_damaged(&node, 1));
     assert!(node.admin_with_input(&["produce", "orders"], "third\n").status.success());
     assert_eq!(ok(&node, &["consume", "orders", "--from", "1"]), "second\nthird\n");

@@ -71,7 +71,7 @@ fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> 
     });
     let screen = stdout(&nodes[0].admin(&["cluster", "status"]));
     let said = if encryption == "off" { "none encrypted" } else { "all encrypted" };
-    assert!(screen.contains(&format!("2 connections between nodes, {said}")), "{screen}");
+    assert!(screen.contains(&format!("2 inter-broker connections, {said}")), "{screen}");
 
     let created = nodes[0].admin(&["topic", "create", "private", "--replication-factor", "2"]);
     assert!(created.status.success(), "{}", stderr(&created));

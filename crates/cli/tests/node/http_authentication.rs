@@ -101,7 +101,10 @@ fn no_command_sends_the_password_of_a_scram_user() {
         // These two are authenticated, and then fail for reasons of their own.
         let searched = stderr(&run(&["search", "t", "("]));
         let promoted = stderr(&run(&["cluster", "promote"]));
-        assert!(searched.contains("refuses") && promoted.contains("voter"), "{searched}{promoted}");
+        assert!(
+            searched.contains("rejected the request") && promoted.contains("voter"),
+            "{searched}{promoted}"
+        );
     }
     let sent = String::from_utf8_lossy(&sent.lock().unwrap()).into_owned();
     assert!(sent.contains("authorization: SCRAM-SHA-256 sid=") && sent.contains("POST /subjects/"));
@@ -127,7 +130,7 @@ fn a_flag_overrides_the_user_of_the_variable_and_a_wrong_password_is_named() {
         stderr(&run(&[args, &["--user", "alice", "--user-password-file", &password]].concat()))
     };
     assert_eq!(as_alice(&["topic", "list"]), "");
-    assert!(as_alice(&["cluster", "status"]).contains("\"User:alice\" may not do this"));
+    assert!(as_alice(&["cluster", "status"]).contains("\"User:alice\" is not authorized"));
     write(folder.path(), "alice.pw", "two");
     let expected =
         format!("error: {}: authentication of user alice with SCRAM-SHA-256 failed: ", node.bootstrap);

@@ -67,7 +67,7 @@ fn a_follower_that_starts_anew_keeps_its_port_and_its_data() {
         alive(status) == [(1, first.to_string()), (2, port.clone())]
     });
     assert!(follower.is_running());
-    let restarts = follower.log_lines().iter().filter(|line| line.contains("starting anew")).count();
+    let restarts = follower.log_lines().iter().filter(|line| line.contains("restarting the node")).count();
     assert_eq!(restarts, 1);
 }
 

@@ -139,7 +139,7 @@ fn each_listener_has_its_own_rules() {
     assert_eq!(with_certificate("SSL"), [false, false]);
     assert_eq!(with_certificate("SASL_SSL"), [true, true]);
     assert_eq!(asks(&outer, &user), [true, true]);
-    node.expect_log("the listener OUTER is for clients that sign in");
+    node.expect_log("listener OUTER requires authentication");
 }
 
 /// As in Kafka, the rules are for those whom the certificate names.
@@ -184,6 +184,6 @@ fn listeners_that_can_not_be_opened_are_named() {
     fails(
         &["standalone", "--ephemeral", "--listeners", tls],
         2,
-        &["the listener SSL speaks TLS", "listener.name.ssl.tls.certificate"],
+        &["the listener SSL uses TLS", "listener.name.ssl.tls.certificate"],
     );
 }

@@ -97,6 +97,6 @@ fn a_folder_that_is_no_data_directory_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let output = log(&["verify"], dir.path().to_str().unwrap());
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("no data directory"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("is not a data directory"), "{}", stderr(&output));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }

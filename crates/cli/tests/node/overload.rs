@@ -179,7 +179,7 @@ fn a_batch_that_cannot_be_replicated_is_refused() {
     wait_for_status(&nodes[0], "a healthy cluster", is_well);
     ok(&nodes[0], &["topic", "create", "t", "--config", "max.message.bytes=200000000"]);
     let error = produce(&nodes[0], "t", 140_000_000).unwrap_err().to_string();
-    assert!(error.contains("several replicas accepts 133169152 at most"), "{error}");
+    assert!(error.contains("exceeds the limit of 133169152 for a replicated partition"), "{error}");
     produce(&nodes[0], "t", 100).unwrap();
 }
 
@@ -214,7 +214,7 @@ fn nodes_and_probes_connect_while_a_client_holds_every_slot() {
     wait_until("the restarted node in sync", is_in_sync);
     // Longer than a connection may stay without a slot.
     std::thread::sleep(Duration::from_secs(7));
-    assert!(!nodes[2].log_lines().iter().any(|line| line.contains("lost node")));
+    assert!(!nodes[2].log_lines().iter().any(|line| line.contains("lost connection to node")));
     assert!(is_served(&mut leaked[0]));
 }
 
@@ -245,7 +245,7 @@ fn probes_are_served_while_a_node_waits_to_join() {
     command.arg("--tls-key").arg(folder.path().join("certs/node.key"));
     let mut node = chronik_node_launcher::Node::new(&command, &own, folder.path()).unwrap();
     node.spawn().unwrap();
-    node.wait_for_log("can't join the cluster").unwrap();
+    node.wait_for_log("failed to join the cluster").unwrap();
     let _silent: Vec<_> = (0..300).map(|_| TcpStream::connect(&own).unwrap()).collect();
     let get = |path| chronik_node_launcher::get(&own, path, Duration::from_secs(30)).unwrap();
     assert_eq!(get("/health/live"), (200, r#"{"status":"live"}"#.to_owned()));

@@ -161,7 +161,7 @@ fn a_starting_node_reads_the_header_and_joins_through_a_proxy() {
         chronik_node_launcher::Node::new(&command, &second, &home.path().join("second")).unwrap();
     joining.spawn().unwrap();
     let probed = balancer(&second, "192.0.2.8");
-    joining.wait_for_log("can't join").unwrap();
+    joining.wait_for_log("failed to join the cluster").unwrap();
     assert_eq!(status(&probed, "GET /health/ready"), Some(503));
     assert_eq!(status(&second, "GET /health/live"), Some(200));
 

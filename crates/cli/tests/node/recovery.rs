@@ -128,7 +128,7 @@ fn returning_voters_keep_the_records_that_the_survivor_has_lost() {
     std::fs::remove_dir_all(survivor.join("partitions")).unwrap();
     let output = run(&["cluster", "recover", "--voters-are-gone", "--data-dir", survivor.to_str().unwrap()]);
     assert!(
-        stdout(&output).contains("damaged here") && stdout(&output).contains("orders-0"),
+        stdout(&output).contains("corrupt on this node") && stdout(&output).contains("orders-0"),
         "{}",
         stdout(&output)
     );

@@ -242,5 +242,5 @@ fn who_follows_a_topic_keeps_no_node_from_stopping() {
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     let log = node.log_lines().join("\n");
-    assert!(!log.contains("still waited for answers"), "{log}");
+    assert!(!log.contains("closed connections with in-flight requests"), "{log}");
 }

@@ -40,7 +40,7 @@ fn version_2_writes_by_schemas_and_reads_what_was_written() {
     let ids = [&written["key_schema_id"], &written["value_schema_id"]];
     assert_eq!((status, ids), (200, [&json!(1), &json!(2)]), "{written}");
     let line = node.expect_log("/topics/{topic}");
-    assert!(line.contains("version 1 of orders-value is the schema 2"), "{line}");
+    assert!(line.contains("registered schema 2 as version 1 of orders-value"), "{line}");
     let by_id = json!({ "value_schema_id": 2, "records": [{ "value": order }, { "value": null }] });
     assert_eq!(send(&node, "POST", "/topics/orders/partitions/0", AVRO, &by_id).0, 200);
 

@@ -193,7 +193,7 @@ fn the_cluster_lines_of_the_readme_work_when_pasted() {
     let output = book.shell(&script).output().unwrap();
     let printed = crate::common::stdout(&output);
     assert!(
-        output.status.success() && printed.contains("nothing is wrong"),
+        output.status.success() && printed.contains("no problems found"),
         "{printed}{}",
         crate::common::stderr(&output)
     );

@@ -205,7 +205,7 @@ fn grow_while_the_node_is_down(is_standalone: bool) {
         both_wait(fleet, "still missing: [1]");
         let action = advised(fleet, Advice::StartVoters);
         assert!(
-            action.starts_with(&format!("start node 1 at {}; keep the data", fleet.address(1))),
+            action.starts_with(&format!("start node 1 at {}; keep the existing data", fleet.address(1))),
             "{action}"
         );
     });
@@ -360,7 +360,7 @@ pub fn keep_one_of_two_clusters(advice: Advice) {
     fleet.wait_healthy();
     fleet.ok("topic create stray -p 1 -r 2");
     fleet.start(1);
-    assert!(advised(&fleet, advice).starts_with("delete no data yet"));
+    assert!(advised(&fleet, advice).starts_with("do not delete any data yet"));
 
     let mut book = runbook(&fleet, TWO_CLUSTERS);
     let status = book.run("cluster status");

@@ -37,7 +37,7 @@ fn a_topic_takes_only_records_whose_schema_is_its_own() {
     for (value, reason) in [
         (json!({ "value_base64": framed(other) }), "schema 2 of the value is not in subject orders-value"),
         (json!({ "value_base64": framed(77) }), "schema 77 of the value is not in subject orders-value"),
-        (json!({ "value": "text" }), "the value names no schema: it begins with 0x74"),
+        (json!({ "value": "text" }), "the value has no schema id: it begins with 0x74"),
     ] {
         let (status, refused) = write("orders", value);
         assert!(status == 400 && refused.to_string().contains(reason), "{status} {refused}");

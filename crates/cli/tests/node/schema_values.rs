@@ -109,11 +109,17 @@ fn keys_are_written_by_schemas_and_files_refer_to_registered_ones() {
     assert_eq!(shown, "{\"at\":{\"city\":\"Bonn\"}}|text\n");
 
     for (args, says) in [
-        (&["--key", "5", "--key-schema-subject", "orders-key"][..], "line 1: the key doesn't fit schema 3"),
+        (
+            &["--key", "5", "--key-schema-subject", "orders-key"][..],
+            "line 1: the key does not match schema 3",
+        ),
         (&["--key-schema-subject", "orders-key"], "--key-separator"),
-        (&["--value-schema-file", &value], "is not registered"),
-        (&["--value-schema-file", &value, "--value-schema-reference", "geo/to.proto:7"], "is not registered"),
-        (&["--value-schema-file", &value, "--value-schema-reference", "a=b"], "is not registered"),
+        (&["--value-schema-file", &value], "failed to register"),
+        (
+            &["--value-schema-file", &value, "--value-schema-reference", "geo/to.proto:7"],
+            "failed to register",
+        ),
+        (&["--value-schema-file", &value, "--value-schema-reference", "a=b"], "failed to register"),
     ] {
         let done = node.admin_with_input(&[&["produce", "other"], args].concat(), "text\n");
         assert!(!done.status.success() && stderr(&done).contains(says), "{args:?}: {}", stderr(&done));
@@ -134,15 +140,19 @@ fn a_value_that_does_not_fit_is_named_with_its_line_and_field() {
         assert!(!done.status.success() && says.iter().all(|part| error.contains(part)), "{error}");
     };
     let bad = format!("{good}{{\"id\":2,\"to\":{{\"city\":5}}}}\n{good}");
-    refused("orders", &bad, &["line 2: ", "schema 1: to.city: 5 is no string", "1 record was sent before"]);
+    refused(
+        "orders",
+        &bad,
+        &["line 2: ", "schema 1: to.city: 5 is not a valid string", "1 record was sent before"],
+    );
     assert_eq!(consume(&node, &["orders", "--schema"]), good);
-    refused("orders", "{\"id\":2}\n", &["line 1: ", "to: it is missing", "nothing was sent"]);
-    refused("orders", "hello\n", &["line 1: the value is no JSON: expected value, at its byte 1"]);
-    refused("protos", "{\"b\":{\"n\":\"x\"}}\n", &["line 1: ", "schema 2: b.n: \"x\" is no int32"]);
+    refused("orders", "{\"id\":2}\n", &["line 1: ", "to: the field is missing", "nothing was sent"]);
+    refused("orders", "hello\n", &["line 1: the value is not valid JSON: expected value, at byte 1"]);
+    refused("protos", "{\"b\":{\"n\":\"x\"}}\n", &["line 1: ", "schema 2: b.n: \"x\" is not a valid int32"]);
     refused("other", good, &["no subject other-value"]);
     for (args, says) in [
         (&["--value-schema-id", "9"][..], "no schema 9"),
-        (&["--value-schema-file", "/no/such.avsc"], "can't read /no/such.avsc"),
+        (&["--value-schema-file", "/no/such.avsc"], "failed to read /no/such.avsc"),
         (&["--value-schema-file", "/no/such"], "--value-schema-type"),
         (&["--schema-registry", &format!("http://{}", node.bootstrap)], "add --value-schema-id"),
         (&["--value-schema-id", "1", "--value-schema-subject", "a"], "cannot be used with"),

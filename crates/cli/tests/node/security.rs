@@ -161,7 +161,7 @@ fn no_secret_is_ever_shown() {
     let written: String = outputs.iter().map(|output| stdout(output) + &stderr(output)).collect();
     assert!(written.contains("[hidden]"), "the password of the store is among the settings");
     let log = secured.node.log_lines().join("\n");
-    assert!(log.contains("could not sign in"), "{log}");
+    assert!(log.contains("authentication failed"), "{log}");
     for (place, text) in [("the output", written), ("the log", log)] {
         let found = text.lines().find(|line| line.contains("marked-secret"));
         assert_eq!(found, None, "in {place}");

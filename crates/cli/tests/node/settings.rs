@@ -27,7 +27,7 @@ fn what_can_not_be_written_down_is_an_error() {
         let output = chronik().args(command).stdout(full).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{command:?}");
         assert!(
-            stderr(&output).contains("can't write to standard output"),
+            stderr(&output).contains("failed to write to standard output"),
             "{command:?}: {}",
             stderr(&output)
         );
@@ -66,7 +66,7 @@ fn variables_that_say_nothing_are_left_out_and_unknown_ones_are_shown() {
     let text = stderr(&unknown);
     assert!(
         unknown.status.success()
-            && text.contains("CHRONIK_PARTITIONS (the nearest setting is CHRONIK_NUM_PARTITIONS)"),
+            && text.contains("CHRONIK_PARTITIONS (the closest setting is CHRONIK_NUM_PARTITIONS)"),
         "{text}"
     );
     assert!(text.contains("CHRONIK_SERVICE_HOST"), "{text}");
@@ -75,7 +75,7 @@ fn variables_that_say_nothing_are_left_out_and_unknown_ones_are_shown() {
     // What does nothing is shown where it is set, and has no flag.
     let inert = config(&[("CHRONIK_NUM_IO_THREADS", "4")], &[]);
     assert_eq!(value(&inert, "num.io.threads"), "4");
-    assert!(stderr(&inert).contains("num.io.threads (environment) has no effect here"));
+    assert!(stderr(&inert).contains("num.io.threads (environment) has no effect:"));
     assert!(!stdout(&config(&[], &[])).contains("num.io.threads"));
     assert_eq!(run(&["config", "--num-io-threads", "4"]).status.code(), Some(2));
 }
@@ -91,7 +91,7 @@ fn files_of_windows_programs_are_read() {
         assert_eq!(value(&config(&[], &["--config", file.to_str().unwrap()]), "num.partitions"), "4");
     }
     std::fs::write(&file, b"num.partitions = 4\n# \xfc\n").unwrap();
-    fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml", "not UTF-8"]);
+    fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml", "not valid UTF-8"]);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_file_of_kafkas_leads_to_the_names_here() {
     // TOML has the names of here.
     let file = dir.path().join("chronik.toml");
     std::fs::write(&file, "broker.id=3\n").unwrap();
-    fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml:1", "write node.id = 3"]);
+    fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml:1", "use node.id = 3"]);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_directory_of_kafkas_is_left_alone() {
     fails(
         &["standalone", "--listen", "127.0.0.1:0", "--data-dir", dir.path().to_str().unwrap()],
         17,
-        &["data of Apache Kafka", "data.dir"],
+        &["Apache Kafka data", "data.dir"],
     );
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
@@ -128,10 +128,10 @@ fn a_directory_of_kafkas_is_left_alone() {
 #[test]
 fn addresses_that_no_client_can_use_are_refused() {
     for (address, write) in [
-        ("SSL://kafka.example.com:9093", "write kafka.example.com:9093 here"),
-        ("http://kafka.example.com:9092", "write kafka.example.com:9092"),
-        ("kafka.example.com", "write kafka.example.com:9092"),
-        ("0.0.0.0:9092", "the one by which this machine is reached"),
+        ("SSL://kafka.example.com:9093", "use kafka.example.com:9093 here"),
+        ("http://kafka.example.com:9092", "use kafka.example.com:9092"),
+        ("kafka.example.com", "use kafka.example.com:9092"),
+        ("0.0.0.0:9092", "the address at which this machine is reachable"),
         ("kafka.example.com:0", "1 to 65535"),
     ] {
         fails(&["config", "--advertise", address], 2, &["advertise", write]);
@@ -140,7 +140,7 @@ fn addresses_that_no_client_can_use_are_refused() {
         value(&config(&[], &["--advertise", "PLAINTEXT://kafka.example.com:9092"]), "advertise"),
         "kafka.example.com:9092"
     );
-    fails(&["config", "--listen", ":9092"], 2, &["listen", "write 0.0.0.0:9092", "[::]:9092"]);
+    fails(&["config", "--listen", ":9092"], 2, &["listen", "use 0.0.0.0:9092", "[::]:9092"]);
 }
 
 #[test]
@@ -167,5 +167,5 @@ fn a_binary_without_opentelemetry_says_so() {
             .args(["standalone", "--ephemeral", "--listen", "127.0.0.1:0"])
             .env("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:4318"),
     );
-    node.expect_log("this binary can't send traces and metrics");
+    node.expect_log("this binary cannot export traces and metrics");
 }

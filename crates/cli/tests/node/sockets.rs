@@ -166,9 +166,9 @@ fn connections_leave_descriptors_to_the_log() {
         env!("CARGO_BIN_EXE_chronik")
     );
     let mut node = Node::start_command(std::process::Command::new("sh").args(["-c", &script]));
-    node.expect_log("leaves room for 156 connections");
+    node.expect_log("lowers max.connections open_files_limit=300 effective=156 ");
     let mut streams: Vec<_> = (0..250).map(|_| node.connect()).collect();
-    node.expect_log("156 connections are open");
+    node.expect_log("the limit of 156 connections is reached");
     for stream in &mut streams[..100] {
         send_frame(stream, &api_versions_request());
         receive_frame(stream);

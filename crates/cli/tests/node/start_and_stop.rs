@@ -27,7 +27,7 @@ fn settings_that_do_not_fit_the_mode_are_refused() {
     fails(
         &["raft-cluster", "--node-id", "4", "--peers", peers],
         2,
-        &["node.id = 4 is not among peers", "--join HOST:PORT"],
+        &["node.id = 4 is not in peers", "--join HOST:PORT"],
     );
     fails(
         &["raft-cluster", "--node-id", "1", "--peers", "1@a:1,1@b:1"],
@@ -36,7 +36,7 @@ fn settings_that_do_not_fit_the_mode_are_refused() {
     );
     fails(&["standalone", "--peers", peers], 2, &["peers (flag) is for `chronik raft-cluster`"]);
     fails(&["standalone", "--replication-followers", "localhost"], 2, &["the port is missing"]);
-    fails(&["standalone", "--join", "localhost:9092"], 2, &["this node itself"]);
+    fails(&["standalone", "--join", "localhost:9092"], 2, &["which is this node"]);
     let shown = stdout(&run(&["config", "--peers", peers, "--rack", "a", "--json"]));
     assert!(shown.contains(peers) && shown.contains("broker.rack"), "{shown}");
 }
@@ -53,7 +53,7 @@ fn signals_end_it_cleanly() {
 
         let node = Node::start(&["--data-dir", &data_dir(&dir)]);
         assert!(
-            node.log_lines().iter().any(|line| line.contains("closed cleanly")),
+            node.log_lines().iter().any(|line| line.contains("after a clean shutdown")),
             "{:?}",
             node.log_lines()
         );
@@ -164,7 +164,7 @@ fn an_ephemeral_node_says_where_it_is_and_goes_with_its_data() {
     let output = child.wait_with_output().unwrap();
     let log = stderr(&output);
     assert_eq!(output.status.code(), Some(0), "{log}");
-    let dir = log.split("data directory ").nth(1).unwrap().split(' ').next().unwrap();
+    let dir = log.split("using data directory path=").nth(1).unwrap().split(' ').next().unwrap();
     assert!(!std::path::Path::new(dir).exists(), "{dir} is still there");
 }
 
@@ -238,7 +238,7 @@ fn wrong_settings_are_errors() {
     fails(
         &["standalone", "--ephemeral", "--data-dir", "/nowhere", "--listen", "127.0.0.1:0"],
         2,
-        &["ephemeral", "data.dir", "/nowhere", "exclude each other"],
+        &["ephemeral", "data.dir", "/nowhere", "are mutually exclusive"],
     );
     fails(&["standalone", "--config", "/nowhere.toml"], 2, &["/nowhere.toml"]);
     fails(

@@ -124,7 +124,8 @@ fn who_does_not_sign_in_in_time_is_dropped() {
     let elapsed = started_at.elapsed();
     // The node's clock for this is a coarse one.
     assert!(elapsed > Duration::from_secs(2) && elapsed < Duration::from_secs(20), "{elapsed:?}");
-    secured.node.expect_log("had not signed in after 3000 ms (authentication.timeout.ms)");
+    let line = secured.node.expect_log("authentication timed out");
+    assert!(line.contains("after 3000 ms (authentication.timeout.ms)"), "{line}");
     expect_descriptors(&secured, before);
     neighbour.was_served();
 }

@@ -52,9 +52,12 @@ fn a_line_that_is_too_long_is_named_with_what_was_sent() {
     let refused = node.admin_with_input(&["produce", "small", "--json"], one_too_long);
     assert_eq!(refused.status.code(), Some(1));
     assert_eq!(serde_json::from_slice::<Value>(&refused.stdout).unwrap()["records"], 2);
-    for part in
-        ["line 3,", " 3000 bytes", "at most 2000 (max.message.bytes)", "2 records were sent before that"]
-    {
+    for part in [
+        "line 3 ",
+        "(3000 bytes)",
+        "at most 2000 (max.message.bytes)",
+        "2 records were sent before the error",
+    ] {
         assert!(stderr(&refused).contains(part), "{part} in {}", stderr(&refused));
     }
     assert_eq!(ok(&node, &["consume", "small"]).lines().count(), 102);
@@ -96,7 +99,10 @@ fn starts_are_what_people_mean() {
     assert_eq!(ok(&node, &["consume", "orders", "--from", "-2"]), "2\n3\n");
     assert_eq!(ok(&node, &["consume", "orders", "--from", "1h"]), "1\n2\n3\n");
     let behind = node.admin(&["consume", "orders", "--from", "1700000000000"]);
-    assert!(stderr(&behind).contains("at offset 3") && stderr(&behind).contains("@1700000000000"));
+    assert!(
+        stderr(&behind).contains("end offset of orders, which is 3;")
+            && stderr(&behind).contains("@1700000000000")
+    );
 }
 
 #[test]
@@ -144,7 +150,7 @@ fn addresses_are_taken_as_they_are_pasted() {
     }
     let output = run(&["topic", "list", "--bootstrap-server", "SSL://localhost:9093"]);
     assert!(
-        stderr(&output).contains("\"SSL://localhost:9093\" is no address of a broker"),
+        stderr(&output).contains("invalid broker address \"SSL://localhost:9093\""),
         "{}",
         stderr(&output)
     );

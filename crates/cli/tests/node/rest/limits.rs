@@ -239,17 +239,17 @@ fn requests_that_expand_in_memory_are_rejected() {
     };
     let records = |count| format!(r#"{{"records":[{}{{}}]}}"#, "{},".repeat(count));
     for path in ["/v1/topics/t/records", "/topics/t"] {
-        rejects(path, records(100_000), 400, "more than 100000 records");
-        rejects(path, records(1_000_000), 413, "more than 1000000 JSON values");
+        rejects(path, records(100_000), 400, "exceeds the limit of 100000 records");
+        rejects(path, records(1_000_000), 413, "exceeds the limit of 1000000 JSON values");
     }
     let cluster = node.send("GET", "/v3/clusters", "", "").json()["data"][0]["cluster_id"].clone();
     let path = format!("/v3/clusters/{}/topics/t/records", cluster.as_str().unwrap());
-    rejects(&path, "0 ".repeat(100_001), 413, "more than 100000 records");
+    rejects(&path, "0 ".repeat(100_001), 413, "exceeds the limit of 100000 records");
     let references = vec![json!({ "name": "a", "subject": "a", "version": 1 }); 1_001];
     let schema = json!({ "schema": "\"int\"", "references": references });
     rejects("/subjects/t-value/versions", schema.to_string(), 422, "more than 1000 schemas");
     let searches = format!("{}\n{{}}\n", json!({ "index": "*,".repeat(2_000) }));
-    rejects("/v1/es/_msearch", searches, 200, "more than 1024 names");
+    rejects("/v1/es/_msearch", searches, 200, "exceeds the limit of 1024 names");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
