@@ -2,9 +2,10 @@
 //! reconnect often, and for HTTP, where every request carries the password.
 
 use std::collections::HashSet;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 use chronik_access::ScramCredential;
+use parking_lot::Mutex;
 use ring::hmac;
 
 use crate::random::random_bytes;
@@ -28,12 +29,12 @@ pub(crate) static CREDENTIAL_CACHE: LazyLock<CredentialCache> = LazyLock::new(||
 impl CredentialCache {
     pub(crate) fn knows(&self, password: &str, credential: &ScramCredential) -> bool {
         let signature = self.sign(password, credential);
-        self.signatures.lock().unwrap_or_else(PoisonError::into_inner).contains(&signature)
+        self.signatures.lock().contains(&signature)
     }
 
     pub(crate) fn remember(&self, password: &str, credential: &ScramCredential) {
         let signature = self.sign(password, credential);
-        let mut signatures = self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut signatures = self.signatures.lock();
         if signatures.len() >= MAX_PASSWORDS {
             signatures.clear();
         }

@@ -5,7 +5,7 @@
 //! no access, and changing the key invalidates all tokens.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{DelegationToken as TokenLogin, MockCredentials, TokenKey, credential_of_token};
@@ -13,11 +13,11 @@ use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
 use chronik_meta::{Command, DelegationToken, Image};
 use chronik_peer::Peers;
+use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::util::random;
-use crate::util::sync::Hold;
 
 /// The maximum number of tokens per requester. Any authenticated user may create tokens, and all nodes store them.
 const TOKENS_MAX: usize = 10_000;
@@ -183,13 +183,13 @@ impl Tokens {
     ) -> Option<TokenLogin> {
         let token = image.token(&id.parse().ok()?).filter(|token| token.id.to_string() == id)?;
         let hmac = self.key()?.hmac(id);
-        let kept = self.credentials.hold().get(&(token.id, mechanism)).cloned();
+        let kept = self.credentials.lock().get(&(token.id, mechanism)).cloned();
         let credential = match kept.filter(|(of, _)| *of == hmac) {
             Some((_, credential)) => credential,
             None => {
                 let made =
                     credential_of_token(&hmac, mechanism, &mock_credentials.salt(id, mechanism)).ok()?;
-                let mut credentials = self.credentials.hold();
+                let mut credentials = self.credentials.lock();
                 if credentials.len() >= KEPT {
                     credentials.clear();
                 }

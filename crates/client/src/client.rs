@@ -1,13 +1,14 @@
 //! The cluster client: cached metadata (brokers, topics, leaders) and one connection per broker.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
+use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
@@ -504,11 +505,11 @@ impl Client {
     }
 
     fn known<T>(&self, read: impl FnOnce(&MetadataCache) -> T) -> T {
-        read(&self.shared.known.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&self.shared.known.lock())
     }
 
     fn know<T>(&self, change: impl FnOnce(&mut MetadataCache) -> T) -> T {
-        change(&mut self.shared.known.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.shared.known.lock())
     }
 }
 

@@ -1,10 +1,10 @@
 //! The node's metrics for the last hour, sampled every ten seconds and kept in memory.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_charts::Series;
+use parking_lot::Mutex;
 
 /// The sampling interval.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ impl MetricsHistory {
     /// Adds a new sample.
     pub fn add(&self, figures: MetricsSample) {
         let now = Instant::now();
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         while samples.front().is_some_and(|(at, _)| now.duration_since(*at) > KEPT) {
             samples.pop_front();
         }
@@ -51,7 +51,7 @@ impl MetricsHistory {
 
     /// Computes series from the differences between consecutive samples.
     pub(crate) fn lines(&self, lines: &[SeriesSpec]) -> Vec<Series> {
-        let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.samples.lock();
         let now = Instant::now();
         let pairs = || samples.iter().zip(samples.iter().skip(1));
         let line = |(name, value): &SeriesSpec| {
@@ -66,7 +66,7 @@ impl MetricsHistory {
 
     /// Returns the last two samples, and the seconds between them.
     pub(crate) fn latest(&self) -> Option<(MetricsSample, MetricsSample, f64)> {
-        let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.samples.lock();
         let mut latest = samples.iter().rev();
         let ((at, now), (before, then)) = (latest.next()?, latest.next()?);
         Some((*then, *now, at.duration_since(*before).as_secs_f64().max(0.001)))

@@ -4,8 +4,10 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::thread::{self, JoinHandle};
+
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, OpenMode, OsDisk};
 use crate::{FileError, error, folder_of, is_blank, replace_on};
@@ -147,7 +149,10 @@ impl Host {
         let runner = match &self.scheduler {
             Some(scheduler) => {
                 let step = move || queue.try_recv().map(|job| handle(job, &queue)).is_ok();
-                Runner::Scheduled(Arc::clone(scheduler), Arc::new(Mutex::new(Some(Box::new(step)))))
+                Runner::Scheduled(
+                    Arc::clone(scheduler),
+                    Arc::new(std::sync::Mutex::new(Some(Box::new(step)))),
+                )
             }
             None => {
                 let run = move || queue.iter().for_each(|job| handle(job, &queue));
@@ -163,7 +168,9 @@ type WorkerStep = Box<dyn FnMut() -> bool + Send>;
 
 enum Runner {
     Thread(Mutex<Option<JoinHandle<()>>>),
-    Scheduled(Scheduler, Arc<Mutex<Option<WorkerStep>>>),
+    /// Uses the standard library's mutex, for its poisoning: after a job has panicked, [`Worker::stop`] does not
+    /// drain the queue.
+    Scheduled(Scheduler, Arc<std::sync::Mutex<Option<WorkerStep>>>),
 }
 
 /// A queue of jobs that are handled one at a time: see [`Host::worker`].
@@ -178,7 +185,7 @@ impl<J> Worker<J> {
     /// # Errors
     /// The job, if the worker has stopped.
     pub fn send(&self, job: J) -> Result<(), J> {
-        match &*self.sender.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.sender.lock() {
             Some(sender) => sender.send(job).map_err(|error| error.0)?,
             None => return Err(job),
         }
@@ -195,7 +202,7 @@ impl<J> Worker<J> {
 
     /// Rejects further jobs. The worker exits after draining its queue.
     pub fn stop(&self) {
-        drop(self.sender.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.sender.lock().take());
         // The lock is already held if a job stops its own worker.
         if let Runner::Scheduled(_, step) = &self.runner
             && let Some(mut step) = step.try_lock().ok().and_then(|mut step| step.take())
@@ -209,7 +216,7 @@ impl<J> Worker<J> {
     pub fn join(&self) -> bool {
         self.stop();
         let Runner::Thread(thread) = &self.runner else { return true };
-        let thread = thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = thread.lock().take();
         thread
             .filter(|thread| thread.thread().id() != thread::current().id())
             .is_none_or(|thread| thread.join().is_ok())

@@ -1,9 +1,10 @@
 //! Tracks each principal's share of a node's resource, so that no principal can exhaust it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use chronik_access::Principal;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// The concurrent searches and record reads per principal. Further ones wait, so they don't queue ahead of other
@@ -72,7 +73,7 @@ impl Slots {
     }
 
     fn taken(&self) -> MutexGuard<'_, SlotUsage> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.lock()
     }
 }
 

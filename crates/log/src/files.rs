@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode, are_too_many_open};
-use crate::sync::Lock;
 
 /// The role of a file in its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +58,7 @@ impl FileCache {
         path: impl FnOnce() -> io::Result<std::path::PathBuf>,
     ) -> io::Result<Arc<dyn DiskFile>> {
         let forgotten = {
-            let mut cache = self.open.hold();
+            let mut cache = self.open.lock();
             cache.clock += 1;
             let clock = cache.clock;
             if let Some(cached) = cache.files.get_mut(&key) {
@@ -80,7 +81,7 @@ impl FileCache {
             }
             other => other?,
         };
-        let mut cache = self.open.hold();
+        let mut cache = self.open.lock();
         if cache.forgotten != forgotten {
             return Ok(file);
         }
@@ -93,14 +94,14 @@ impl FileCache {
 
     /// Invalidates a file before it is replaced or removed.
     pub(crate) fn forget(&self, key: FileKey) {
-        let mut cache = self.open.hold();
+        let mut cache = self.open.lock();
         cache.forgotten += 1;
         cache.files.remove(&key);
     }
 
     /// Invalidates all files of a partition.
     pub(crate) fn forget_partition(&self, partition: u64) {
-        let mut cache = self.open.hold();
+        let mut cache = self.open.lock();
         cache.forgotten += 1;
         cache.files.retain(|key, _| key.partition != partition);
     }
@@ -108,7 +109,7 @@ impl FileCache {
     /// Returns the number of cached files.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.open.hold().files.len()
+        self.open.lock().files.len()
     }
 }
 
@@ -147,8 +148,8 @@ mod tests {
             open(7);
             assert!(cache.len() <= 16);
         }
-        assert!(cache.open.hold().files.contains_key(&key(7)));
-        assert!(!cache.open.hold().files.contains_key(&key(0)));
+        assert!(cache.open.lock().files.contains_key(&key(7)));
+        assert!(!cache.open.lock().files.contains_key(&key(0)));
         assert_eq!(held.len().unwrap(), 0);
         cache.forget_partition(1);
         assert_eq!(cache.len(), 0);

@@ -44,7 +44,6 @@ mod shares;
 mod storage;
 mod summary;
 mod swap;
-mod sync;
 
 pub use error::{AppendError, LogError, OffsetOutOfRange, ReadError};
 pub use housekeeping::{CleanerOptions, ScrubberOptions};

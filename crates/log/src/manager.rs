@@ -1,10 +1,11 @@
 //! The entry point to a node's storage.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use chronik_base::Clock;
+use parking_lot::Mutex;
 
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -18,7 +19,6 @@ use crate::partition::PartitionLog;
 use crate::recovery;
 use crate::storage::{Shortage, StorageState};
 use crate::summary::{LogStats, RecoverySummary};
-use crate::sync::Lock;
 
 /// The logs of a node, and the journal that they share.
 pub struct LogManager {
@@ -243,7 +243,7 @@ impl LogManager {
         };
         self.end();
         // Remaining handles to a closed log must not keep the directory locked.
-        drop(self.dir.hold().take());
+        drop(self.dir.lock().take());
         result
     }
 
@@ -251,7 +251,7 @@ impl LogManager {
         self.house.shared.requests.stop();
         self.cleaner.stop();
         self.scrubber.stop();
-        let background = std::mem::take(&mut self.threads.hold().background);
+        let background = std::mem::take(&mut self.threads.lock().background);
         for thread in background {
             let _ = thread.join();
         }
@@ -260,7 +260,7 @@ impl LogManager {
     /// Stops the threads without a checkpoint. The next startup recovers as after a crash.
     fn end(&self) {
         let (writer, flushers) = {
-            let mut threads = self.threads.hold();
+            let mut threads = self.threads.lock();
             (threads.writer.take(), std::mem::take(&mut threads.flushers))
         };
         self.house.shared.queue.stop();

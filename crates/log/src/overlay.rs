@@ -5,10 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, NoFile, OpenMode, OsDisk};
-use crate::sync::Lock;
 
 const PAGE: u64 = 4096;
 
@@ -48,7 +49,7 @@ impl OverlayTree {
 
 impl Disk for OverlayDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let mut tree = self.tree.hold();
+        let mut tree = self.tree.lock();
         if let Some(file) = tree.files.get(path) {
             return Ok(file.clone());
         }
@@ -68,7 +69,7 @@ impl Disk for OverlayDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.open(from, OpenMode::Read);
-        let mut tree = self.tree.hold();
+        let mut tree = self.tree.lock();
         if file.is_ok()
             && let Some(file) = tree.files.remove(from)
         {
@@ -79,21 +80,21 @@ impl Disk for OverlayDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let mut tree = self.tree.hold();
+        let mut tree = self.tree.lock();
         tree.files.remove(path);
         tree.removed.insert(path.to_owned());
         Ok(())
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        let mut tree = self.tree.hold();
+        let mut tree = self.tree.lock();
         tree.files.retain(|p, _| !p.starts_with(path));
         tree.removed.insert(path.to_owned());
         Ok(())
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.tree.hold().folders.insert(path.to_owned());
+        self.tree.lock().folders.insert(path.to_owned());
         Ok(())
     }
 
@@ -103,7 +104,7 @@ impl Disk for OverlayDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let below = OsDisk.list(path)?;
-        let tree = self.tree.hold();
+        let tree = self.tree.lock();
         let mut names: BTreeSet<String> =
             below.into_iter().filter(|name| !tree.is_removed(&path.join(name))).collect();
         let ours = tree.files.keys().filter(|p| p.parent() == Some(path));
@@ -112,7 +113,7 @@ impl Disk for OverlayDisk {
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        let tree = self.tree.hold();
+        let tree = self.tree.lock();
         Ok(tree.files.contains_key(path)
             || tree.folders.contains(path)
             || (!tree.is_removed(path) && path.try_exists()?))
@@ -141,7 +142,7 @@ impl DiskFile for OverlayFile {
         let length = self.len()?;
         let count = usize::try_from(length.saturating_sub(position)).unwrap_or(usize::MAX).min(buf.len());
         let Some(buf) = buf.get_mut(..count) else { return Ok(0) };
-        let changes = self.changes.hold();
+        let changes = self.changes.lock();
         let shown = changes.shown.map_or(u64::MAX, |shown| shown.saturating_sub(position));
         let shown = usize::try_from(shown).unwrap_or(usize::MAX).min(count);
         let read = match buf.get_mut(..shown) {
@@ -169,13 +170,13 @@ impl DiskFile for OverlayFile {
         let end = position + bytes.len() as u64;
         let length = self.len()?;
         for page in position / PAGE..end.div_ceil(PAGE) {
-            let known = self.changes.hold().pages.contains_key(&page);
+            let known = self.changes.lock().pages.contains_key(&page);
             if !known {
                 let mut whole = vec![0; PAGE as usize];
                 self.read_at(&mut whole, page * PAGE)?;
-                self.changes.hold().pages.insert(page, whole);
+                self.changes.lock().pages.insert(page, whole);
             }
-            let mut changes = self.changes.hold();
+            let mut changes = self.changes.lock();
             let Some(whole) = changes.pages.get_mut(&page) else { continue };
             for (i, place) in whole.iter_mut().enumerate() {
                 let at = page * PAGE + i as u64;
@@ -184,7 +185,7 @@ impl DiskFile for OverlayFile {
                 }
             }
         }
-        self.changes.hold().length = Some(length.max(end));
+        self.changes.lock().length = Some(length.max(end));
         Ok(())
     }
 
@@ -193,14 +194,14 @@ impl DiskFile for OverlayFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        match self.changes.hold().length {
+        match self.changes.lock().length {
             Some(length) => Ok(length),
             None => self.below.len(),
         }
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let mut changes = self.changes.hold();
+        let mut changes = self.changes.lock();
         // Bytes past the new end read as zeros if the file grows again.
         changes.shown = Some(changes.shown.map_or(length, |shown| shown.min(length)));
         changes.pages.retain(|page, _| page * PAGE < length);

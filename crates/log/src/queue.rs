@@ -4,17 +4,17 @@
 //! queue, so it refers to them through the generic handle type `P`.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
+use parking_lot::{Condvar, Mutex};
 
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
 };
-use crate::sync::Lock;
 
 /// Size of the buffers in which groups are collected. They also serve tail reads.
 const CHUNK: Capacity = Capacity::new(256 << 10, 200);
@@ -224,7 +224,7 @@ impl<P> JournalQueue<P> {
 
     /// Returns the total bytes of batches queued so far.
     pub(crate) fn appended_bytes(&self) -> u64 {
-        self.collecting.hold().batch_bytes
+        self.collecting.lock().batch_bytes
     }
 
     /// Returns the bytes waiting to be written.
@@ -243,7 +243,7 @@ impl<P> JournalQueue<P> {
         item: &QueueItem<'_>,
         uses_reserve: impl FnOnce() -> bool,
     ) -> Result<(), Arc<str>> {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         if collecting.refusing.is_some() {
             collecting.admit_despite_rejection(item, uses_reserve())?;
         }
@@ -290,7 +290,7 @@ impl<P> JournalQueue<P> {
 
     /// Wakes the writer if it has work.
     pub(crate) fn kick(&self) {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         let has_work = !collecting.group.entries.is_empty() || !collecting.ready.is_empty();
         if collecting.writer_waits && has_work {
             collecting.writer_waits = false;
@@ -303,12 +303,12 @@ impl<P> JournalQueue<P> {
     /// Takes the next group, if any. The caller must hold the journal's lock until it is written, to keep groups in
     /// order.
     pub(crate) fn take(&self) -> Option<AppendGroup<P>> {
-        self.collecting.hold().take()
+        self.collecting.lock().take()
     }
 
     /// Takes the next group if it has at most `bytes_max` bytes, all for journal file `file`.
     pub(crate) fn take_small(&self, file: u64, bytes_max: u64) -> Option<AppendGroup<P>> {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         let group = &collecting.group;
         let is_small = group.journal_bytes <= bytes_max && group.directs.is_empty();
         let is_next = group.file == file && collecting.ready.is_empty();
@@ -317,7 +317,7 @@ impl<P> JournalQueue<P> {
 
     /// Waits for a group. Returns false once the queue is stopped and empty.
     pub(crate) fn wait(&self) -> bool {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         loop {
             if !collecting.group.entries.is_empty() || !collecting.ready.is_empty() {
                 return true;
@@ -326,7 +326,7 @@ impl<P> JournalQueue<P> {
                 return false;
             }
             collecting.writer_waits = true;
-            collecting = crate::sync::wait(&self.wake, collecting);
+            self.wake.wait(&mut collecting);
         }
     }
 
@@ -336,7 +336,7 @@ impl<P> JournalQueue<P> {
         group.entries.clear();
         group.parts.clear();
         group.directs.clear();
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         if collecting.spare.len() < 2 && group.entries.capacity() <= 4096 {
             collecting.spare.push(group);
         }
@@ -353,14 +353,14 @@ impl<P> JournalQueue<P> {
 
     /// Rolls to the next journal file for subsequent entries. Returns its number.
     pub(crate) fn leave_file(&self) -> u64 {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         collecting.leave_file();
         collecting.file
     }
 
     /// Rejects further entries with this reason, and returns the queued groups.
     pub(crate) fn refuse(&self, reason: Arc<str>) -> Vec<AppendGroup<P>> {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         collecting.refusing = Some(QueueRejection { reason, for_space: false });
         collecting.is_reserve_open = false;
         let mut groups = Vec::new();
@@ -374,12 +374,12 @@ impl<P> JournalQueue<P> {
     /// Rejects further entries with this reason, but still writes the queued ones. With `for_space`, log start advances
     /// and deletions are still accepted.
     pub(crate) fn refuse_new(&self, reason: Arc<str>, for_space: bool) {
-        self.collecting.hold().refusing = Some(QueueRejection { reason, for_space });
+        self.collecting.lock().refusing = Some(QueueRejection { reason, for_space });
     }
 
     /// Accepts entries again, unless the queue is stopped and has no writer.
     pub(crate) fn accept(&self) {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         if !collecting.stop {
             collecting.refusing = None;
             (collecting.reserve_budget, collecting.is_reserve_open) = (0, false);
@@ -388,24 +388,24 @@ impl<P> JournalQueue<P> {
 
     /// Sets how many bytes may be written to the reserve of a full disk.
     pub(crate) fn set_reserve_budget(&self, bytes: u64) {
-        self.collecting.hold().reserve_budget = bytes;
+        self.collecting.lock().reserve_budget = bytes;
     }
 
     /// Accepts entries within that budget, until the next [`JournalQueue::refuse`].
     pub(crate) fn open_reserve(&self) {
-        self.collecting.hold().is_reserve_open = true;
+        self.collecting.lock().is_reserve_open = true;
     }
 
     /// Returns whether entries are accepted within that budget.
     pub(crate) fn has_reserve(&self) -> bool {
-        let collecting = self.collecting.hold();
+        let collecting = self.collecting.lock();
         let is_full = collecting.refusing.as_ref().is_some_and(|rejection| rejection.for_space);
         is_full && collecting.is_reserve_open && collecting.reserve_budget >= RESERVE_LOW
     }
 
     /// Makes the writer exit once it has drained the queue.
     pub(crate) fn stop(&self) {
-        let mut collecting = self.collecting.hold();
+        let mut collecting = self.collecting.lock();
         collecting.stop = true;
         let closed = || QueueRejection { reason: "the log is closed".into(), for_space: false };
         collecting.refusing.get_or_insert_with(closed).for_space = false;

@@ -1,9 +1,8 @@
 //! Requests from the other storage threads to the checkpointer.
 
-use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
-use crate::sync::{Lock, wait_for};
+use parking_lot::{Condvar, Mutex};
 
 /// The work requested since the checkpointer last woke.
 #[derive(Clone, Copy, Default)]
@@ -36,16 +35,16 @@ impl CheckpointerRequests {
     }
 
     fn update(&self, update: impl FnOnce(&mut CheckpointerWork)) {
-        let mut pending = self.pending.hold();
+        let mut pending = self.pending.lock();
         update(&mut pending);
         self.wake.notify_all();
     }
 
     /// Waits for a request, for at most `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
-        let mut pending = self.pending.hold();
+        let mut pending = self.pending.lock();
         if !pending.spill && !pending.checkpoint && !pending.stop {
-            pending = wait_for(&self.wake, pending, timeout);
+            self.wake.wait_for(&mut pending, timeout);
         }
         let taken = *pending;
         *pending = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };

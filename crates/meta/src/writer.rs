@@ -1,11 +1,12 @@
 //! The writer thread that owns the store. It takes commands from all other threads and group-commits them with one
 //! fsync.
 
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use chronik_base::Capacity;
 use chronik_files::Worker;
+use parking_lot::RwLock;
 
 use crate::command::{Command, Reply};
 use crate::error::MetaError;
@@ -82,7 +83,7 @@ impl MetaHandle {
 
     /// The image as of the last commit.
     pub fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.image.read())
     }
 
     /// Queues `commands` to be validated, persisted and applied in order. `done` gets the result of each. It is called
@@ -248,7 +249,7 @@ fn publish(
 ) {
     let after = Arc::clone(store.image());
     if !Arc::ptr_eq(&after, before) {
-        *published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&after);
+        *published.write() = Arc::clone(&after);
         on_change(ImageChange { before, after: &after, commands });
     }
 }

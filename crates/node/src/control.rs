@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 /// Milliseconds since the node started, updated by the sweep: a timestamp that needs no system call.
@@ -160,7 +161,7 @@ impl Control {
     /// Wakes the task if the time of [`Control::wake_at`] has come.
     pub fn wake_if_due(&self) {
         if self.wake_at_ms.load(Ordering::Relaxed) <= self.now_ms()
-            && let Some(waker) = &*self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+            && let Some(waker) = &*self.waker.lock()
         {
             waker.wake_by_ref();
         }
@@ -168,7 +169,7 @@ impl Control {
 
     /// Registers the connection's waker, to wake it at shutdown.
     pub fn set_waker(&self, waker: &Waker) {
-        *self.waker.lock().unwrap_or_else(PoisonError::into_inner) = Some(waker.clone());
+        *self.waker.lock() = Some(waker.clone());
     }
 
     /// Registers the connection's task, to abort it.
@@ -187,7 +188,7 @@ impl Control {
     /// Lets the connection respond to the requests that it has accepted, and then close.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::SeqCst);
-        let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let waker = self.waker.lock().take();
         if let Some(waker) = waker {
             waker.wake();
         }

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use hyper::service::{Service, service_fn};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};
@@ -108,7 +109,7 @@ fn on_authenticated(
     let current = Mutex::new(None);
     OnAuthenticated(Arc::new(move |principal| {
         let owner = ConnectionOwner::new(principal.clone(), address);
-        let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = current.lock();
         if current.as_ref() != Some(&owner) {
             registered.identify(&owner, true).map_err(|limit| {
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", limit.to_string())

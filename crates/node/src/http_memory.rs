@@ -3,12 +3,13 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use chronik_broker::CloseReason;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::memory::{Lease, LeaseUsage, MemoryPool, WaitsFor};
 use crate::owner::ConnectionOwner;
@@ -79,7 +80,7 @@ impl HttpMemory {
     }
 
     fn state(&self) -> MutexGuard<'_, HttpMemoryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Rate-limits log lines about bad input: one per reason every five seconds, with the number of suppressed lines.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The minimum interval between lines with the same reason, in milliseconds.
 const INTERVAL_MS: u64 = 5_000;
@@ -25,7 +26,7 @@ impl LogLimit {
     /// Checks whether a line about `reason` may be logged at `now_ms`. If so, returns the number of lines suppressed
     /// since the last one.
     pub fn admit(&self, reason: &'static str, now_ms: u64) -> Option<u64> {
-        let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reasons = self.reasons.lock();
         let key = if reasons.len() < REASONS_MAX || reasons.contains_key(reason) { reason } else { "other" };
         match reasons.get_mut(key) {
             Some(entry) if now_ms.saturating_sub(entry.logged_at_ms) < INTERVAL_MS => {

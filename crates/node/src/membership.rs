@@ -2,7 +2,6 @@
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use chronik_base::{Clock, NodeId, Uuid};
 use chronik_broker::{INTERNAL_LISTENER, KAFKA_LISTENER, endpoint_name};
@@ -11,6 +10,7 @@ use chronik_meta::{
     Endpoint, IdentityError, IdentityRole, MetaStore, NodeIdentity, StoreOptions, feature_endpoints,
 };
 use chronik_quorum::{Joined, QuorumError, QuorumMode, Restart, StartupHints, has_voted, lost_identity};
+use parking_lot::Mutex;
 
 use crate::listeners::{self, OpenListener};
 use crate::start_error::StartError;
@@ -162,7 +162,7 @@ impl IdentityFile {
 
     /// Persists the node's cluster id, if it has changed.
     pub(crate) fn remember_cluster(&self, id: Uuid) -> Result<(), StartError> {
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock();
         match &mut *identity {
             Some(identity) if identity.cluster_id != Some(id) => {
                 identity.cluster_id = Some(id);
@@ -174,7 +174,7 @@ impl IdentityFile {
 
     /// Persists the node's identity for its next startup. `cluster_id` is its current cluster, or zero if unknown.
     pub(crate) fn become_other(&self, restart: &Restart, cluster_id: Uuid) -> Result<(), StartError> {
-        let mut kept = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.identity.lock();
         let Some(mut identity) = kept.take() else { return Ok(()) };
         if !cluster_id.is_zero() {
             identity.cluster_id = Some(cluster_id);

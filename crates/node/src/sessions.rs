@@ -3,12 +3,13 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_access::Principal;
 use chronik_broker::Passwords;
 use chronik_http::Slots;
+use parking_lot::Mutex;
 
 use crate::http_guard::PendingExchanges;
 
@@ -49,7 +50,7 @@ impl HttpSessions {
     /// Creates a session for a user with these passwords, and returns its secret id.
     pub(crate) fn begin(&self, principal: Arc<Principal>, passwords: Passwords) -> String {
         let id = chronik_auth::random_id();
-        let mut sessions = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = self.by_id.lock();
         sessions.retain(|_, session| session.used.elapsed() < self.timeout);
         if sessions.len() >= SESSIONS_MAX {
             let mut counts = HashMap::<&Principal, usize>::new();
@@ -79,14 +80,14 @@ impl HttpSessions {
     }
 
     fn used(&self, id: &str) -> Option<(Arc<Principal>, Passwords)> {
-        let mut sessions = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = self.by_id.lock();
         let session = sessions.get_mut(id).filter(|session| session.used.elapsed() < self.timeout)?;
         session.used = Instant::now();
         Some((session.principal.clone(), session.passwords.clone()))
     }
 
     pub(crate) fn end(&self, id: &str) {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        self.by_id.lock().remove(id);
     }
 }
 
@@ -143,7 +144,7 @@ mod tests {
         let alice = Arc::new(Principal::user("alice"));
         let session =
             || HttpSession { principal: alice.clone(), passwords: [None, None], used: Instant::now() };
-        sessions.by_id.lock().unwrap().extend((2..SESSIONS_MAX).map(|id| (id.to_string(), session())));
+        sessions.by_id.lock().extend((2..SESSIONS_MAX).map(|id| (id.to_string(), session())));
         begin("alice");
         assert!(sessions.used(&of_admin).is_some() && sessions.used(&first).is_none());
     }

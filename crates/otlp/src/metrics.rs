@@ -1,7 +1,7 @@
 //! Maps each metric family to an OpenTelemetry instrument, whose values are read from the exposition at export time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_metrics::{Family, MetricType, Section};
@@ -10,6 +10,7 @@ use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
 use opentelemetry_otlp::{ExporterBuildError, MetricExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::metrics::{PeriodicReader, SdkMeterProvider};
+use parking_lot::Mutex;
 
 use crate::client::CollectorClient;
 use crate::endpoints::CollectorEndpoint;
@@ -29,7 +30,7 @@ struct SampleCache {
 
 impl SampleCache {
     fn now(&self) -> SamplesByName {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         match &*last {
             Some((at, page)) if at.elapsed() < PAGE_AGE_MAX => page.clone(),
             _ => {

@@ -1,11 +1,12 @@
 //! Executes the decisions of [`AdmissionControl`]: at most one process of each node is connected.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::NodeId;
 use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, NodeRegistration, PeerConnectionId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::error::LinkEnd;
@@ -75,7 +76,7 @@ impl PeerAdmission {
     }
 
     fn lock(&self) -> MutexGuard<'_, AdmissionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for the admission decision on `link`, whose task has not started yet.

@@ -1,7 +1,9 @@
 //! Transient links to addresses whose node id is unknown. They stay open while in use.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::dial::{Dialled, dial};
 use crate::error::{AddressCallError, LinkEnd};
@@ -21,7 +23,7 @@ type LinkSlot = tokio::sync::Mutex<Option<Arc<LinkShared>>>;
 
 impl Addresses {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<LinkSlot>>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock()
     }
 
     /// The open link to `address`, or a new one. With `fresh` always a new one.

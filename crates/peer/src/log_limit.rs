@@ -1,8 +1,9 @@
 //! Rate-limits log lines about peers: one when the message changes, then one every 30 seconds while it stays the same.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How long a repeated line about the same subject is suppressed: 30 s.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -27,7 +28,7 @@ impl PeerLogLimiter {
     /// Decides whether `line` may be logged for `subject` at `now`. If so, returns how many repeats were suppressed
     /// since the last time.
     pub(crate) fn admit(&self, subject: &str, line: &str, now: Instant) -> Option<u64> {
-        let mut subjects = self.subjects.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut subjects = self.subjects.lock();
         if let Some(logged) = subjects.get_mut(subject) {
             if logged.line == line && now.saturating_duration_since(logged.at) < INTERVAL {
                 logged.suppressed += 1;
@@ -61,7 +62,7 @@ impl PeerLogLimiter {
 
     /// Resets `subject`, so that its next problem is logged immediately.
     pub(crate) fn forget(&self, subject: &str) {
-        self.subjects.lock().unwrap_or_else(PoisonError::into_inner).remove(subject);
+        self.subjects.lock().remove(subject);
     }
 }
 
@@ -89,6 +90,6 @@ mod tests {
         for i in 0..2 * SUBJECTS_MAX {
             limit.admit(&i.to_string(), "line", start);
         }
-        assert_eq!(limit.subjects.lock().unwrap().len(), SUBJECTS_MAX);
+        assert_eq!(limit.subjects.lock().len(), SUBJECTS_MAX);
     }
 }

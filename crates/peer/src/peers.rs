@@ -2,13 +2,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, Chunk, NodeId, Transport, Uuid};
 use chronik_identity::{AddressBook, NodeRegistration};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -220,12 +221,12 @@ impl Peers {
     /// Sets the fallback addresses for nodes that do not respond at their own. If an entry has no id, the id is taken
     /// from the hello of the node there.
     pub fn set_second_addresses(&self, addresses: Vec<(Option<NodeId>, String)>) {
-        *lock(&self.shared.second_addresses) = addresses;
+        *self.shared.second_addresses.lock() = addresses;
     }
 
     /// The address at which the node is dialled, if it is.
     pub fn address_of(&self, node: NodeId) -> Option<String> {
-        let address = lock(&self.shared.targets).get(&node).map(|target| target.address().to_owned());
+        let address = self.shared.targets.lock().get(&node).map(|target| target.address().to_owned());
         address.filter(|address| !address.is_empty())
     }
 
@@ -245,17 +246,17 @@ impl Peers {
     pub fn update_hello(&self, change: impl FnOnce(&mut Hello)) {
         let shared = &self.shared;
         let (before, after) = {
-            let mut me = lock(&shared.me);
+            let mut me = shared.me.lock();
             let before = me.clone();
             change(&mut me);
             (before, me.clone())
         };
-        for target in lock(&shared.targets).values() {
+        for target in shared.targets.lock().values() {
             if target.open_link().is_some_and(|link| contradicts(&before, &after, &link.peer.hello)) {
                 target.close("reconnecting after an identity change");
             }
         }
-        for (link, _) in lock(&shared.inbound).lasting.values() {
+        for (link, _) in shared.inbound.lock().lasting.values() {
             if contradicts(&before, &after, &link.peer().hello) {
                 link.close("reconnecting after an identity change");
             }
@@ -269,7 +270,7 @@ impl Peers {
 
     /// Sets the cluster secret for new connections. Open connections are not affected.
     pub fn set_secret(&self, secret: ClusterSecret) {
-        *lock(&self.shared.secret) = Arc::new(secret);
+        *self.shared.secret.lock() = Arc::new(secret);
     }
 
     /// Serves a peer connection until it closes. The node's listener has recognised it by its first bytes, `read`
@@ -360,7 +361,7 @@ impl Peers {
 
     /// The link to a node that is already dialled at this address.
     fn known_link(&self, address: &str) -> Option<Arc<LinkShared>> {
-        let target = lock(&self.shared.targets).values().find(|target| target.address() == address).cloned();
+        let target = self.shared.targets.lock().values().find(|target| target.address() == address).cloned();
         target?.open_link()
     }
 
@@ -381,8 +382,8 @@ impl Peers {
 
     /// The nodes that this node dials, by id, each with the link that it dials to this node.
     pub fn status(&self) -> Vec<PeerLinkStatus> {
-        let targets: Vec<_> = lock(&self.shared.targets).values().cloned().collect();
-        let inbound = lock(&self.shared.inbound);
+        let targets: Vec<_> = self.shared.targets.lock().values().cloned().collect();
+        let inbound = self.shared.inbound.lock();
         let mut list: Vec<_> = targets
             .iter()
             .map(|target| {
@@ -397,19 +398,19 @@ impl Peers {
 
     /// Every link that other nodes dialled.
     pub fn inbound_links(&self) -> Vec<InboundLink> {
-        let inbound = lock(&self.shared.inbound);
+        let inbound = self.shared.inbound.lock();
         let lasting = inbound.lasting.values().map(|(link, _)| link);
         lasting.chain(inbound.passing.values()).cloned().collect()
     }
 
     /// Returns the persistent link that `node` dialled.
     pub fn inbound_link(&self, node: NodeId) -> Option<InboundLink> {
-        lock(&self.shared.inbound).lasting.get(&node).map(|(link, _)| link.clone())
+        self.shared.inbound.lock().lasting.get(&node).map(|(link, _)| link.clone())
     }
 
     /// Returns the most recently rejected connections, latest first.
     pub fn rejected(&self) -> Vec<RejectedConnection> {
-        let list = lock(&self.shared.rejected);
+        let list = self.shared.rejected.lock();
         let rejected = |(address, problem, at): &(SocketAddr, String, Instant)| RejectedConnection {
             address: *address,
             problem: problem.clone(),
@@ -422,7 +423,7 @@ impl Peers {
     pub fn close(&self) {
         let shared = &self.shared;
         shared.is_closed.store(true, Ordering::SeqCst);
-        for (_, target) in lock(&shared.targets).drain() {
+        for (_, target) in shared.targets.lock().drain() {
             target.stop(STOPS);
         }
         for link in self.inbound_links() {
@@ -432,7 +433,7 @@ impl Peers {
     }
 
     fn target(&self, node: NodeId) -> Option<Arc<DialTarget>> {
-        lock(&self.shared.targets).get(&node).cloned()
+        self.shared.targets.lock().get(&node).cloned()
     }
 }
 
@@ -466,7 +467,7 @@ impl PeersShared {
         let me = self.hello().node_id;
         let desired: HashMap<NodeId, String> =
             addresses.into_iter().filter(|(node, _)| *node != me).collect();
-        let mut targets = lock(&self.targets);
+        let mut targets = self.targets.lock();
         let mut turns = HashMap::new();
         targets.retain(|node, target| {
             let stays = desired.get(node).is_some_and(|address| address == target.address());
@@ -496,17 +497,17 @@ impl PeersShared {
     }
 
     pub(crate) fn hello(&self) -> Hello {
-        lock(&self.me).clone()
+        self.me.lock().clone()
     }
 
     /// Returns the inter-broker authentication settings.
     pub(crate) fn secret(&self) -> Arc<ClusterSecret> {
-        lock(&self.secret).clone()
+        self.secret.lock().clone()
     }
 
     /// Returns a fallback address for `node` other than its own `address`.
     pub(crate) async fn second_address(self: &Arc<Self>, node: NodeId, address: &str) -> Option<String> {
-        let others = lock(&self.second_addresses).clone();
+        let others = self.second_addresses.lock().clone();
         for (id, other) in others.into_iter().filter(|(_, other)| other != address) {
             let id = match id {
                 Some(id) => Some(id),
@@ -549,7 +550,7 @@ impl PeersShared {
         link: &InboundLink,
         dial: u64,
     ) -> Result<Option<InboundLink>, RejectionCode> {
-        let mut inbound = lock(&self.inbound);
+        let mut inbound = self.inbound.lock();
         if self.is_closed() {
             return Err(RejectionCode::Stopping);
         }
@@ -570,7 +571,7 @@ impl PeersShared {
 
     pub(crate) fn unregister_inbound(&self, link: &InboundLink) {
         {
-            let mut inbound = lock(&self.inbound);
+            let mut inbound = self.inbound.lock();
             inbound.passing.remove(&link.id());
             let node = link.peer().node();
             if inbound.lasting.get(&node).is_some_and(|(registered, _)| registered.id() == link.id()) {
@@ -582,7 +583,7 @@ impl PeersShared {
 
     /// Dials `node` immediately: it has connected to this node, so the dial will probably succeed.
     pub(crate) fn nudge(&self, node: NodeId) {
-        if let Some(target) = lock(&self.targets).get(&node) {
+        if let Some(target) = self.targets.lock().get(&node) {
             target.nudge();
         }
     }
@@ -594,7 +595,7 @@ impl PeersShared {
 
     pub(crate) fn rejected(&self, address: SocketAddr, problem: &str) {
         self.log.warn(&format!("rejected a peer connection from {}", address.ip()), problem);
-        let mut list = lock(&self.rejected);
+        let mut list = self.rejected.lock();
         list.retain(|(other, line, _)| other.ip() != address.ip() || line != problem);
         if list.len() >= REJECTED_MAX {
             list.pop_front();
@@ -620,8 +621,4 @@ fn inbound_status(link: &InboundLink) -> InboundStatus {
         received_bytes,
         sent_bytes,
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

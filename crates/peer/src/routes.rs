@@ -1,12 +1,13 @@
 //! Executes the decisions of the [`AddressBook`]: where each node is dialled.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use chronik_base::NodeId;
 use chronik_identity::{AddressBook, AddressRecord, NodeRegistration};
+use parking_lot::Mutex;
 
-use crate::peers::{PeersShared, lock};
+use crate::peers::PeersShared;
 
 /// Writes the address book's record to disk. It is called rarely, and may block.
 pub type PersistAddresses = Box<dyn Fn(&AddressRecord) + Send>;
@@ -31,7 +32,7 @@ struct RoutesState {
 
 impl PeerRoutes {
     pub(crate) fn set_book(&self, book: AddressBook, persist: PersistAddresses) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.book, state.persist) = (book, Some(persist));
     }
 
@@ -41,7 +42,7 @@ impl PeerRoutes {
         registrations: Vec<NodeRegistration>,
         known: &[(NodeId, String)],
     ) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.registrations, state.known) = (registrations, known.to_vec());
         self.update(&mut state, peers);
     }
@@ -51,7 +52,7 @@ impl PeerRoutes {
         if self.is_relocated.load(Ordering::Acquire) {
             let peers = peers.clone();
             peers.runtime.clone().spawn_blocking(move || {
-                peers.routes.update(&mut lock(&peers.routes.state), &peers);
+                peers.routes.update(&mut peers.routes.state.lock(), &peers);
             });
         }
     }
@@ -67,7 +68,7 @@ impl PeerRoutes {
             persist(record);
         }
         let hidden = book.hidden();
-        let mut published = lock(&self.hidden);
+        let mut published = self.hidden.lock();
         if published.is_empty() && !hidden.is_empty() {
             tracing::info!(
                 nodes = ?hidden,
@@ -82,10 +83,10 @@ impl PeerRoutes {
     }
 
     pub(crate) fn hidden(&self) -> Vec<NodeId> {
-        if self.is_relocated.load(Ordering::Acquire) { lock(&self.hidden).clone() } else { Vec::new() }
+        if self.is_relocated.load(Ordering::Acquire) { self.hidden.lock().clone() } else { Vec::new() }
     }
 
     pub(crate) fn is_former(&self, node: NodeId, address: &str) -> bool {
-        self.is_relocated.load(Ordering::Acquire) && lock(&self.state).book.is_former(node, address)
+        self.is_relocated.load(Ordering::Acquire) && self.state.lock().book.is_former(node, address)
     }
 }

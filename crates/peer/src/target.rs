@@ -1,11 +1,12 @@
 //! The outbound connection to one node, which is redialled until it is stopped.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_base::{CallError, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::admission::{NotAdmitted, Ticket};
@@ -92,7 +93,7 @@ impl DialTarget {
     }
 
     fn lock(&self) -> MutexGuard<'_, DialTargetState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The link, if it is open.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{ProblemCategory, QuorumContext, address_of, lock};
+use crate::context::{ProblemCategory, QuorumContext, address_of};
 use crate::controller::Controller;
 use crate::message::{HeartbeatReply, kind};
 use crate::quorum::QuorumError;
@@ -115,7 +115,7 @@ impl Agent {
         let command = self.context.register_command();
         let result = if self.authority.leader().is_none() && self.has_moved() {
             // A moved node gets no contact from the leader until the leader knows its new address.
-            let reported_leader = lock(&self.authority.leaders).reported_leader;
+            let reported_leader = self.authority.leaders.lock().reported_leader;
             match reported_leader {
                 Some(leader) => self.submitter.submit_to(leader, command).await,
                 None => Err(MetaError::NoQuorum),

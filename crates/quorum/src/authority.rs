@@ -1,15 +1,16 @@
 //! This node's view of the metadata leadership, and the requests to other nodes that carry that view.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
+use parking_lot::Mutex;
 
-use crate::context::{QuorumContext, lock, registered_at};
+use crate::context::{QuorumContext, registered_at};
 use crate::divergence;
 use crate::message::{
     self, CheckedRequest, CheckedResponse, LeaderView, ProbeResponse, QuorumRole, RequestOrigin, kind,
@@ -87,12 +88,12 @@ impl Authority {
     }
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Promotion) -> T) -> T {
-        read(&lock(&self.state))
+        read(&self.state.lock())
     }
 
     /// Changes the state, and wakes the tasks that wait for a change.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Promotion) -> T) -> T {
-        let _alone = lock(&self.changing);
+        let _alone = self.changing.lock();
         let before = self.read(Clone::clone);
         let mut state = before.clone();
         let result = change(&mut state);
@@ -105,9 +106,9 @@ impl Authority {
             tracing::error!(%error, "failed to persist the voter set");
         }
         let (leader, was_promoted) = (state.view.leader, state.role != before.role);
-        *lock(&self.state) = state;
+        *self.state.lock() = state;
         if leader != before.view.leader || was_promoted {
-            lock(&self.leaders).none_since = self.leader().is_none().then(|| self.context.now());
+            self.leaders.lock().none_since = self.leader().is_none().then(|| self.context.now());
         }
         self.context.turn();
         result
@@ -337,7 +338,7 @@ impl Authority {
                 self.diverge(Some(term), "the leader's log lacks entries that were committed on this node");
             }
             {
-                let mut leaders = lock(&self.leaders);
+                let mut leaders = self.leaders.lock();
                 leaders.none_since =
                     now.leader.is_none().then(|| leaders.none_since.unwrap_or(self.context.now()));
                 if let [last, _] = leaders.last

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{CallError, Clock, NodeId, Transport, Uuid};
 use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
@@ -85,7 +86,7 @@ impl Connections {
 
     /// Whether the node's host refuses connections, so that its process is gone.
     pub(crate) fn is_refused(&self, node: NodeId) -> bool {
-        lock(&self.last_event).get(&node) == Some(&ConnectionEvent::Refused)
+        self.last_event.lock().get(&node) == Some(&ConnectionEvent::Refused)
     }
 
     /// Ends the waits of [`Connections::lost`] for this node.
@@ -130,7 +131,7 @@ pub(crate) struct QuorumProblems {
 impl QuorumProblems {
     /// Logs a problem with a node once per category; `None` clears it.
     pub(crate) fn note(&self, node: NodeId, matter: ProblemCategory, problem: Option<String>) {
-        let mut problems = lock(&self.with_nodes);
+        let mut problems = self.with_nodes.lock();
         match problem {
             Some(problem) if problems.get(&(node, matter)) != Some(&problem) => {
                 tracing::warn!(node, cause = %problem, "metadata quorum problem");
@@ -150,7 +151,7 @@ impl QuorumProblems {
 
     /// Records why this node is still waiting for metadata.
     pub(crate) fn set_waiting(&self, waiting: Option<String>) {
-        *lock(&self.waiting) = waiting;
+        *self.waiting.lock() = waiting;
     }
 
     /// Records why this node cannot join until something changes elsewhere.
@@ -160,13 +161,9 @@ impl QuorumProblems {
 }
 
 fn log_once(last: &Mutex<Option<String>>, problem: &str) {
-    if lock(last).replace(problem.to_owned()).as_deref() != Some(problem) {
+    if last.lock().replace(problem.to_owned()).as_deref() != Some(problem) {
         tracing::error!(cause = %problem, "cannot join the cluster");
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl QuorumContext {
@@ -218,7 +215,7 @@ impl QuorumContext {
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = lock(&self.tasks);
+        let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn_on(task, &self.runtime);
     }

@@ -2,17 +2,18 @@
 //! heartbeats.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{AlterPartition, BrokerSessions, Command, Image, MetaOffset, SessionStatus};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{QuorumContext, lock};
+use crate::context::QuorumContext;
 use crate::message::{HeartbeatMessage, HeartbeatReply};
 use crate::options::ConnectionEvent;
 use crate::plan;
@@ -148,7 +149,7 @@ impl Controller {
         }
         let moved_at = requested.and_then(|(_, at)| at).unwrap_or(image.offset());
         leading.stopping.insert(from, (epoch, Some(moved_at)));
-        let fetched = lock(&self.publisher.feed).observers(self.context.now());
+        let fetched = self.publisher.feed.lock().observers(self.context.now());
         let knows = |id: NodeId| {
             let reported = leading.offsets.get(&id).copied().unwrap_or(0);
             let fetched = fetched.get(&id).map_or(0, |seen| seen.offset);
@@ -187,7 +188,7 @@ impl Controller {
                 tracing::debug!(%error, "controller command was rejected");
                 // Every heartbeat repeats the shutdown request, so the next one proposes it again.
                 if let Some(node) = stopping
-                    && let Some(leading) = lock(&shared.leading).as_mut()
+                    && let Some(leading) = shared.leading.lock().as_mut()
                 {
                     leading.stopping.remove(&node);
                 }
@@ -197,7 +198,7 @@ impl Controller {
 
     /// Runs `act` with the state that this node keeps while it leads; `None` if it doesn't lead.
     fn while_leading<T>(&self, image: &Image, act: impl FnOnce(&mut LeadershipState) -> T) -> Option<T> {
-        let mut leading = lock(&self.leading);
+        let mut leading = self.leading.lock();
         if !self.authority.is_leader() {
             *leading = None;
             return None;
@@ -219,7 +220,7 @@ impl Controller {
         );
         // This creates the sessions. None can have expired yet.
         let _ = sessions.tick(image, now);
-        for (node, event) in lock(&self.context.connections.last_event).iter() {
+        for (node, event) in self.context.connections.last_event.lock().iter() {
             match event {
                 ConnectionEvent::Refused => sessions.on_refused(*node),
                 ConnectionEvent::Disconnected => sessions.on_disconnected(*node, now),
@@ -230,7 +231,7 @@ impl Controller {
         // within a third of a session.
         let sixth = u64::from(crate::submit::millis(self.context.timing.session / 6));
         for leader in
-            lock(&self.authority.leaders).last.into_iter().flatten().filter(|id| *id != self.context.me())
+            self.authority.leaders.lock().last.into_iter().flatten().filter(|id| *id != self.context.me())
         {
             sessions.on_disconnected(leader, now.saturating_sub(sixth));
         }
@@ -281,14 +282,14 @@ impl Controller {
 
     /// The sessions, on the leader.
     pub(crate) fn sessions(&self) -> Vec<SessionStatus> {
-        let leading = lock(&self.leading);
+        let leading = self.leading.lock();
         leading.as_ref().map_or_else(Vec::new, |leading| leading.sessions.status(self.context.now()))
     }
 
     /// Handles a connection event.
     pub(crate) fn on_peer(self: &Arc<Self>, node: NodeId, event: ConnectionEvent) {
         let now = self.context.now();
-        if let Some(leading) = lock(&self.leading).as_mut() {
+        if let Some(leading) = self.leading.lock().as_mut() {
             match event {
                 ConnectionEvent::Refused => leading.sessions.on_refused(node),
                 ConnectionEvent::Disconnected => leading.sessions.on_disconnected(node, now),
@@ -325,7 +326,7 @@ mod tests {
         };
         beat(false);
         // Simulate a proposal on the node's behalf that could not be written.
-        lock(&shared.leading).as_mut().unwrap().stopping.insert(2, (epoch, None));
+        shared.leading.lock().as_mut().unwrap().stopping.insert(2, (epoch, None));
         shared.propose(vec![Command::BeginShutdown { id: 2, epoch: epoch + 1 }]);
         for _ in 0..1_000 {
             beat(true);

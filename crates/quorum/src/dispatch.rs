@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_raft::RaftNode;
 
-use crate::context::{ProblemCategory, lock, registered_at};
+use crate::context::{ProblemCategory, registered_at};
 use crate::guard;
 use crate::join::{Invitation, JoinRequest};
 use crate::message::{
@@ -224,7 +224,7 @@ impl QuorumComponents {
     /// Handles a connection event.
     pub(crate) fn on_peer(&self, node: NodeId, event: ConnectionEvent) {
         let context = &self.context;
-        lock(&context.connections.last_event).insert(node, event);
+        context.connections.last_event.lock().insert(node, event);
         self.controller.on_peer(node, event);
         if let (Some(raft), ConnectionEvent::Refused) = (self.authority.raft(), event) {
             raft.on_refused(node);
@@ -245,7 +245,7 @@ impl QuorumComponents {
                     QuorumRole::Voter | QuorumRole::Observer => true,
                 };
                 if is_settled
-                    || lock(&shared.connections.last_event).get(&node) != Some(&ConnectionEvent::Connected)
+                    || shared.connections.last_event.lock().get(&node) != Some(&ConnectionEvent::Connected)
                 {
                     return;
                 }

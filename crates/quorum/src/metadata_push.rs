@@ -20,7 +20,7 @@ use chronik_meta::{Command, ImageChange, MetaOffset};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::authority::{Authority, Store};
-use crate::context::{QuorumContext, lock};
+use crate::context::QuorumContext;
 use crate::message::{
     FetchMode, FetchedContent, LeaderView, MetadataFetch, MetadataFetchResponse, RequestOrigin, kind,
 };
@@ -95,7 +95,7 @@ impl MetadataPush {
                         self.voter_contact_ms.store(self.context.now(), Ordering::Release);
                     }
                     view = fetched.view.clone();
-                    lock(&self.authority.leaders).reported_leader =
+                    self.authority.leaders.lock().reported_leader =
                         view.leader.filter(|leader| *leader != self.context.me());
                     if self.is_excluded(&fetched) {
                         let now = self.context.now();
@@ -179,7 +179,7 @@ impl MetadataPush {
     /// one that knows.
     fn next_voter(&self, turn: usize) -> Option<NodeId> {
         let view = self.authority.view();
-        let silent = view.leader.or(lock(&self.authority.leaders).last[0]);
+        let silent = view.leader.or(self.authority.leaders.lock().last[0]);
         let mut others: Vec<NodeId> =
             view.voters.iter().map(|(node, _)| *node).filter(|node| *node != self.context.me()).collect();
         others.sort_by_key(|node| Some(*node) == silent);

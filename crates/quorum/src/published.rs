@@ -1,11 +1,12 @@
 //! The node's published image, and everything that reacts to its changes: the owner, offset waiters, observers, and the
 //! controller.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Capacity;
 use chronik_meta::{Image, ImageChange, MetaOffset};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::controller::ControllerSignals;
@@ -41,18 +42,18 @@ impl PublishedImage {
 
     /// Publishes the image from the disk, unless a later one is already there.
     pub(crate) fn begin(&self, image: Arc<Image>) {
-        let _in_order = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
+        let _in_order = self.owner.lock();
         let offset = image.offset();
         if offset < self.image().offset() {
             return;
         }
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = image;
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).restart(offset);
+        *self.image.write() = image;
+        self.history.lock().restart(offset);
         self.applied.send_replace(offset);
     }
 
     pub(crate) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.image.read())
     }
 
     /// Returns the last offset that is in the image and that the owner has handled.
@@ -66,20 +67,20 @@ impl PublishedImage {
 
     /// Publishes a change. Call it for each change, in order.
     pub(crate) fn change(&self, change: ImageChange<'_>) {
-        self.publish(&mut self.owner.lock().unwrap_or_else(PoisonError::into_inner), change);
+        self.publish(&mut self.owner.lock(), change);
     }
 
     /// Publishes the new part of a Raft change. The same change may arrive twice: from this node's Raft, and from
     /// another voter that applied it first.
     pub(crate) fn advance(&self, change: ImageChange<'_>) {
-        let mut owner = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owner = self.owner.lock();
         let shown = self.image();
         let ImageChange { before, after, commands } = change;
         if after.offset() <= shown.offset() {
             if after.offset() == shown.offset() {
                 // The two images are equal, but share none of the parts that arrived from another voter first. Keeping
                 // both would eventually double the memory.
-                *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(after);
+                *self.image.write() = Arc::clone(after);
             }
             return;
         }
@@ -94,8 +95,8 @@ impl PublishedImage {
     fn publish(&self, owner: &mut OnChange, change: ImageChange<'_>) {
         let ImageChange { before, after, commands } = change;
         {
-            let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
-            *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(after);
+            let mut history = self.history.lock();
+            *self.image.write() = Arc::clone(after);
             // Without another broker there is no observer, so nothing is kept for one.
             if after.brokers().nth(1).is_some() {
                 history.push(before.offset(), after.offset(), commands);
@@ -110,13 +111,13 @@ impl PublishedImage {
 
     /// The image, and the commands after `offset` for an observer, if they are still available.
     pub(crate) fn image_and_commands_after(&self, offset: MetaOffset) -> (Arc<Image>, Option<Vec<Bytes>>) {
-        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = self.history.lock();
         (self.image(), history.after(offset, RESPONSE_BYTES.get()))
     }
 
     /// Returns all commands committed after `offset`, if they are still available.
     pub(crate) fn all_after(&self, offset: MetaOffset) -> Option<Vec<Bytes>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).after(offset, usize::MAX)
+        self.history.lock().after(offset, usize::MAX)
     }
 }
 

@@ -1,14 +1,15 @@
 //! Serves long-poll fetches for the changes after an offset, from observers and from voters ([`crate::metadata_push`]).
 //! Any voter or observer can respond from its applied state.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::NodeId;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::authority::Authority;
-use crate::context::{ProblemCategory, QuorumContext, lock};
+use crate::context::{ProblemCategory, QuorumContext};
 use crate::message::{FetchedContent, LeaderView, MetadataFetch, MetadataFetchResponse};
 use crate::state::feed::{FeedSource, ObserverFeed};
 
@@ -28,7 +29,7 @@ impl Publisher {
         let until = Instant::now() + Duration::from_millis(u64::from(fetch.wait_ms)).min(WAIT_MAX);
         // A voter reports its offset in its heartbeats.
         if self.authority.view().voters.iter().all(|(voter, _)| *voter != from) {
-            lock(&self.feed).on_fetch(context.now(), from, fetch.after);
+            self.feed.lock().on_fetch(context.now(), from, fetch.after);
         }
         // A returning voter invites its successor before it learns of the promotion. It now follows, so clear that
         // problem.
@@ -61,7 +62,7 @@ impl Publisher {
         };
         let generation = self.authority.read(|state| is_current(state).then_some(state.standing.data));
         let (image, commands) = self.context.published.image_and_commands_after(fetch.after);
-        lock(&self.feed).respond(
+        self.feed.lock().respond(
             self.context.now(),
             fetch,
             FeedSource { image: &image, generation, view, commands },

@@ -1,20 +1,21 @@
 //! [`Quorum`]: startup, public interface and shutdown.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
 use chronik_files::FileError;
 use chronik_meta::{Command, Image, MetaError, Results, StoreError};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::agent::Agent;
 use crate::authority::{Authority, Store};
-use crate::context::{Connections, Presence, QuorumContext, QuorumDataDir, lock};
+use crate::context::{Connections, Presence, QuorumContext, QuorumDataDir};
 use crate::controller::{Controller, ControllerSignals, LEADERSHIPS};
 use crate::divergence::{self, Discarded, RepairStep};
 use crate::generation::VoterStateError;
@@ -356,7 +357,7 @@ impl Quorum {
 
     /// Returns the counters since process start.
     pub fn counters(&self) -> QuorumCounters {
-        self.parts.context.counts.read(lock(&self.parts.publisher.feed).snapshots_made)
+        self.parts.context.counts.read(self.parts.publisher.feed.lock().snapshots_made)
     }
 
     /// Handles another node's call of the kinds 1 to 31. The error is a message for that node's operator.
@@ -427,7 +428,7 @@ impl Quorum {
     /// Shuts down. Pending submissions are rejected.
     pub async fn close(&self) {
         // The lock must not be held during the wait.
-        let mut tasks = std::mem::take(&mut *lock(&self.parts.context.tasks));
+        let mut tasks = std::mem::take(&mut *self.parts.context.tasks.lock());
         tasks.abort_all();
         while tasks.join_next().await.is_some() {}
         match &self.parts.authority.store {

@@ -1,11 +1,12 @@
 //! Adds brokers to a running cluster: handles join requests, and invitations to this node.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chronik_meta::Command;
+use parking_lot::Mutex;
 
 use crate::authority::{Authority, Store};
-use crate::context::{ProblemCategory, QuorumContext, lock};
+use crate::context::{ProblemCategory, QuorumContext};
 use crate::join::{self, Invitation, InviteResponse, Invited, JoinRequest, Joined};
 use crate::message::{QuorumRole, kind};
 use crate::options::Restart;
@@ -73,7 +74,7 @@ impl Registrar {
         }
         let view = self.authority.view();
         let Assigned { node_id, is_new } = {
-            let mut joining = lock(&self.joining);
+            let mut joining = self.joining.lock();
             joining.on_request(context.me(), &context.image(), &view.voters, &request)?
         };
         if is_new {
@@ -82,7 +83,7 @@ impl Registrar {
             let (registrar, (sender, receiver)) = (Arc::clone(self), tokio::sync::oneshot::channel());
             // The id reservation is released even if the caller has gone by then.
             self.submitter.submit(vec![register], move |mut results| {
-                lock(&registrar.joining).on_registered(directory);
+                registrar.joining.lock().on_registered(directory);
                 let _ = sender.send(results.pop());
             });
             let result = receiver.await.ok().flatten().unwrap_or(Err(chronik_meta::MetaError::Closed));

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{ProblemCategory, QuorumContext, lock};
+use crate::context::{ProblemCategory, QuorumContext};
 use crate::generation::FormationPhase;
 use crate::message::{
     self, CheckedResponse, ProbeResponse, QuorumRole, VoterChange, VoterChangeResponse, kind,
@@ -155,7 +155,7 @@ impl VoterStartup {
 
     /// Short waits are normal, and not logged.
     fn wait(&self, round: usize, why: String) {
-        let before = lock(&self.context.problems.waiting).replace(why.clone());
+        let before = self.context.problems.waiting.lock().replace(why.clone());
         if round == PAUSES_MS.len() || (round > PAUSES_MS.len() && before.as_ref() != Some(&why)) {
             tracing::warn!(reason = %why, "no quorum yet");
         }

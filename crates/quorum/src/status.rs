@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{MetaOffset, SessionStatus};
 
-use crate::context::{ProblemCategory, lock};
+use crate::context::ProblemCategory;
 use crate::message::QuorumRole;
 use crate::quorum::QuorumComponents;
 
@@ -173,7 +173,7 @@ impl QuorumComponents {
                     .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
             }
         });
-        let mut observers = lock(&self.publisher.feed).observers(now);
+        let mut observers = self.publisher.feed.lock().observers(now);
         // A node that has just become a voter is still listed as an observer.
         observers.retain(|node, _| !view.voters.iter().any(|(voter, _)| voter == node));
         let observers = observers.into_iter().map(|(node, seen)| ObserverFetchStatus {
@@ -184,9 +184,11 @@ impl QuorumComponents {
         });
         let problems = &self.context.problems;
         let own =
-            [&problems.fatal, &problems.waiting].map(|problem| lock(problem).clone()).into_iter().flatten();
-        let leaderless = lock(&self.authority.leaders).none_since;
-        let of_others = lock(&problems.with_nodes)
+            [&problems.fatal, &problems.waiting].map(|problem| problem.lock().clone()).into_iter().flatten();
+        let leaderless = self.authority.leaders.lock().none_since;
+        let of_others = problems
+            .with_nodes
+            .lock()
             .iter()
             .map(|((node, _), problem)| format!("node {node}: {problem}"))
             .collect::<Vec<_>>();
@@ -224,9 +226,9 @@ impl QuorumComponents {
     /// Why this node cannot serve yet; `None` when it is registered and unfenced.
     pub(crate) fn not_ready(&self) -> Option<String> {
         let problems = &self.context.problems;
-        let (problem, waiting) = (lock(&problems.fatal).clone(), lock(&problems.waiting).clone());
+        let (problem, waiting) = (problems.fatal.lock().clone(), problems.waiting.lock().clone());
         let refused =
-            lock(&problems.with_nodes).get(&(self.context.me(), ProblemCategory::Registration)).cloned();
+            problems.with_nodes.lock().get(&(self.context.me(), ProblemCategory::Registration)).cloned();
         if let Some(problem) = problem.or(refused) {
             return Some(problem);
         }

@@ -4,9 +4,9 @@
 //! The cache is local to one leader. [`crate::lost_response`] handles responses that were lost along with their leader.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
 use chronik_base::{NodeId, Uuid};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::message::Submitted;
@@ -44,7 +44,7 @@ pub(crate) enum SubmissionLookup {
 impl SubmissionCache {
     /// Looks up a submission, and remembers it if it is new.
     pub(crate) fn see(&self, key: SubmissionKey) -> SubmissionLookup {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if let Some(outcome) = known.outcomes.get(&key) {
             return SubmissionLookup::Before(outcome.clone());
         }
@@ -61,7 +61,7 @@ impl SubmissionCache {
 
     /// Removes a submission that was not executed.
     pub(crate) fn forget(&self, key: &SubmissionKey) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         known.outcomes.remove(key);
         known.order.retain(|other| other != key);
     }
@@ -86,6 +86,6 @@ mod tests {
             assert!(matches!(remembered.see(key(sequence)), SubmissionLookup::New(..)));
         }
         assert!(matches!(remembered.see(key(1)), SubmissionLookup::New(..)), "the oldest one is forgotten");
-        assert_eq!(remembered.known.lock().unwrap().outcomes.len(), MAX);
+        assert_eq!(remembered.known.lock().outcomes.len(), MAX);
     }
 }

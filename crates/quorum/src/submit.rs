@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::authority::{Authority, Store};
-use crate::context::{QuorumContext, address_of, lock};
+use crate::context::{QuorumContext, address_of};
 use crate::lost_response::{is_done_already, must_happen_once, results_in};
 use crate::message::{QuorumRole, Submit, Submitted, kind};
 use crate::precheck::Precheck;
@@ -342,7 +342,7 @@ impl Submitter {
             if self.authority.leader().is_some() {
                 return Ok(());
             }
-            let since = *lock(&self.authority.leaders).none_since.get_or_insert_with(|| self.context.now());
+            let since = *self.authority.leaders.lock().none_since.get_or_insert_with(|| self.context.now());
             let left = (since + limit).saturating_sub(self.context.now());
             if left == 0 {
                 return Err(MetaError::NoQuorum);

@@ -1,8 +1,8 @@
 //! The shared state of a running node, and the handlers for other nodes' calls.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use chronik_meta::Image;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use openraft::{EntryPayload, Instant as _, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -99,11 +100,11 @@ impl Core {
     }
 
     pub(crate) fn record_contact(&self) {
-        *self.last_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.last_contact.lock() = Some(Instant::now());
     }
 
     pub(crate) fn contact_ago(&self) -> Option<Duration> {
-        self.last_contact.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+        self.last_contact.lock().map(|at| at.elapsed())
     }
 
     /// True if this node leads, and a majority has confirmed that within the lease.
@@ -287,7 +288,7 @@ impl Core {
 
     /// Adds a chunk. Returns the snapshot when it is complete.
     fn collect(&self, from: NodeId, piece: SnapshotPiece) -> Result<Option<Incoming>, String> {
-        let mut incoming = self.incoming.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut incoming = self.incoming.lock();
         if piece.position == 0 {
             let bytes = Vec::new();
             *incoming = Some(Incoming { from, vote: piece.vote, meta: piece.meta.clone(), bytes });

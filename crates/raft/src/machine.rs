@@ -1,12 +1,13 @@
 //! The state machine: the metadata image, on a thread of its own, where the owner's `on_change` runs too.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use chronik_meta::{CodecError, Command, Image, ImageChange, Results};
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 use crate::error::RaftStartError;
@@ -27,17 +28,17 @@ pub(crate) struct MachineShared {
 
 impl MachineShared {
     pub(crate) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.image.read())
     }
 
     /// The last applied entry, and the voters at that point.
     pub(crate) fn applied(&self) -> (Option<LogId>, StoredMembership) {
-        self.applied.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.applied.lock().clone()
     }
 
     fn publish(&self, image: &Arc<Image>, applied: Option<LogId>, membership: StoredMembership) {
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(image);
-        *self.applied.lock().unwrap_or_else(PoisonError::into_inner) = (applied, membership);
+        *self.image.write() = Arc::clone(image);
+        *self.applied.lock() = (applied, membership);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::node::blocking;
@@ -44,7 +45,7 @@ impl RaftLinks {
     }
 
     fn problems(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner)
+        self.problems.lock()
     }
 
     /// The error of the last call to a node.

@@ -1,11 +1,12 @@
 //! Idempotent requests, which are executed once however often they are retried (`Idempotency-Key`).
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use chronik_client::Client;
 use chronik_http::ApiError;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::write::IdempotentProducer;
@@ -77,7 +78,7 @@ impl<T> Default for IdempotencyCache<T> {
 impl<T> IdempotencyCache<T> {
     /// Returns the entry for this key, for a request that writes `records` records.
     pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<IdempotentRequest<T>> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         if let Some(request) = cache.by_key.get(&key) {
             return request.clone();
         }
@@ -94,7 +95,7 @@ impl<T> IdempotencyCache<T> {
 
     /// Returns a producer for the first attempt of a request.
     pub(crate) async fn producer(&self, client: &Client) -> Result<IdempotentProducer, ApiError> {
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let idle = self.idle.lock().pop();
         match idle.and_then(IdempotentProducer::for_next_request) {
             Some(producer) => Ok(producer),
             None => IdempotentProducer::new(client).await,
@@ -103,7 +104,7 @@ impl<T> IdempotencyCache<T> {
 
     /// Releases a producer whose request has written all its records, and so will not be retried.
     pub(crate) fn give_back(&self, producer: IdempotentProducer) {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(producer);
+        self.idle.lock().push(producer);
     }
 }
 
@@ -132,13 +133,13 @@ mod tests {
         (0..ENTRIES_MAX).for_each(|at| drop(request("alice", &at.to_string())));
         assert!(!Arc::ptr_eq(&first, &request("alice", "first")));
         assert!(Arc::ptr_eq(&of_bob, &request("bob", "other")));
-        assert_eq!(once.cache.lock().unwrap().by_key.len(), ENTRIES_MAX);
+        assert_eq!(once.cache.lock().by_key.len(), ENTRIES_MAX);
     }
 
     #[test]
     fn fewer_large_requests_are_remembered() {
         let once: IdempotencyCache<u32> = IdempotencyCache::default();
         (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ENTRY)));
-        assert_eq!(once.cache.lock().unwrap().by_key.len(), 100);
+        assert_eq!(once.cache.lock().by_key.len(), 100);
     }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use chronik_base::SchemaGuid;
 use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
+use parking_lot::Mutex;
 
 use crate::contract::Reference;
 use crate::error::RegistryError;
@@ -82,7 +83,7 @@ impl CachingParser {
         age: ParseStrictness,
     ) -> Result<Arc<ParsedSchema>, RegistryError> {
         let name = (split(subject).0.to_owned(), schema.kind, schema.guid, age, state.removals());
-        let halves = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let halves = || self.0.lock();
         // A new schema is checked for references to deleted versions every time.
         let is_plain = schema.references.is_empty() || age == ParseStrictness::Stored;
         if is_plain && let Some(parsed) = halves().get(&name) {

@@ -57,10 +57,12 @@ struct LastRead {
 /// The state that requests read. Only blocking tasks access it, because comparing large schemas is slow.
 #[derive(Default)]
 struct RegistryCache {
+    /// The standard library's lock, for its poisoning: after an update has panicked, `try_peek` returns `None`
+    /// instead of reading a partly updated state.
     loaded: RwLock<LoadedState>,
     parser: CachingParser,
     /// A copy of the progress in `loaded`, for callers that cannot wait for its lock.
-    progress: std::sync::Mutex<LoadProgress>,
+    progress: parking_lot::Mutex<LoadProgress>,
 }
 
 #[derive(Default)]
@@ -118,7 +120,7 @@ impl Registry {
     /// # Errors
     /// A human-readable message if the topic is unavailable.
     pub(crate) async fn catch_up_soon(&self) -> Result<(), String> {
-        let is_whole = self.known.progress.lock().unwrap_or_else(PoisonError::into_inner).is_whole;
+        let is_whole = self.known.progress.lock().is_whole;
         // The initial load has no timeout.
         let caught_up = match is_whole {
             true => tokio::time::timeout(READ_WAIT, self.catch_up()).await,
@@ -277,7 +279,7 @@ impl Registry {
         }
         let number = self.reads_begun.fetch_add(1, SeqCst) + 1;
         loop {
-            let from = *self.known.progress.lock().unwrap_or_else(PoisonError::into_inner);
+            let from = *self.known.progress.lock();
             let read = self.log.read(from.position.unwrap_or_default()).await?;
             let is_end = matches!(read, SchemaLogRead::Missing | SchemaLogRead::Batches { at_end: true, .. });
             let is_news = matches!(&read, SchemaLogRead::Batches { bytes, .. } if !bytes.is_empty());
@@ -333,7 +335,7 @@ impl RegistryCache {
     }
 
     fn note(&self, progress: LoadProgress) {
-        *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+        *self.progress.lock() = progress;
     }
 }
 

@@ -1,10 +1,10 @@
 //! State shared by the indexing thread and queries.
 
 use std::collections::HashMap;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use chronik_base::TopicId;
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::host::TopicInfo;
 use crate::indexer::IndexerCounters;
@@ -76,21 +76,21 @@ impl SharedIndexState {
 
     /// Sleeps for `time`, or until the node shuts down.
     pub(crate) fn wait(&self, time: Duration) {
-        let stopping = self.stopping();
+        let mut stopping = self.stopping();
         if !*stopping {
-            drop(self.woken.wait_timeout(stopping, time));
+            self.woken.wait_for(&mut stopping, time);
         }
     }
 
     fn stopping(&self) -> MutexGuard<'_, bool> {
-        self.stopping.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stopping.lock()
     }
 
-    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
-        self.topics.read().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> parking_lot::RwLockReadGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
+        self.topics.read()
     }
 
-    fn write(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
-        self.topics.write().unwrap_or_else(PoisonError::into_inner)
+    fn write(&self) -> parking_lot::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
+        self.topics.write()
     }
 }

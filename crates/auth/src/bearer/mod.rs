@@ -4,10 +4,11 @@ mod claims;
 mod jws;
 mod keys;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use chronik_access::Principal;
 use chronik_base::Timestamp;
+use parking_lot::Mutex;
 
 pub use keys::KeysProblem;
 
@@ -107,7 +108,7 @@ impl Bearers {
         let passed = |since: Option<Timestamp>, ms: i64| {
             since.is_none_or(|since| !(since..since.saturating_add(ms)).contains(&now_ms))
         };
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let requested = state.unknown_key || passed(state.fetched_ms, self.rules.keys_max_age_ms);
         let due = requested && passed(state.requested_ms, MIN_INTERVAL_MS);
         if due {
@@ -118,13 +119,13 @@ impl Bearers {
 
     /// Returns whether keys are loaded. No token can be validated without them.
     pub fn has_keys(&self) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).fetched_ms.is_some()
+        self.state.lock().fetched_ms.is_some()
     }
 
     /// Loads the content of a JWKS file or URL. If it is invalid, the old keys are kept.
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
         let keys = Arc::new(KeySet::parse(jwks)?);
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         *state = KeyRefreshState {
             keys,
             fetched_ms: Some(now_ms),
@@ -137,9 +138,9 @@ impl Bearers {
     /// Validates a token and returns its principal and expiry.
     pub fn check(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
         let token = Token::parse(token)?;
-        let keys = self.state.lock().unwrap_or_else(PoisonError::into_inner).keys.clone();
+        let keys = self.state.lock().keys.clone();
         if keys.candidates(&token).next().is_none() {
-            self.state.lock().unwrap_or_else(PoisonError::into_inner).unknown_key = true;
+            self.state.lock().unknown_key = true;
             let id = token.key_id.as_deref().unwrap_or_default();
             return Err(BearerProblem::new(match keys.problem_of(id) {
                 Some(problem) => format!("the token is signed with an unusable key: {problem}"),

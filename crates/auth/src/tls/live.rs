@@ -1,9 +1,10 @@
 //! Reloads the TLS configuration when its files change while a node runs.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use chronik_base::Timestamp;
+use parking_lot::Mutex;
 use ring::digest;
 
 use super::{CertificateDates, TlsError, TlsSource};
@@ -58,14 +59,14 @@ impl<S: TlsSettings> ReloadableTls<S> {
 
     /// Returns the configuration for new connections.
     pub fn current(&self) -> Arc<LoadedTls<S::Config>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).loaded.clone()
+        self.state.lock().loaded.clone()
     }
 
     /// Reloads the files, and returns `true` if they changed and are valid. If they are invalid, the old configuration
     /// is kept, and each error is reported once. Call this every few seconds, on a thread that may block on disk I/O.
     pub fn refresh(&self, now_ms: Timestamp) -> Result<bool, TlsError> {
         let found = sum_of(&self.settings).and_then(|sum| {
-            let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let state = self.state.lock();
             let same = state.sum.as_ref().is_some_and(|before| before.as_ref() == sum.as_ref());
             drop(state);
             if same {
@@ -80,7 +81,7 @@ impl<S: TlsSettings> ReloadableTls<S> {
             }
             Ok(Some((sum, loaded)))
         });
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         match found {
             Ok(found) => {
                 state.problem = None;

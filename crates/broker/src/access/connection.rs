@@ -3,15 +3,15 @@
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use chronik_access::Principal;
 use chronik_auth::{Mechanism, SaslServer, SaslSuccess};
 use chronik_base::Timestamp;
+use parking_lot::Mutex;
 
 use super::allowed::AuthorizationCache;
 use super::listener::ClientListener;
-use crate::util::sync::Hold;
 
 /// One client connection, shared by its requests.
 #[derive(Debug)]
@@ -188,7 +188,7 @@ impl ConnectionContext {
         sasl_session.expires_ms.store(expires_ms, Ordering::Relaxed);
         sasl_session.by_token.store(done.by_token, Ordering::Relaxed);
         // Earlier entries were cached for the certificate's principal or the anonymous one.
-        *self.allowed.hold() = AuthorizationCache::default();
+        *self.allowed.lock() = AuthorizationCache::default();
     }
 
     /// Returns whether the client authenticated with a delegation token.
@@ -199,13 +199,13 @@ impl ConnectionContext {
     /// Stores the SASL exchange for the client's next message.
     pub(crate) fn begin(&self, exchange: Exchange) {
         self.is_bare.store(exchange.is_bare, Ordering::Release);
-        *self.exchange.hold() = Some(Box::new(exchange));
+        *self.exchange.lock() = Some(Box::new(exchange));
     }
 
     /// Takes the SASL exchange in progress, if any.
     pub(crate) fn take_exchange(&self) -> Option<Exchange> {
         self.is_bare.store(false, Ordering::Release);
-        self.exchange.hold().take().map(|exchange| *exchange)
+        self.exchange.lock().take().map(|exchange| *exchange)
     }
 
     /// Returns whether the next frame is a SASL message without Kafka request framing.

@@ -23,7 +23,6 @@ use crate::node::Node;
 use crate::outcome::CloseReason;
 use crate::settings::NodeSettings;
 use crate::util::rate_limit::BurstLimit;
-use crate::util::sync::Hold;
 
 pub use authenticator::{Administrator, Passwords, mock_credentials};
 pub(crate) use authenticator::{Authenticator, CredentialSources};
@@ -264,13 +263,13 @@ impl<'a> RequestContext<'a> {
         }
         let image = self.access.metadata.image();
         let security = image.security();
-        if self.connection.allowed.hold().knows(security, operation, kind, name) {
+        if self.connection.allowed.lock().knows(security, operation, kind, name) {
             return true;
         }
         let (rules, principal) = (&self.access.rules, self.connection.principal());
         let decision = security.acls().decide(rules, &principal, self.host(), operation, kind, name);
         if decision.is_allowed() {
-            self.connection.allowed.hold().keep(security, operation, kind, name);
+            self.connection.allowed.lock().keep(security, operation, kind, name);
         }
         decision.is_allowed()
     }

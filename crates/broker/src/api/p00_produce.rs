@@ -49,7 +49,6 @@ use crate::replicas::{ProduceCompletion, ProduceShare, ProduceWait};
 use crate::requests::Requests;
 use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
 use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
-use crate::util::sync::Hold;
 use crate::util::text::arc;
 
 /// The first version that identifies topics by id.
@@ -465,7 +464,7 @@ fn fill_verified_results(response: &mut ProduceResponse, opened: Vec<(usize, App
     for (slot, opened) in opened {
         let Some(partition) = partitions.nth(slot - next) else { return };
         next = slot + 1;
-        if let Some(appended) = opened.hold().take() {
+        if let Some(appended) = opened.lock().take() {
             *partition = partition_response(partition.index, appended);
         }
     }

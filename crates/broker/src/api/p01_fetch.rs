@@ -29,7 +29,6 @@ use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::quotas::QuotaManager;
 use crate::replicas::{FetchWait, WatermarkAdvanced};
-use crate::util::sync::Hold;
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -139,12 +138,12 @@ fn open(
         } else {
             None
         };
-        let (id, session) = opened.unwrap_or_else(|| (0, Arc::new(std::sync::Mutex::new(session))));
+        let (id, session) = opened.unwrap_or_else(|| (0, Arc::new(parking_lot::Mutex::new(session))));
         return Ok(Fetch::new(fetches, consumer, session, id, false, limits));
     }
     let session = sessions.resume(request.session_id, request.session_epoch, by_id, now)?;
     {
-        let mut session = session.hold();
+        let mut session = session.lock();
         let before = session.partitions().len();
         session.update(params);
         let grown = session.partitions().len();

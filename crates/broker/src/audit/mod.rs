@@ -10,16 +10,16 @@ mod record;
 mod routine;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_metrics::MetricsPage;
+use parking_lot::Mutex;
 
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::util::rate_limit::BurstLimit;
-use crate::util::sync::Hold;
 pub(crate) use change::AuditEntry;
 pub(crate) use outbox::{EncodedAuditRecord, Outbox};
 use record::AuditRecord;
@@ -102,7 +102,7 @@ impl Audit {
     pub(crate) fn record(&self, by: &AuditOrigin, changes: impl IntoIterator<Item = AuditEntry>) {
         for change in changes {
             let now_ms = self.node.now_ms();
-            let should_record = !change.is_routine || self.routine.hold().should_record(by, &change, now_ms);
+            let should_record = !change.is_routine || self.routine.lock().should_record(by, &change, now_ms);
             // Log lines for rejections have their own rate limit.
             if should_record || !change.error.is_ok() {
                 self.log(by, &change, now_ms);

@@ -1,16 +1,15 @@
 //! The queue of records for the audit topic. Requests only enqueue, and one task dequeues.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use chronik_base::Timestamp;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::record::AuditRecord;
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// The queue's capacity: 8 MiB.
 const BYTES_MAX: usize = 8 << 20;
@@ -98,7 +97,7 @@ impl Outbox {
     pub(super) fn put(&self, record: &AuditRecord<'_>, time: Timestamp, now_ms: u64, is_done: bool) {
         let Ok(json) = serde_json::to_vec(record) else { return };
         let record = EncodedAuditRecord { time, json: json.into(), since_ms: now_ms };
-        if self.queue.hold().put(record, !is_done) {
+        if self.queue.lock().put(record, !is_done) {
             self.changed.notify_one();
         } else {
             self.drop_records(1, now_ms, "the queue is full");
@@ -110,7 +109,7 @@ impl Outbox {
     pub(crate) async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<EncodedAuditRecord>> {
         loop {
             let (next, expired) = {
-                let mut queue = self.queue.hold();
+                let mut queue = self.queue.lock();
                 let expired = queue.expire(now_ms());
                 (queue.next(), expired)
             };
@@ -127,7 +126,7 @@ impl Outbox {
 
     /// Removes the first `count` records, which are now in the topic.
     pub(crate) fn on_written(&self, count: usize) {
-        self.queue.hold().remove(count);
+        self.queue.lock().remove(count);
         self.written.fetch_add(count as u64, Ordering::Relaxed);
     }
 
@@ -139,7 +138,7 @@ impl Outbox {
 
     /// Drops the remaining records at shutdown.
     pub(crate) fn give_up(&self, now_ms: u64) {
-        let left = std::mem::take(&mut *self.queue.hold()).waiting.len();
+        let left = std::mem::take(&mut *self.queue.lock()).waiting.len();
         self.drop_records(left, now_ms, "the node shut down before they could be written");
     }
 

@@ -10,8 +10,8 @@ mod snapshot;
 mod usage;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{BalanceKind, BalanceReport};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -31,7 +32,6 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
-use crate::util::sync::Hold;
 use moves::{OwnMove, OwnMoves};
 use usage::{Meters, NodeUsage};
 
@@ -118,19 +118,19 @@ impl Balancer {
             let is_enabled = settings.config.balancer_mode != BalancerMode::Off;
             if std::mem::replace(&mut was_enabled, is_enabled) && !is_enabled {
                 self.parts.replicas.count_fetches(false);
-                *self.meters.hold() = Meters::default();
+                *self.meters.lock() = Meters::default();
             }
             let interval = Duration::from_millis(settings.config.balancer_interval_ms);
             let (began_ms, is_active) = (node.now_ms(), is_enabled && metadata.quorum().is_leader());
             let report = if is_active { Some(self.round(&settings).await) } else { None };
-            let has_moves = self.own_moves.hold().is_copying(&metadata.image())
+            let has_moves = self.own_moves.lock().is_copying(&metadata.image())
                 || report.as_ref().is_some_and(|(_, has_started)| *has_started);
             self.publish(report.map(|(report, _)| report));
             // Rounds take at most a tenth of the time, however fast the copies complete.
             let shortest = TICK.max(Duration::from_millis(node.now_ms().saturating_sub(began_ms)) * 10);
             let copies_completed = async {
                 tokio::time::sleep(shortest).await;
-                metadata.quorum().wait_for(|image| !self.own_moves.hold().is_copying(image)).await;
+                metadata.quorum().wait_for(|image| !self.own_moves.lock().is_copying(image)).await;
             };
             let pause = if is_active { interval } else { interval.min(TICK) };
             tokio::select! {
@@ -143,7 +143,7 @@ impl Balancer {
 
     /// Stores the outcome of a round, and logs what is new in it.
     fn publish(&self, report: Option<BalanceReport>) {
-        let mut last = self.last_round.hold();
+        let mut last = self.last_round.lock();
         if let Some(report) = &report {
             let before = last.as_ref().map(|(before, _)| before);
             // Sizes and durations change with each round, so only the words are compared.
@@ -171,13 +171,13 @@ impl Balancer {
     /// Handles a new metadata image.
     pub(crate) fn follow(&self, image: &Image) {
         {
-            let mut down_since = self.down_since.hold();
+            let mut down_since = self.down_since.lock();
             down_since.retain(|id, _| image.broker(*id).is_some_and(|broker| !broker.may_lead()));
             for broker in image.brokers().filter(|broker| !broker.may_lead()) {
                 down_since.entry(broker.id).or_insert_with(|| self.parts.node.now_ms());
             }
         }
-        let mut moves = self.own_moves.hold();
+        let mut moves = self.own_moves.lock();
         if moves.forget_ended(image) {
             self.parts.replicas.throttle_copies(moves.copies());
         }
@@ -185,7 +185,7 @@ impl Balancer {
 
     /// Adds moves to those that are in progress by `image`, and throttles their copies. Returns all of them.
     fn adopt(&self, image: &Image, more: Vec<OwnMove>) -> Vec<OwnMove> {
-        let mut moves = self.own_moves.hold();
+        let mut moves = self.own_moves.lock();
         moves.merge(image, more);
         self.parts.replicas.throttle_copies(moves.copies());
         moves.all()
@@ -202,7 +202,7 @@ impl Balancer {
         let BalancerParts { node, metadata, replicas, .. } = &self.parts;
         let moves = self.adopt(&metadata.image(), request.moves);
         let usage =
-            request.interval_ms.map(|interval_ms| self.meters.hold().read(node, replicas, interval_ms));
+            request.interval_ms.map(|interval_ms| self.meters.lock().read(node, replicas, interval_ms));
         BalancerResponse { moves, usage: usage.unwrap_or_default() }
     }
 
@@ -210,7 +210,7 @@ impl Balancer {
     pub(crate) fn report(&self) -> BalanceReport {
         let BalancerParts { node, metadata, settings, .. } = &self.parts;
         let mode = settings.now().config.balancer_mode.word();
-        let last = self.last_round.hold().clone();
+        let last = self.last_round.lock().clone();
         let last = last.filter(|(report, _)| report.mode == mode && metadata.quorum().is_leader());
         BalanceReport {
             node_id: node.id,
@@ -227,7 +227,7 @@ impl Balancer {
         let changes = changes.map(|(kind, count)| ([kind.name()], count.load(Ordering::Relaxed) as f64));
         page.lines(&families::BALANCER_CHANGES, changes);
         let [in_progress, planned, waiting] =
-            self.last_round.hold().as_ref().map_or([0; 3], |(report, _)| {
+            self.last_round.lock().as_ref().map_or([0; 3], |(report, _)| {
                 [report.in_progress.len(), report.planned.len(), report.waiting.len()]
             });
         page.value(&families::BALANCER_IN_PROGRESS, in_progress as u64);

@@ -21,7 +21,6 @@ use super::{Balancer, BalancerParts, BalancerRequest, BalancerResponse};
 use crate::audit::AuditEntry;
 use crate::node_calls::BALANCE;
 use crate::settings::Dynamic;
-use crate::util::sync::Hold;
 
 /// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +37,7 @@ impl Balancer {
         let has_started = outcome == Ok(true);
         report.waiting.extend(outcome.err().into_iter().flatten());
         let image = self.parts.metadata.image();
-        let moves = self.own_moves.hold().all().into_iter();
+        let moves = self.own_moves.lock().all().into_iter();
         report.in_progress = moves.filter(|one| one.is_in_progress(&image)).map(|one| one.change).collect();
         (report, has_started)
     }
@@ -70,9 +69,9 @@ impl Balancer {
         let until_ms = now_ms.saturating_add(config.balancer_interval_ms.saturating_mul(WINDOW_INTERVALS));
         observed.own_moves = own_moves.iter().map(OwnMove::key).collect();
         observed.down_ms =
-            self.down_since.hold().iter().map(|(id, since)| (*id, now_ms.saturating_sub(*since))).collect();
+            self.down_since.lock().iter().map(|(id, since)| (*id, now_ms.saturating_sub(*since))).collect();
         observed.cooling_down = {
-            let mut cooldowns = self.cooldowns.hold();
+            let mut cooldowns = self.cooldowns.lock();
             cooldowns.retain(|_, until| (now_ms..=until_ms).contains(until));
             cooldowns.extend(own_moves.iter().map(|one| (one.key(), until_ms)));
             cooldowns.keys().copied().collect()
@@ -117,7 +116,7 @@ impl Balancer {
             ]);
         }
         let started = self.commit(starts).await;
-        self.cooldowns.hold().extend(started.iter().map(|one| (one.key(), until_ms)));
+        self.cooldowns.lock().extend(started.iter().map(|one| (one.key(), until_ms)));
         report.planned.retain(|planned| !started.iter().any(|one| one.change == *planned));
         Ok(started.iter().any(|one| !one.adding.is_empty()))
     }

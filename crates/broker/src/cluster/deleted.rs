@@ -1,11 +1,9 @@
 //! Recently deleted topics.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use chronik_protocol::Str;
-
-use crate::util::sync::Hold;
+use parking_lot::Mutex;
 
 /// How long a deletion is remembered, in milliseconds.
 const REMEMBERED_FOR_MS: u64 = 2_000;
@@ -23,7 +21,7 @@ pub(crate) struct RecentDeletions {
 
 impl RecentDeletions {
     pub(crate) fn note(&self, topic: &str, now_ms: u64) {
-        let mut topics = self.topics.hold();
+        let mut topics = self.topics.lock();
         topics.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < REMEMBERED_FOR_MS);
         if topics.len() < MOST {
             topics.insert(Str::from(topic), now_ms);
@@ -32,7 +30,7 @@ impl RecentDeletions {
 
     /// Returns the names that were recently deleted. Each deletion is reported once.
     pub(crate) fn take(&self, names: &[Str], now_ms: u64) -> Vec<Str> {
-        let mut topics = self.topics.hold();
+        let mut topics = self.topics.lock();
         let mut is_new = |name: &&Str| {
             topics.remove(*name).is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < REMEMBERED_FOR_MS)
         };

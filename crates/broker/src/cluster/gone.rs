@@ -1,12 +1,10 @@
 //! Nodes whose process this node has seen exit, but that the quorum has not fenced yet.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use chronik_base::NodeId;
 use chronik_meta::Image;
-
-use crate::util::sync::Hold;
+use parking_lot::Mutex;
 
 /// How long a fenced broker stays in Metadata responses, in milliseconds. librdkafka (2.12) drops a broker that is
 /// missing from the response, along with the partitions that it is migrating to another broker. Those would be
@@ -31,7 +29,7 @@ impl ExitedNodes {
     /// Records that a connection to the node was refused.
     pub(crate) fn note(&self, node: NodeId, image: &Image, now_ms: u64) {
         let Some(registered) = image.broker(node) else { return };
-        let mut nodes = self.nodes.hold();
+        let mut nodes = self.nodes.lock();
         if nodes.get(&node).is_none_or(|(epoch, _)| *epoch != registered.epoch) {
             nodes.insert(node, (registered.epoch, now_ms));
         }
@@ -39,7 +37,7 @@ impl ExitedNodes {
 
     /// Records that the node is reachable again.
     pub(crate) fn forget(&self, node: NodeId) {
-        self.nodes.hold().remove(&node);
+        self.nodes.lock().remove(&node);
     }
 
     /// Records the brokers that a metadata change fenced.
@@ -48,7 +46,7 @@ impl ExitedNodes {
         let newly = after.brokers().filter(|broker| broker.fenced);
         for broker in newly.filter(|broker| before.broker(broker.id).is_some() && !fenced(before, broker.id))
         {
-            let mut all = self.fenced.hold();
+            let mut all = self.fenced.lock();
             all.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < SHOWN_FOR_MS);
             all.insert(broker.id, now_ms);
         }
@@ -56,12 +54,12 @@ impl ExitedNodes {
 
     /// Returns whether a broker was fenced recently.
     pub(crate) fn is_newly_fenced(&self, node: NodeId, now_ms: u64) -> bool {
-        self.fenced.hold().get(&node).is_some_and(|at_ms| now_ms.saturating_sub(*at_ms) < SHOWN_FOR_MS)
+        self.fenced.lock().get(&node).is_some_and(|at_ms| now_ms.saturating_sub(*at_ms) < SHOWN_FOR_MS)
     }
 
     /// Returns the exited nodes. The list is empty except right after a failure.
     pub(crate) fn nodes(&self, image: &Image, now_ms: u64) -> Vec<NodeId> {
-        let nodes = self.nodes.hold();
+        let nodes = self.nodes.lock();
         let gone = nodes.iter().filter(|(node, (epoch, at_ms))| {
             now_ms.saturating_sub(*at_ms) < BELIEVED_FOR_MS
                 && image.broker(**node).is_some_and(|registered| registered.epoch == *epoch)

@@ -20,12 +20,13 @@ pub(crate) use shard::Shard;
 pub(crate) use submit::CoordinatorResponses;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_meta::Command;
 use chronik_protocol::Str;
+use parking_lot::RwLock;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
@@ -34,7 +35,6 @@ use crate::node::Node;
 use crate::replicas::{Replicas, TopicWatcher};
 use crate::settings::NodeSettings;
 use crate::util::random;
-use crate::util::sync::RwLockExt;
 use timers::ShardTimers;
 
 /// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.
@@ -103,7 +103,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
     /// Completes all waiting requests, so that connections can be closed. Requests with a write in flight complete when
     /// it does.
     pub(crate) fn close(&self) {
-        self.shards.shared().by_partition.iter().flatten().for_each(|shard| shard.close());
+        self.shards.read().by_partition.iter().flatten().for_each(|shard| shard.close());
         self.timers.wake();
     }
 
@@ -182,7 +182,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
         let mut begun = Vec::new();
         let mut ended = Vec::new();
         {
-            let mut known = self.shards.exclusive();
+            let mut known = self.shards.write();
             let old = std::mem::take(&mut *known);
             let same_topic = topic.as_ref().is_some_and(|topic| topic.id == old.topic);
             let count = topic.as_ref().map_or(0, |topic| topic.partition_count());
@@ -219,12 +219,12 @@ impl<K: CoordinatorKind> Coordinators<K> {
 
     /// Returns this node's coordinators.
     pub(crate) fn shards(&self) -> Vec<Arc<Shard<K>>> {
-        self.shards.shared().by_partition.iter().flatten().cloned().collect()
+        self.shards.read().by_partition.iter().flatten().cloned().collect()
     }
 
     /// Returns the coordinator of one partition, if it is on this node.
     pub(crate) fn shard_at(&self, partition: i32) -> Option<Arc<Shard<K>>> {
-        self.shards.shared().by_partition.get(usize::try_from(partition).ok()?)?.clone()
+        self.shards.read().by_partition.get(usize::try_from(partition).ok()?)?.clone()
     }
 
     /// Returns whether this node has reason to suspect that another node now coordinates this key.
@@ -257,7 +257,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
 
     /// Returns the shard for a key, if this node coordinates it.
     fn shard_of(&self, name: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
-        let known = self.shards.shared();
+        let known = self.shards.read();
         let index =
             partition_for(name, known.by_partition.len()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         known.by_partition.get(index).and_then(Clone::clone).ok_or(ErrorCode::NotCoordinator)

@@ -1,20 +1,20 @@
 //! One coordinator with its I/O: the partition that it writes to, and the requests that await its responses.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_base::{Capacity, ErrorCode};
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{CoordinatorKind, Coordinators, RecordOrigin, ShardAction};
 use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait};
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// How long a request waits for its coordinator to load. It then gets `COORDINATOR_LOAD_IN_PROGRESS`, and the client
 /// retries.
@@ -105,7 +105,7 @@ impl<K: CoordinatorKind> Shard<K> {
         coordinators: &Arc<Coordinators<K>>,
         request: K::Request,
     ) -> oneshot::Receiver<K::Response> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let (id, receiver) = state.register_request();
         self.event(coordinators, &mut state, K::requested(id, request));
         receiver
@@ -117,7 +117,7 @@ impl<K: CoordinatorKind> Shard<K> {
         coordinators: &Arc<Coordinators<K>>,
         request: K::Request,
     ) -> oneshot::Receiver<K::Response> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let (id, receiver) = state.register_request();
         if self.is_loaded() || state.closing || K::is_for_loading(&request) {
             self.event(coordinators, &mut state, K::requested(id, request));
@@ -138,7 +138,7 @@ impl<K: CoordinatorKind> Shard<K> {
     /// Ends a request's wait for loading, if it is still waiting, and lets the coordinator respond in its current
     /// state.
     fn end_wait(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, id: RequestId) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let place = state.early.iter().position(|(early, _)| *early == id);
         if let Some((id, request)) = place.and_then(|place| state.early.remove(place)) {
             self.event(coordinators, &mut state, K::requested(id, request));
@@ -147,7 +147,7 @@ impl<K: CoordinatorKind> Shard<K> {
 
     /// Delivers an event. Must not be called from [`CoordinatorKind::carry_out`].
     pub(crate) fn handle_event(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, event: K::Event) {
-        self.event(coordinators, &mut self.state.hold(), event);
+        self.event(coordinators, &mut self.state.lock(), event);
     }
 
     /// Runs the timers that are due at `now_ms`.
@@ -164,7 +164,7 @@ impl<K: CoordinatorKind> Shard<K> {
 
     /// Completes all waiting requests and stops serving. Commits with a write in flight complete when it does.
     pub(super) fn close(&self) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.closing = true;
         for (id, request) in std::mem::take(&mut state.early) {
             send_response(&mut state, id, K::refusal(ErrorCode::NotCoordinator, &request));
@@ -174,7 +174,7 @@ impl<K: CoordinatorKind> Shard<K> {
 
     /// Runs `look` on the state machine under its lock.
     pub(crate) fn inspect<T>(&self, look: impl FnOnce(&K::Machine) -> T) -> T {
-        look(&self.state.hold().machine)
+        look(&self.state.lock().machine)
     }
 
     // Loading.
@@ -184,17 +184,17 @@ impl<K: CoordinatorKind> Shard<K> {
     }
 
     pub(super) fn load_records(&self, writer: RecordOrigin, records: impl IntoIterator<Item = K::Record>) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         records.into_iter().for_each(|record| K::load(&mut state.machine, writer, record));
     }
 
     pub(super) fn load_end(&self, producer_id: i64, is_committed: bool) {
-        K::load_end(&mut self.state.hold().machine, producer_id, is_committed);
+        K::load_end(&mut self.state.lock().machine, producer_id, is_committed);
     }
 
     /// Discards the loaded state, to load again.
     pub(super) fn restart_loading(&self) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let responses = K::resign(&mut state.machine);
         deliver(&mut state, responses);
         if !state.closing {
@@ -204,12 +204,12 @@ impl<K: CoordinatorKind> Shard<K> {
 
     /// Finishes loading and starts serving requests.
     pub(super) fn finish_loading(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let actions = K::loaded(&mut state.machine, now(coordinators));
         self.carry_out(coordinators, &mut state, actions);
         drop(state);
         K::on_loaded(coordinators, self);
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         self.loaded.store(true, Ordering::Release);
         for (id, request) in std::mem::take(&mut state.early) {
             self.event(coordinators, &mut state, K::requested(id, request));

@@ -1,8 +1,8 @@
 //! One fetch: reads its partitions in order until the response is full.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{Chunk, ErrorCode, NodeId, Uuid};
@@ -15,6 +15,7 @@ use chronik_protocol::messages::fetch::{
 };
 use chronik_protocol::{ApiKey, Str};
 use chronik_replica::{FollowerLagReport, MemberState};
+use parking_lot::Mutex;
 
 use super::Fetches;
 use super::session::{FetchParams, FetchSession, PartitionRef, SentPartitionState, TopicRef};
@@ -22,7 +23,6 @@ use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
 use crate::replicas::{FetchWait, Partition};
-use crate::util::sync::Hold;
 
 /// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +108,7 @@ impl Fetch {
 
     /// Registers `wait` with every partition.
     pub(crate) fn watch(&self, wait: &Arc<FetchWait>) {
-        for known in self.session.hold().partitions() {
+        for known in self.session.lock().partitions() {
             if let Ok(partition) = self.find(&known.partition) {
                 partition.watchers.add(wait);
             }
@@ -118,7 +118,7 @@ impl Fetch {
     /// Requests an fsync, here and on the other replicas, if the consumer waits for records that lack only that.
     pub(crate) fn request_flush(&self) {
         let mut unflushed = false;
-        for known in self.session.hold().partitions() {
+        for known in self.session.lock().partitions() {
             let Ok(partition) = self.find(&known.partition) else { continue };
             if !partition.has_unflushed() {
                 continue;
@@ -143,19 +143,19 @@ impl Fetch {
     pub(crate) async fn confirm_leadership(&self) -> bool {
         let is_open =
             |(about, response): (&(PartitionKey, i32), &Option<bool>)| response.is_none().then_some(*about);
-        let open: Vec<_> = self.beyond.hold().iter().filter_map(is_open).collect();
+        let open: Vec<_> = self.beyond.lock().iter().filter_map(is_open).collect();
         if open.is_empty() {
             return false;
         }
         let led = self.shared.cluster.still_led(&open).await;
-        self.beyond.hold().extend(open.into_iter().map(|about| (about, Some(led.contains(&about)))));
+        self.beyond.lock().extend(open.into_iter().map(|about| (about, Some(led.contains(&about)))));
         true
     }
 
     /// Returns the response if enough data is available. With `finally`, always returns one unless a leadership check
     /// is pending ([`Fetch::confirm_leadership`]).
     pub(crate) fn attempt(&self, finally: bool) -> Option<FetchResponse> {
-        let mut session = self.session.hold();
+        let mut session = self.session.lock();
         let mut parts = Vec::new();
         let mut bytes = 0;
         let (mut failed, mut more, mut is_open) = (false, false, false);
@@ -382,7 +382,7 @@ impl Fetch {
         }
         if beyond {
             let about = (partition.key(), partition.leader_epoch());
-            return match self.beyond.hold().entry(about).or_default() {
+            return match self.beyond.lock().entry(about).or_default() {
                 Some(true) => failed(index, ErrorCode::OffsetOutOfRange).into(),
                 Some(false) => failed(index, ErrorCode::NotLeaderOrFollower).into(),
                 None => PartitionRead { is_open: true, ..data.into() },

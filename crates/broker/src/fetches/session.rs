@@ -1,12 +1,11 @@
 //! Incremental fetch sessions (KIP-227): cache a consumer's partitions, so that it need not resend them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::Str;
-
-use crate::util::sync::Hold;
+use parking_lot::Mutex;
 
 /// The epoch of a request that uses no session, or closes the one it names.
 pub(crate) const FINAL_EPOCH: i32 = -1;
@@ -221,7 +220,7 @@ impl SessionCache {
         now_ms: u64,
     ) -> Result<(i32, Arc<Mutex<FetchSession>>), FetchSession> {
         let bytes = session.bytes();
-        let mut open = self.open.hold();
+        let mut open = self.open.lock();
         if !open.make_room(self.slots, bytes, now_ms) {
             return Err(session);
         }
@@ -253,7 +252,7 @@ impl SessionCache {
         by_id: bool,
         now_ms: u64,
     ) -> Result<Arc<Mutex<FetchSession>>, ErrorCode> {
-        let mut open = self.open.hold();
+        let mut open = self.open.lock();
         let slot = open.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if slot.next_epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -270,7 +269,7 @@ impl SessionCache {
     /// falls back to full fetches.
     pub(crate) fn resize(&self, id: i32, session: &FetchSession, now_ms: u64) -> Result<(), ErrorCode> {
         let bytes = session.bytes();
-        let mut open = self.open.hold();
+        let mut open = self.open.lock();
         match open.remove(id) {
             Some(slot) if open.make_room(self.slots, bytes, now_ms) => {
                 open.bytes += bytes;
@@ -283,12 +282,12 @@ impl SessionCache {
 
     /// Closes a session.
     pub(crate) fn close(&self, id: i32) {
-        self.open.hold().remove(id);
+        self.open.lock().remove(id);
     }
 
     /// Returns the number of sessions.
     pub(crate) fn len(&self) -> usize {
-        self.open.hold().sessions.len()
+        self.open.lock().sessions.len()
     }
 }
 
@@ -373,7 +372,7 @@ mod tests {
         let (third, _) = cache.open(of(3), false, EVICTION_MS).unwrap();
         assert_eq!(cache.resume(second, 1, false, 0).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
         cache.close(third);
-        assert_eq!(cache.open.hold().bytes, 0);
+        assert_eq!(cache.open.lock().bytes, 0);
     }
 
     #[test]

@@ -2,15 +2,15 @@
 //! serves it to other nodes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Transport};
+use parking_lot::Mutex;
 
 use super::Groups;
 use crate::node_calls::GET_LAG_HISTORY;
-use crate::util::sync::Hold;
 
 /// The length of the history.
 const KEPT: Duration = Duration::from_secs(3600);
@@ -31,7 +31,7 @@ pub(super) struct LagHistory(Mutex<HashMap<Arc<str>, VecDeque<Point>>>);
 
 impl LagHistory {
     fn note(&self, now: Instant, lags: BTreeMap<Arc<str>, u64>) {
-        let mut groups = self.0.hold();
+        let mut groups = self.0.lock();
         for (group, lag) in lags {
             if groups.len() < GROUPS_MAX || groups.contains_key(&group) {
                 groups.entry(group).or_default().push_back((now, lag));
@@ -47,7 +47,7 @@ impl LagHistory {
 
     /// Returns each sample's age in seconds and its lag.
     fn of(&self, now: Instant, group: &str) -> Vec<(u32, u64)> {
-        let groups = self.0.hold();
+        let groups = self.0.lock();
         let points = groups.get(group).into_iter().flatten();
         let seconds = |at: Instant| u32::try_from(now.duration_since(at).as_secs()).unwrap_or(u32::MAX);
         points.map(|(at, lag)| (seconds(*at), *lag)).collect()
@@ -141,6 +141,6 @@ mod tests {
         assert_eq!(decode(encode(&points)), points);
         assert_eq!(history.of(at(3_615), "other"), []);
         history.note(at(9_000), BTreeMap::new());
-        assert!(history.0.hold().is_empty());
+        assert!(history.0.lock().is_empty());
     }
 }

@@ -2,7 +2,7 @@
 //! a new topic immediately.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,9 +12,9 @@ use chronik_quorum::{
     ConnectionEvent, OnRestart, Quorum, QuorumError, QuorumMode, QuorumOptions, QuorumTiming,
     RegistrationOptions,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::util::random;
-use crate::util::sync::Hold;
 
 /// How often a wait for the metadata leader checks whether this node is isolated.
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -71,7 +71,7 @@ impl AppliedImage {
     /// called while no other image can be applied.
     fn bring_to(&self, after: impl FnOnce() -> Arc<Image>, is_other: bool) {
         let Some(follow) = self.follow.get() else { return };
-        let mut image = self.image.hold();
+        let mut image = self.image.lock();
         let after = after();
         if is_other || after.offset() > image.offset() {
             follow(&image, &after);
@@ -134,7 +134,7 @@ impl Metadata {
 
     /// Locks the applied image. No other image is applied while the guard is held.
     pub(crate) fn hold_still(&self) -> MutexGuard<'_, Arc<Image>> {
-        self.followed.image.hold()
+        self.followed.image.lock()
     }
 
     /// Returns the current metadata image.
@@ -245,6 +245,6 @@ pub(crate) mod tests {
             };
             followed.bring_to(first, false);
         });
-        assert_eq!(*followed.image.hold(), *others);
+        assert_eq!(*followed.image.lock(), *others);
     }
 }

@@ -12,8 +12,8 @@ mod limits;
 
 use std::future::poll_fn;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chronik_access::{Principal, QuotaKey};
@@ -22,6 +22,7 @@ use chronik_config::NodeConfig;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::call::{Call, Responder};
@@ -29,7 +30,6 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::refusal::RequestError;
-use crate::util::sync::Hold;
 use limiter::{Limiter, Windows};
 use limits::QuotaClient;
 
@@ -76,7 +76,7 @@ impl QuotaManager {
     pub(crate) fn follow(&self, before: &Image, after: &Image) {
         let (before, after) = (before.security(), after.security());
         if !Arc::ptr_eq(before, after) && before.quotas() != after.quotas() {
-            let are_any = self.limiter.hold().set(after.quotas());
+            let are_any = self.limiter.lock().set(after.quotas());
             self.are_any.store(are_any, Ordering::Relaxed);
         }
     }
@@ -90,11 +90,11 @@ impl QuotaManager {
         let (requester, key) = (OwnedQuotaClient::of(call), QuotaKey::ControllerMutationRate);
         let (now_ms, amount) = (self.node.now_ms(), partitions as f64);
         if !knows_quota_error(call) {
-            let wait_ms = self.limiter.hold().charge(now_ms, key, requester.client(), amount);
+            let wait_ms = self.limiter.lock().charge(now_ms, key, requester.client(), amount);
             call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             return Ok(());
         }
-        self.limiter.hold().take(now_ms, key, requester.client(), amount).map_err(|wait_ms| {
+        self.limiter.lock().take(now_ms, key, requester.client(), amount).map_err(|wait_ms| {
             // Producers and consumers send Metadata on their data connections, which must not be throttled for this.
             if call.responder.key != ApiKey::Metadata {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
@@ -109,20 +109,20 @@ impl QuotaManager {
         if !call.is_limited {
             return usize::MAX;
         }
-        let most = self.limiter.hold().most(QuotaKey::ConsumerByteRate, OwnedQuotaClient::of(call).client());
+        let most = self.limiter.lock().most(QuotaKey::ConsumerByteRate, OwnedQuotaClient::of(call).client());
         most.map_or(usize::MAX, |most| most as usize)
     }
 
     /// Returns the maximum size of a read without a Fetch request.
     pub(crate) fn read_bytes_max(&self, principal: &Principal, client_id: &str) -> usize {
         let client = QuotaClient { user: principal.name(), client_id };
-        self.limiter.hold().most(QuotaKey::ConsumerByteRate, client).map_or(usize::MAX, |most| most as usize)
+        self.limiter.lock().most(QuotaKey::ConsumerByteRate, client).map_or(usize::MAX, |most| most as usize)
     }
 
     /// Charges bytes that were read without a Fetch request, and returns the throttle time.
     pub(crate) fn charge_read(&self, principal: &Principal, client_id: &str, bytes: u64) -> Duration {
         let (now_ms, client) = (self.node.now_ms(), QuotaClient { user: principal.name(), client_id });
-        let wait_ms = self.limiter.hold().charge(now_ms, QuotaKey::ConsumerByteRate, client, bytes as f64);
+        let wait_ms = self.limiter.lock().charge(now_ms, QuotaKey::ConsumerByteRate, client, bytes as f64);
         // Without bytes, the caller only looks up a throttle time that was counted before.
         if wait_ms > 0 && bytes > 0 {
             self.throttled.inc();
@@ -139,7 +139,7 @@ impl QuotaManager {
         let from = from.to_canonical().to_string();
         let client = QuotaClient { user: &from, client_id: "" };
         let taken =
-            self.limiter.hold().take(self.node.now_ms(), QuotaKey::ConnectionCreationRate, client, 1.0);
+            self.limiter.lock().take(self.node.now_ms(), QuotaKey::ConnectionCreationRate, client, 1.0);
         taken.map_err(Duration::from_millis)
     }
 
@@ -153,7 +153,7 @@ impl QuotaManager {
         let requester = OwnedQuotaClient::of(call);
         let owes = call.responder.key == ApiKey::Produce && {
             let (now_ms, bytes) = (self.node.now_ms(), request_bytes as f64);
-            self.limiter.hold().charge(now_ms, QuotaKey::ProducerByteRate, requester.client(), bytes) > 0
+            self.limiter.lock().charge(now_ms, QuotaKey::ProducerByteRate, requester.client(), bytes) > 0
         };
         let served = RequestUsage {
             quotas: self.clone(),
@@ -247,7 +247,7 @@ impl RequestUsage {
 
     fn charge_response(self, mut response: Response) -> Response {
         let (now_ms, client, key) = (self.quotas.node.now_ms(), self.requester.client(), self.responder.key);
-        let mut limiter = self.quotas.limiter.hold();
+        let mut limiter = self.quotas.limiter.lock();
         let percent = self.spent.as_secs_f64() * 100.0;
         let request_ms = limiter.charge(now_ms, QuotaKey::RequestPercentage, client, percent);
         let bytes_ms = match key {

@@ -10,7 +10,6 @@ use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, Waitin
 use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
 use super::role::ReplicaRole;
-use crate::util::sync::{Hold, RwLockExt};
 
 /// The largest record batch that fits into a frame between nodes: 127 MiB.
 const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
@@ -219,7 +218,7 @@ impl Partition {
     /// Returns whether missing followers prevent this node from advancing the high watermark. If it is also isolated
     /// from the quorum, another node may lead the partition by now.
     pub(crate) fn is_stalled(&self, now_ms: u64) -> bool {
-        match &self.role.hold().role {
+        match &self.role.lock().role {
             ReplicaRole::Leader(leader) => leader.is_stalled(now_ms),
             _ => true,
         }
@@ -227,7 +226,7 @@ impl Partition {
 
     /// Returns whether this node is not the leader, or cannot reach a follower that could be elected instead.
     pub(crate) fn has_rival(&self, now_ms: u64) -> bool {
-        match &self.role.hold().role {
+        match &self.role.lock().role {
             ReplicaRole::Leader(leader) => leader.has_unreachable_follower(now_ms),
             _ => true,
         }
@@ -246,7 +245,7 @@ impl Partition {
     ) -> Result<T, PartitionAppendError> {
         // Write completions take the same lock, so an append is never acknowledged or failed before its waiter is
         // queued.
-        let mut state = self.role.hold();
+        let mut state = self.role.lock();
         let led = match &mut state.role {
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
                 // This includes `acks=1`: the record would be truncated when this node learns of its successor.
@@ -314,13 +313,13 @@ impl Partition {
     /// Handles the log being written up to `end`.
     pub(super) fn on_written(&self, end: i64, wakers: &mut Wakers) {
         {
-            let mut state = self.role.hold();
+            let mut state = self.role.lock();
             state.timed.on_written(end);
             let ReplicaRole::Leader(leader) = &mut state.role else { return };
             leader.on_written(end, |share| wakers.add(share.settle(ErrorCode::None)));
         }
         let key = self.key();
-        for FeedOf { feed, is_awaited } in self.feeds.shared().iter() {
+        for FeedOf { feed, is_awaited } in self.feeds.read().iter() {
             feed.poke(key, *is_awaited);
         }
     }

@@ -1,15 +1,14 @@
 //! Support for the background balancer: throttles its copies, and counts fetched bytes.
 
 use std::collections::HashSet;
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::NodeId;
 use chronik_log::PartitionKey;
+use parking_lot::RwLock;
 
 use super::Replicas;
 use super::throttle::ReplicationThrottle;
-use crate::util::sync::RwLockExt;
 
 /// The balancer's state in the replication path.
 pub(super) struct Balancing {
@@ -31,14 +30,14 @@ impl Balancing {
 
     /// Returns whether the balancer is copying this partition to this follower.
     pub(super) fn is_copy(&self, key: PartitionKey, follower: NodeId) -> bool {
-        self.copies.shared().contains(&(key, follower))
+        self.copies.read().contains(&(key, follower))
     }
 }
 
 impl Replicas {
     /// Replaces the copies that the balancer's throttle applies to.
     pub(crate) fn throttle_copies(&self, copies: HashSet<(PartitionKey, NodeId)>) {
-        *self.balancing.copies.exclusive() = copies;
+        *self.balancing.copies.write() = copies;
     }
 
     /// Starts or stops counting fetched bytes by partition.

@@ -7,13 +7,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, NodeId};
 use chronik_log::{PartitionKey, ReadError};
 use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
+use parking_lot::Mutex;
 
 use super::Replicas;
 use super::messages::NO_ROOM;
@@ -21,7 +22,6 @@ use super::partition::Partition;
 use super::throttle::ReplicationThrottle;
 use super::wire::{self, AppendHead, LeaderOffsets};
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// The record bytes per frame. A larger batch is sent alone.
 const FRAME_BYTES: Capacity = Capacity::new(256 << 10, 200);
@@ -184,9 +184,9 @@ fn next_frame(
     read: impl Fn(PartitionKey, &mut FeedPartition, bool) -> FeedTurn,
 ) -> Option<(OutFrame, Option<PartitionKey>)> {
     loop {
-        let (key, mut one, is_live) = state.hold().begin_turn(&wait)?;
+        let (key, mut one, is_live) = state.lock().begin_turn(&wait)?;
         let turn = read(key, &mut one, is_live);
-        let frame = state.hold().end_turn(key, &one, is_live, turn);
+        let frame = state.lock().end_turn(key, &one, is_live, turn);
         if let Some(frame) = frame {
             return Some((frame, (!is_live).then_some(key)));
         }
@@ -209,7 +209,7 @@ impl Feed {
     pub(super) fn follow(&self, partition: &Arc<Partition>, epoch: i32, stream: StreamId, next: i64) {
         let key = partition.key();
         {
-            let mut state = self.state.hold();
+            let mut state = self.state.lock();
             let old = state.followed.get(&key).map(|old| (old.is_queued, old.is_live));
             let (is_queued, is_live) = old.unwrap_or_default();
             let followed = FeedPartition {
@@ -230,7 +230,7 @@ impl Feed {
 
     /// Signals pending data for the partition. `is_awaited` selects the queue.
     pub(super) fn poke(&self, key: PartitionKey, is_awaited: bool) {
-        let wake = self.state.hold().queue(key, is_awaited);
+        let wake = self.state.lock().queue(key, is_awaited);
         if wake {
             self.link.wake();
         }
@@ -238,7 +238,7 @@ impl Feed {
 
     /// Removes a stream that the follower no longer uses.
     pub(super) fn leave(&self, key: PartitionKey, stream: StreamId) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         if state.followed.get(&key).is_some_and(|one| one.stream == stream) {
             state.followed.remove(&key);
         }
@@ -247,7 +247,7 @@ impl Feed {
     /// Ends the stream and notifies the follower. Otherwise a follower that was removed from the replicas and added
     /// back could see both changes at once, notice no difference, and wait for records forever.
     pub(super) fn end_stream(&self, key: PartitionKey) {
-        let followed = self.state.hold().followed.remove(&key);
+        let followed = self.state.lock().followed.remove(&key);
         if let Some(one) = followed {
             self.send_control(wire::ENDED, wire::encode_stream_key(key, one.stream));
         }
@@ -255,13 +255,13 @@ impl Feed {
 
     /// Requests an fsync of the sent records from the follower.
     pub(super) fn request_flush(&self, key: PartitionKey) {
-        let stream = self.state.hold().request_flush(key);
+        let stream = self.state.lock().request_flush(key);
         let Some(stream) = stream else { return };
         let place = vec![Chunk::Bytes(wire::encode_stream_key(key, stream))];
         if let Err(error) = self.link.send(wire::FLUSH, place) {
             // The waiter will retry, and `flush.ms` bounds the wait.
             tracing::debug!(follower = self.follower, %error, "failed to send fsync request to follower");
-            self.state.hold().still_lacks_flush(key, stream);
+            self.state.lock().still_lacks_flush(key, stream);
         }
     }
 
@@ -276,13 +276,13 @@ impl Feed {
 
     /// Closes the feed and returns its streams.
     pub(super) fn end(&self) -> Vec<(Arc<Partition>, StreamId)> {
-        let followed = std::mem::take(&mut self.state.hold().followed);
+        let followed = std::mem::take(&mut self.state.lock().followed);
         followed.into_values().map(|one| (one.partition, one.stream)).collect()
     }
 
     /// Returns whether the high watermark or the log start offset has moved since it was last sent.
     pub(super) fn owes_marks(&self, key: PartitionKey) -> bool {
-        self.state.hold().followed.get(&key).is_some_and(|one| {
+        self.state.lock().followed.get(&key).is_some_and(|one| {
             one.high_watermark < one.partition.high_watermark()
                 || one.log_start < one.partition.log.log_start_offset()
         })
@@ -446,8 +446,8 @@ mod tests {
     fn writers_are_not_blocked_by_reads_of_old_records() {
         let world = World::new();
         let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
-        state.hold().followed.insert(key, followed(&world));
-        assert!(state.hold().queue(key, false));
+        state.lock().followed.insert(key, followed(&world));
+        assert!(state.lock().queue(key, false));
         let wait = |_| ThrottleScope::None;
         let sent = next_frame(&state, wait, |key, one, _| {
             // Signal new data, as the log does after a write.
@@ -458,12 +458,12 @@ mod tests {
         });
         assert!(sent.is_some_and(|(_, catching_up)| catching_up == Some(key)));
         {
-            let state = state.hold();
+            let state = state.lock();
             assert_eq!((state.live.len(), state.catching_up.len()), (1, 0), "it waits once");
             assert_eq!(state.followed.get(&key).map(|one| one.next), Some(7));
         }
         let sent = next_frame(&state, wait, |key, _, _| {
-            state.hold().followed.remove(&key);
+            state.lock().followed.remove(&key);
             FeedTurn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
         assert!(sent.is_none(), "the follower was notified that the stream ended");
@@ -510,12 +510,12 @@ mod tests {
         let (key, state) = (world.partition.key(), Mutex::new(FeedState::default()));
         let one = followed(&world);
         let stream = one.stream;
-        state.hold().followed.insert(key, one);
-        let needs_request = || state.hold().request_flush(key) == Some(stream);
+        state.lock().followed.insert(key, one);
+        let needs_request = || state.lock().request_flush(key) == Some(stream);
         assert!(needs_request(), "the follower came with records of its own");
         assert!(!needs_request(), "the fsync was just requested");
         let send = |flush: bool| {
-            state.hold().queue(key, true);
+            state.lock().queue(key, true);
             let read = |_: PartitionKey, one: &mut FeedPartition, _: bool| {
                 assert!(needs_request(), "the frame may be built before the waiter is known");
                 one.lacks_flush = !flush;
@@ -527,7 +527,7 @@ mod tests {
         assert!(!needs_request(), "the frame has requested it");
         send(false);
         assert!(needs_request() && !needs_request());
-        state.hold().queue(key, true);
+        state.lock().queue(key, true);
         assert!(next_frame(&state, |_| ThrottleScope::None, |_, _, _| FeedTurn::Nothing).is_none());
         assert!(!needs_request(), "nothing more was sent");
     }

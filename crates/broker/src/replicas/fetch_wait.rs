@@ -3,11 +3,13 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
+
 use super::produce_wait::Wakers;
-use crate::util::sync::{Hold, WakerSlot};
+use crate::util::sync::WakerSlot;
 
 /// The state that a delayed fetch shares with the partitions that it watches.
 #[derive(Debug, Default)]
@@ -49,7 +51,7 @@ pub(crate) struct Watchers {
 impl Watchers {
     /// Adds a watcher. It is notified once, of the next advance, and must then be added again.
     pub(crate) fn add(&self, wait: &Arc<FetchWait>) {
-        let mut list = self.list.hold();
+        let mut list = self.list.lock();
         if list.len() >= 32 && list.len().is_power_of_two() {
             list.retain(|other| other.strong_count() > 0);
             // While this partition is idle, a fetch that other partitions wake is added here again each time.
@@ -71,7 +73,7 @@ impl Watchers {
             return;
         }
         let list = {
-            let mut list = self.list.hold();
+            let mut list = self.list.lock();
             self.count.store(0, Ordering::Release);
             std::mem::take(&mut *list)
         };
@@ -111,7 +113,7 @@ mod tests {
         for _ in 0..10_000 {
             watchers.add(&Arc::new(FetchWait::default()));
         }
-        assert!(watchers.list.hold().len() <= 64);
+        assert!(watchers.list.lock().len() <= 64);
     }
 
     #[test]
@@ -119,7 +121,7 @@ mod tests {
         let watchers = Watchers::default();
         let waits = [(); 3].map(|()| Arc::new(FetchWait::default()));
         waits.iter().cycle().take(10_000).for_each(|wait| watchers.add(wait));
-        assert!(watchers.list.hold().len() <= 64);
+        assert!(watchers.list.lock().len() <= 64);
         watchers.fire(&mut Wakers::default());
         assert!(waits.iter().all(|wait| wait.take_fired()));
     }

@@ -17,7 +17,6 @@ use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::role::{LogEpochView, ReplicaRole};
 use super::wire::{self, BadFrame, LeaderOffsets, PartitionAck};
-use crate::util::sync::Hold;
 
 /// Handles a leader's responses to subscriptions.
 pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
@@ -86,7 +85,7 @@ impl Replicas {
     /// Returns whether this follower receives nothing while the leader continues without it, so that a consumer here
     /// would wait in vain. A replica in the ISR is only about to subscribe, for example after an election.
     pub(crate) fn is_left_behind(&self, partition: &Partition) -> bool {
-        let gets_nothing = match &partition.role.hold().role {
+        let gets_nothing = match &partition.role.lock().role {
             ReplicaRole::Follower(follower) => follower.state() != FollowerState::Streaming,
             ReplicaRole::Leader(_) | ReplicaRole::None => false,
         };
@@ -278,7 +277,7 @@ impl Partition {
 
     /// Returns the leader that this replica would subscribe to.
     pub(super) fn would_follow(&self) -> Option<NodeId> {
-        match &self.role.hold().role {
+        match &self.role.lock().role {
             ReplicaRole::Follower(follower)
                 if follower.leader() >= 0 && follower.state() == FollowerState::Idle =>
             {
@@ -290,7 +289,7 @@ impl Partition {
 
     /// Cancels any subscription to, or stream from, `leader`.
     pub(super) fn unsubscribe(&self, leader: NodeId) -> bool {
-        match &mut self.role.hold().role {
+        match &mut self.role.lock().role {
             ReplicaRole::Follower(follower) if follower.leader() == leader => {
                 follower.on_disconnected();
                 true
@@ -302,7 +301,7 @@ impl Partition {
     /// Applies the leader's log start offset on a follower that has no stream because its disk is full. Nothing below
     /// that offset is needed, whether or not the logs have diverged. Returns false if there is a stream.
     fn delete_while_idle(&self, marks: &LeaderOffsets) -> bool {
-        let state = self.role.hold();
+        let state = self.role.lock();
         let ReplicaRole::Follower(follower) = &state.role else { return false };
         if follower.state() != FollowerState::Idle {
             return false;
@@ -315,7 +314,7 @@ impl Partition {
     }
 
     fn stream_ended(&self, stream: StreamId) -> bool {
-        match &mut self.role.hold().role {
+        match &mut self.role.lock().role {
             ReplicaRole::Follower(follower) if follower.stream() == Some(stream) => {
                 follower.on_disconnected();
                 true
@@ -350,7 +349,7 @@ impl Partition {
 
     /// Acknowledges the records fsynced since the subscription.
     fn acknowledge_flushed(&self, replicas: &Replicas) {
-        let mut state = self.role.hold();
+        let mut state = self.role.lock();
         if let ReplicaRole::Follower(follower) = &mut state.role
             && let Some(ack) = follower.on_flushed(self.log.flushed_offset())
         {

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::{Chunk, NodeId};
 use chronik_log::PartitionKey;
 use chronik_peer::{Peers, SendError};
 use chronik_replica::{StreamId, SubscriptionRequest};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -19,7 +20,6 @@ use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::wire::{self, PartitionAck};
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// This node's state as a follower.
 #[derive(Default)]
@@ -54,20 +54,20 @@ fn subscribe_again_after(earlier_failures: u32) -> Duration {
 impl Subscriptions {
     /// Queues a partition for subscription.
     pub(super) fn want(&self, key: PartitionKey) {
-        if self.pending.hold().insert(key) {
+        if self.pending.lock().insert(key) {
             self.added.notify_one();
         }
     }
 
     /// Queues an acknowledgement. [`Subscriptions::send_acks`] must follow.
     pub(super) fn acknowledge(&self, leader: NodeId, ack: PartitionAck) {
-        self.acks.hold().entry(leader).or_default().push(ack);
+        self.acks.lock().entry(leader).or_default().push(ack);
     }
 
     /// Sends the acknowledgements of a burst.
     pub(super) fn send_acks(&self, peers: &Peers) {
         let all = {
-            let mut acks = self.acks.hold();
+            let mut acks = self.acks.lock();
             if acks.is_empty() {
                 return;
             }
@@ -89,7 +89,7 @@ impl Subscriptions {
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            let pending: Vec<PartitionKey> = strong.following.pending.hold().drain().collect();
+            let pending: Vec<PartitionKey> = strong.following.pending.lock().drain().collect();
             if pending.is_empty() {
                 let added = strong.following.added.notified();
                 tokio::select! {
@@ -151,13 +151,13 @@ impl Subscriptions {
     /// second.
     fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, pending: &[PartitionKey]) {
         let now_ms = replicas.node.now_ms();
-        self.unable_pending.hold().extend(pending);
+        self.unable_pending.lock().extend(pending);
         if now_ms.saturating_sub(self.unable_notified_ms.load(Ordering::Relaxed)) < UNABLE_INTERVAL_MS {
             return;
         }
         self.unable_notified_ms.store(now_ms, Ordering::Relaxed);
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
-        let untold = std::mem::take(&mut *self.unable_pending.hold());
+        let untold = std::mem::take(&mut *self.unable_pending.lock());
         for key in untold {
             if let Some(leader) = replicas.hosted(key).and_then(|partition| partition.would_follow()) {
                 let number = self.streams.fetch_add(1, Ordering::Relaxed);

@@ -16,7 +16,6 @@ use super::role::{RoleChange, RoleContext};
 use super::topics::Topic;
 use crate::settings::{Dynamic, TopicSettings};
 use crate::topic_names::{OFFSETS_TOPIC, is_internal};
-use crate::util::sync::Hold;
 
 /// How long to wait for up-to-date metadata before removing stray logs.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);
@@ -220,7 +219,7 @@ impl Replicas {
         // Otherwise a later role could be applied first.
         let image = self.metadata.hold_still();
         let next = {
-            let mut state = partition.role.hold();
+            let mut state = partition.role.lock();
             state.is_truncating = false;
             state.next.take()
         };

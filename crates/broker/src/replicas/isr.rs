@@ -1,16 +1,16 @@
 //! ISR changes, which leaders propose and the metadata quorum commits. One task batches the proposals of all partitions
 //! into one submission.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use chronik_base::{Capacity, ErrorCode};
 use chronik_meta::{AlterPartition, Command, MetaError};
 use chronik_replica::ProposalFailure;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::util::sync::Hold;
 
 /// The maximum number of proposals per submission.
 const PROPOSALS_MAX: Capacity = Capacity::new(1_000, 1);
@@ -25,7 +25,7 @@ pub(super) struct IsrChanges {
 impl IsrChanges {
     /// Queues `partition` after an event that may change its ISR.
     pub(super) fn consider(&self, partition: &Arc<Partition>) {
-        self.partitions.hold().push(Arc::downgrade(partition));
+        self.partitions.lock().push(Arc::downgrade(partition));
         self.added.notify_one();
     }
 
@@ -34,7 +34,7 @@ impl IsrChanges {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
             let some = {
-                let mut waiting = strong.isr.partitions.hold();
+                let mut waiting = strong.isr.partitions.lock();
                 let keep = waiting.len().saturating_sub(PROPOSALS_MAX.get());
                 waiting.split_off(keep)
             };

@@ -16,7 +16,6 @@ use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
 use super::role::{LogEpochView, ReplicaRole};
 use super::wire::{self, BadFrame, LeaderOffsets};
-use crate::util::sync::{Hold, RwLockExt};
 
 /// A follower that requests a subscription.
 #[derive(Clone, Copy)]
@@ -121,7 +120,7 @@ pub(super) fn on_unable(
     let mut progress = Vec::new();
     for (key, stream) in wire::decode_stream_keys(wire::UNABLE, payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
-        if let ReplicaRole::Leader(leader) = &mut partition.role.hold().role {
+        if let ReplicaRole::Leader(leader) = &mut partition.role.lock().role {
             leader.on_follower_unable(follower, stream, now_ms);
             let (leader_epoch, high_watermark) = (leader.epoch(), leader.high_watermark());
             let log_start = partition.log.log_start_offset();
@@ -147,11 +146,11 @@ pub(super) fn on_closed(replicas: &Replicas, link: &InboundLink) {
     let node = link.peer().node();
     // Measure from the follower's last activity: a long silence already counts as time to reconnect.
     let since_ms = replicas.node.now_ms().saturating_sub(link.silent_ms());
-    let feed = replicas.feeds.exclusive().remove(&link.peer().link);
+    let feed = replicas.feeds.write().remove(&link.peer().link);
     if let Some(feed) = feed {
         for (partition, stream) in feed.end() {
             partition.remove_feed(&feed);
-            if let ReplicaRole::Leader(leader) = &mut partition.role.hold().role {
+            if let ReplicaRole::Leader(leader) = &mut partition.role.lock().role {
                 leader.on_follower_disconnected(node, stream, since_ms);
             }
             replicas.isr.consider(&partition);
@@ -174,7 +173,7 @@ pub(super) fn on_refused(replicas: &Replicas, node: NodeId) {
 fn notify_leaders(replicas: &Replicas, node: NodeId, notify: impl Fn(&mut Leader<ProduceShare>)) {
     for topic in replicas.topics.all() {
         for partition in topic.partitions().filter(|partition| partition.is_leader()) {
-            let concerned = match &mut partition.role.hold().role {
+            let concerned = match &mut partition.role.lock().role {
                 ReplicaRole::Leader(leader) if leader.isr().any(|other| other == node) => {
                     notify(leader);
                     true
@@ -193,7 +192,7 @@ impl Partition {
     /// Checks the followers after this node became leader. In-sync followers without a connection cannot subscribe, and
     /// `is_connected` identifies those that have one.
     pub(super) fn look_for_followers(&self, now_ms: u64, is_connected: impl Fn(NodeId) -> bool) {
-        if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
+        if let ReplicaRole::Leader(leader) = &mut self.role.lock().role {
             let followers: Vec<NodeId> = leader.isr().filter(|node| *node != leader.node()).collect();
             for node in followers.into_iter().filter(|node| !is_connected(*node)) {
                 leader.on_follower_unconnected(node, now_ms);
@@ -256,7 +255,7 @@ impl Partition {
 
     /// Returns the lowest offset that a follower still needs from this node, or `i64::MAX` if it has no followers.
     pub(super) fn copied_from(&self, now_ms: u64) -> i64 {
-        match &mut self.role.hold().role {
+        match &mut self.role.lock().role {
             ReplicaRole::Leader(leader) => leader.copied_from(now_ms),
             ReplicaRole::Follower(_) | ReplicaRole::None => i64::MAX,
         }
@@ -266,7 +265,7 @@ impl Partition {
     pub(super) fn start_feed(&self, feed: &Arc<Feed>, stream: StreamId) {
         // Hold the lock until the feed is in the list, because a metadata change ends only the streams that it finds
         // there.
-        let state = self.role.hold();
+        let state = self.role.lock();
         let is_awaited = match &state.role {
             ReplicaRole::Leader(leader) if leader.is_followed(feed.follower, stream) => {
                 Some(leader.waits_for(feed.follower))
@@ -295,12 +294,12 @@ impl Partition {
 
     /// Returns whether an out-of-sync follower has caught up enough to join the ISR.
     fn may_propose(&self) -> bool {
-        self.feeds.shared().iter().any(|of| !of.is_awaited) && self.is_leader()
+        self.feeds.read().iter().any(|of| !of.is_awaited) && self.is_leader()
     }
 
     /// Returns the ISR change to propose now, if any.
     pub(super) fn propose(&self, now_ms: u64, eligible: impl Fn(NodeId, i64) -> bool) -> Option<IsrProposal> {
-        match &mut self.role.hold().role {
+        match &mut self.role.lock().role {
             ReplicaRole::Leader(leader) => {
                 let proposal = leader.propose(now_ms, eligible)?;
                 // The quorum may commit it long before this node learns of that.
@@ -313,12 +312,12 @@ impl Partition {
 
     /// Returns whether the partition needs another tick even without further events.
     pub(super) fn has_due(&self) -> bool {
-        matches!(&self.role.hold().role, ReplicaRole::Leader(leader) if leader.next_tick_ms().is_some())
+        matches!(&self.role.lock().role, ReplicaRole::Leader(leader) if leader.next_tick_ms().is_some())
     }
 
     /// Handles a failed ISR proposal.
     pub(super) fn on_proposal_failed(&self, partition_epoch: i32, failure: ProposalFailure, now_ms: u64) {
-        if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
+        if let ReplicaRole::Leader(leader) = &mut self.role.lock().role {
             leader.on_proposal_failed(partition_epoch, failure, now_ms);
             self.sort_feeds(leader);
         }
@@ -326,7 +325,7 @@ impl Partition {
 
     /// Returns each follower's lag. The list is empty if this node is not the leader.
     pub(crate) fn lag(&self, now_ms: u64) -> Vec<FollowerLagReport> {
-        match &self.role.hold().role {
+        match &self.role.lock().role {
             ReplicaRole::Leader(leader) => leader.lag(now_ms).collect(),
             _ => Vec::new(),
         }

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_quorum::Host;
+use parking_lot::Mutex;
 
 use super::Replicas;
 use super::partition::Partition;
 use crate::util::rate_limit::BurstLimit;
-use crate::util::sync::Hold;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
 /// Enough for a million replicas.
@@ -83,7 +83,7 @@ impl LostRecords {
 
     /// Returns the offset below which this node knows the log's records to be committed.
     pub(super) fn committed(&self, log: &PartitionLog) -> i64 {
-        let mark = self.marks.hold().get(&log.key()).copied();
+        let mark = self.marks.lock().get(&log.key()).copied();
         committed(log, mark)
     }
 
@@ -96,30 +96,30 @@ impl LostRecords {
     }
 
     pub(super) fn is_suspect(&self, key: PartitionKey) -> bool {
-        self.marks.hold().get(&key).is_some_and(|mark| mark.is_suspect)
+        self.marks.lock().get(&key).is_some_and(|mark| mark.is_suspect)
     }
 
     pub(super) fn suspect(&self, key: PartitionKey) {
-        self.marks.hold().entry(key).or_default().is_suspect = true;
+        self.marks.lock().entry(key).or_default().is_suspect = true;
     }
 
     /// Marks the log as authoritative, because this node now leads the partition.
     pub(super) fn trust(&self, key: PartitionKey) {
-        self.marks.hold().entry(key).and_modify(|mark| mark.is_suspect = false);
+        self.marks.lock().entry(key).and_modify(|mark| mark.is_suspect = false);
     }
 
     /// Records that the log was truncated to `offset`.
     pub(super) fn on_truncated(&self, key: PartitionKey, offset: i64) {
-        self.marks.hold().entry(key).and_modify(|mark| mark.high_watermark = mark.high_watermark.min(offset));
+        self.marks.lock().entry(key).and_modify(|mark| mark.high_watermark = mark.high_watermark.min(offset));
     }
 
     /// Records that the log was emptied.
     pub(super) fn on_emptied(&self, key: PartitionKey) {
-        self.marks.hold().remove(&key);
+        self.marks.lock().remove(&key);
     }
 
     fn append(&self, line: &str) -> std::io::Result<()> {
-        let _one_at_a_time = self.report.hold();
+        let _one_at_a_time = self.report.lock();
         let path = self.directory.join(REPORT);
         if std::fs::metadata(&path).is_ok_and(|file| file.len() >= REPORT_BYTES) {
             std::fs::rename(&path, self.directory.join(OLD_REPORT))?;
@@ -223,11 +223,11 @@ impl Replicas {
         if self.settings.fixed.ephemeral || self.metadata.image().brokers().nth(1).is_none() {
             return Ok(());
         }
-        let mut written = self.lost.written.hold();
+        let mut written = self.lost.written.lock();
         let mut next = WatermarkEntries::new();
         for log in self.log.partitions() {
             let key = log.key();
-            let old = self.lost.marks.hold().get(&key).copied();
+            let old = self.lost.marks.lock().get(&key).copied();
             let epoch = log.latest_epoch().unwrap_or(-1);
             let is_suspect = old.is_some_and(|mark| mark.is_suspect);
             let mark = WatermarkEntry { high_watermark: committed(&log, old), epoch, is_suspect };

@@ -1,14 +1,14 @@
 //! Propagates high watermark and log start offset changes that come without records, batched after a short delay.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::util::sync::Hold;
 
 /// The maximum delay before an idle follower receives a new high watermark.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -25,7 +25,7 @@ impl OffsetPropagator {
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            if strong.marks.partitions.hold().is_empty() {
+            if strong.marks.partitions.lock().is_empty() {
                 let added = strong.marks.added.notified();
                 tokio::select! {
                     () = added => {}
@@ -35,7 +35,7 @@ impl OffsetPropagator {
             drop(strong);
             tokio::time::sleep(INTERVAL).await;
             let Some(strong) = replicas.upgrade() else { return };
-            let moved = std::mem::take(&mut *strong.marks.partitions.hold());
+            let moved = std::mem::take(&mut *strong.marks.partitions.lock());
             for partition in moved.iter().filter_map(Weak::upgrade) {
                 partition.on_marks_list.store(false, Ordering::Release);
                 let key = partition.key();
@@ -56,7 +56,7 @@ impl OffsetPropagator {
         {
             return;
         }
-        let mut partitions = self.partitions.hold();
+        let mut partitions = self.partitions.lock();
         partitions.push(Arc::downgrade(partition));
         if partitions.len() == 1 {
             self.added.notify_one();

@@ -8,7 +8,6 @@ use chronik_peer::{InboundLink, PeerInfo};
 
 use super::feed::Feed;
 use super::{Replicas, follow, lead, tail, wire};
-use crate::util::sync::RwLockExt;
 
 /// The first call and message kind that belongs to replication.
 pub(crate) const FIRST_KIND: u8 = wire::SUBSCRIBE;
@@ -78,10 +77,10 @@ impl Replicas {
     /// Returns the feed of a follower's connection.
     pub(super) fn feed_of(self: &Arc<Self>, link: &InboundLink) -> Arc<Feed> {
         let number = link.peer().link;
-        if let Some(feed) = self.feeds.shared().get(&number) {
+        if let Some(feed) = self.feeds.read().get(&number) {
             return feed.clone();
         }
-        let mut feeds = self.feeds.exclusive();
+        let mut feeds = self.feeds.write();
         let feed = feeds.entry(number).or_insert_with(|| {
             let feed = Feed::new(Arc::downgrade(self), link.clone());
             link.set_source(feed.clone());

@@ -38,7 +38,7 @@ mod yielding;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -51,11 +51,11 @@ use chronik_log::{
 };
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
+use parking_lot::RwLock;
 
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::settings::{Dynamic, NodeSettings};
-use crate::util::sync::RwLockExt;
 use balancing::Balancing;
 use feed::Feed;
 use following::Subscriptions;
@@ -216,12 +216,12 @@ impl Replicas {
 
     /// Registers a topic watcher.
     pub(crate) fn add_watcher(&self, watcher: Weak<dyn TopicWatcher>) {
-        self.watchers.exclusive().push(watcher);
+        self.watchers.write().push(watcher);
     }
 
     /// Returns the topic watchers.
     fn watchers(&self) -> Vec<Arc<dyn TopicWatcher>> {
-        self.watchers.shared().iter().filter_map(Weak::upgrade).collect()
+        self.watchers.read().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Applies changed settings of the cleaner, the scrubber and replication, and the producer id limit.

@@ -5,18 +5,18 @@
 //! a feed's state.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use chronik_base::ErrorCode;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_protocol::Str;
+use parking_lot::{Mutex, RwLock};
 
 use super::feed::Feed;
 use super::fetch_wait::Watchers;
 use super::produce_wait::Wakers;
 use super::role::{ReplicaRole, RoleState};
 use crate::settings::TopicSettings;
-use crate::util::sync::{Hold, RwLockExt};
 
 /// A follower's feed, and whether the high watermark waits for that follower, which is so if it is in the ISR or
 /// joining it.
@@ -98,17 +98,17 @@ impl Partition {
 
     /// Returns the topic's effective settings.
     pub(crate) fn settings(&self) -> Arc<TopicSettings> {
-        self.settings.shared().clone()
+        self.settings.read().clone()
     }
 
     /// Replaces the topic's settings.
     pub(super) fn set_settings(&self, settings: Arc<TopicSettings>) {
-        if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
+        if let ReplicaRole::Leader(leader) = &mut self.role.lock().role {
             // The next tick advances the high watermark if this allows it to.
             leader.set_min_insync_replicas(settings.min_insync_replicas);
         }
         self.log.set_options(settings.log_options.clone());
-        *self.settings.exclusive() = settings;
+        *self.settings.write() = settings;
     }
 
     /// Mutates the role, publishes the result, and wakes tail readers if the high watermark advanced. The second return
@@ -118,7 +118,7 @@ impl Partition {
         wakers: &mut Wakers,
         change: impl FnOnce(&mut RoleState, &mut Wakers) -> T,
     ) -> (T, bool) {
-        let mut state = self.role.hold();
+        let mut state = self.role.lock();
         let before = self.high_watermark();
         let outcome = change(&mut state, wakers);
         self.publish(&state.role);
@@ -233,7 +233,7 @@ impl Partition {
 
     /// Returns the followers' feeds.
     pub(super) fn feeds(&self) -> Arc<[FeedOf]> {
-        self.feeds.shared().clone()
+        self.feeds.read().clone()
     }
 
     /// Requests that followers fsync the records already sent to them.
@@ -245,7 +245,7 @@ impl Partition {
 
     /// Retains the feeds for which `is_awaited` returns a value.
     pub(super) fn keep_feeds(&self, is_awaited: impl Fn(&FeedOf) -> Option<bool>) {
-        let mut feeds = self.feeds.exclusive();
+        let mut feeds = self.feeds.write();
         if feeds.is_empty() {
             return;
         }
@@ -257,7 +257,7 @@ impl Partition {
 
     /// Adds a follower's feed.
     pub(super) fn add_feed(&self, feed: FeedOf) {
-        let mut feeds = self.feeds.exclusive();
+        let mut feeds = self.feeds.write();
         let others = feeds.iter().filter(|other| other.feed.follower != feed.feed.follower).cloned();
         *feeds = others.chain([feed.clone()]).collect();
     }

@@ -26,7 +26,6 @@ use super::partition::Partition;
 use super::produce_wait::{ProduceWait, Wakers};
 use super::role::{ReplicaRole, RoleChange, RoleContext};
 use crate::settings::TopicSettings;
-use crate::util::sync::Hold;
 
 struct Stopped;
 
@@ -258,7 +257,7 @@ impl World {
 
     fn check(&self) -> Result<(), TestCaseError> {
         let partition = &self.partition;
-        let state = partition.role.hold();
+        let state = partition.role.lock();
         match &state.role {
             ReplicaRole::None => prop_assert!(!partition.is_leader()),
             ReplicaRole::Leader(leader) => {
@@ -337,7 +336,7 @@ fn finish_truncation(world: &World, end: i64) {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(log.log_end_offset(), end);
-    world.partition.role.hold().is_truncating = false;
+    world.partition.role.lock().is_truncating = false;
 }
 
 #[test]
@@ -362,7 +361,7 @@ fn a_replica_leads_only_after_completing_a_failed_truncation() {
         let partition = world.partition.clone();
         assert!(!partition.is_leader(), "nothing can be appended yet");
         finish_truncation(&world, end);
-        let next = partition.role.hold().next.take().unwrap();
+        let next = partition.role.lock().next.take().unwrap();
         let context = RoleContext { node: 1, is_registered: true, lag_time_max_ms: 10_000, now_ms: 1_000 };
         let change = partition.follow_metadata(&next, context, &mut Wakers::default());
         assert_eq!((change, partition.epoch_start()), (RoleChange::Leads, end));
@@ -420,7 +419,7 @@ fn a_leader_takes_over_in_sync_replicas_of_another_voter() {
         world.state.partition_epoch = epoch - 1;
         world.happen(&metadata(false));
         world.check().unwrap();
-        let state = world.partition.role.hold();
+        let state = world.partition.role.lock();
         let ReplicaRole::Leader(leader) = &state.role else { panic!("it leads") };
         let in_sync: Vec<NodeId> = leader.isr().collect();
         assert_eq!((leader.partition_epoch(), in_sync), (epoch, vec![1]), "{behind} behind");

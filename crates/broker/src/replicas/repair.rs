@@ -2,19 +2,19 @@
 //! role and stays in the ISR, and nothing is discarded: it may have the only intact copy of other records.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_log::{DamagedRange, PartitionKey, Patch};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 use super::partition::Partition;
 use super::{Replicas, wire};
 use crate::node_calls::READ_FOR_REPAIR;
-use crate::util::sync::Hold;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The backoff before retrying failed repairs is ten times the duration of the attempts, within these bounds.
@@ -39,27 +39,27 @@ enum RepairFailure {
 impl Repairs {
     /// Queues a partition in which the scrubber found corruption.
     pub(super) fn want(&self, key: PartitionKey) {
-        self.has_failed.hold().entry(key).or_default();
+        self.has_failed.lock().entry(key).or_default();
         self.wake.notify_one();
     }
 
     /// Returns whether the last attempt left corruption in this partition.
     pub(super) fn has_failed(&self, key: PartitionKey) -> bool {
-        self.has_failed.hold().get(&key) == Some(&true)
+        self.has_failed.lock().get(&key) == Some(&true)
     }
 
     /// Runs as long as the replicas exist.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         while let Some(strong) = replicas.upgrade() {
             let (began, repairs) = (Instant::now(), &strong.repairs);
-            let keys: Vec<PartitionKey> = repairs.has_failed.hold().keys().copied().collect();
+            let keys: Vec<PartitionKey> = repairs.has_failed.lock().keys().copied().collect();
             for key in keys {
                 let partition = strong.hosted(key);
                 if let Some(partition) = &partition {
                     strong.repair(partition).await;
                 }
                 // Check under the lock, so that a concurrent finding is not lost.
-                let mut has_failed = repairs.has_failed.hold();
+                let mut has_failed = repairs.has_failed.lock();
                 if partition.is_some_and(|partition| !repairable(&partition).is_empty()) {
                     has_failed.insert(key, true);
                 } else {

@@ -2,12 +2,13 @@
 //! after all events of a call are handled.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
 use chronik_base::NodeId;
 use chronik_log::{LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
 use chronik_replica::StreamId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -16,7 +17,6 @@ use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::wire::PartitionAck;
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// The listener for log events.
 #[derive(Default)]
@@ -53,7 +53,7 @@ impl Storage {
 
     /// Wakes a task once backpressure is relieved.
     pub(super) fn wake_when_relieved(&self, waker: &Waker) {
-        let mut pressed = self.pressed.hold();
+        let mut pressed = self.pressed.lock();
         if !pressed.iter().any(|known| known.will_wake(waker)) {
             pressed.push(waker.clone());
         }
@@ -61,7 +61,7 @@ impl Storage {
 
     /// Returns the last state that the log reported. `None` means writable, because it reports only changes.
     pub(crate) fn state(&self) -> Option<StorageState> {
-        self.state.hold().clone()
+        self.state.lock().clone()
     }
 }
 
@@ -140,7 +140,7 @@ impl LogListener for Storage {
 
     fn on_pressure_relieved(&self) {
         self.pressure_relieved.notify_waiters();
-        let pressed = std::mem::take(&mut *self.pressed.hold());
+        let pressed = std::mem::take(&mut *self.pressed.lock());
         pressed.into_iter().for_each(Waker::wake);
     }
 
@@ -153,7 +153,7 @@ impl LogListener for Storage {
 
     /// Handles a storage state change, which the log has already logged.
     fn on_state(&self, state: &StorageState) {
-        *self.state.hold() = Some(state.clone());
+        *self.state.lock() = Some(state.clone());
         let Some(replicas) = self.replicas() else { return };
         match state {
             // This process can no longer write, so other nodes must lead.

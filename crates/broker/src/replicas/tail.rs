@@ -10,13 +10,12 @@ use super::Replicas;
 use super::partition::Partition;
 use super::role::ReplicaRole;
 use super::wire::{self, BadFrame};
-use crate::util::sync::Hold;
 
 impl Replicas {
     /// Requests an fsync from the leader, because a consumer waits here for records that lack only that. Does nothing
     /// if this node has no leader to follow.
     pub(crate) fn request_leader_flush(&self, partition: &Partition) {
-        let (leader, stream) = match &partition.role.hold().role {
+        let (leader, stream) = match &partition.role.lock().role {
             ReplicaRole::Follower(follower) => match follower.stream() {
                 Some(stream) => (follower.leader(), stream),
                 None => return,

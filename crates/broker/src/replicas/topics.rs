@@ -1,17 +1,16 @@
 //! The cluster's topics by name and id, with their local replicas.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 
 use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::Str;
-use crossbeam_utils::sync::ShardedLock;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 use super::partition::Partition;
 use crate::settings::TopicSettings;
 use crate::topic_names::is_internal;
-use crate::util::sync::RwLockExt;
 
 /// One topic of the cluster. The struct is replaced when replicas are added to or removed from this node, but the
 /// partitions are retained.
@@ -97,6 +96,8 @@ impl Topic {
 /// All topics of the node. Every request reads this, so reader threads avoid writing to shared memory.
 #[derive(Default)]
 pub(crate) struct TopicRegistry {
+    /// `parking_lot` has no sharded lock. Poisoning is ignored: writers leave the maps consistent wherever they
+    /// could panic.
     index: ShardedLock<TopicMaps>,
 }
 
@@ -107,12 +108,20 @@ struct TopicMaps {
 }
 
 impl TopicRegistry {
+    fn read(&self) -> ShardedLockReadGuard<'_, TopicMaps> {
+        self.index.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> ShardedLockWriteGuard<'_, TopicMaps> {
+        self.index.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn by_name(&self, name: &str) -> Option<Arc<Topic>> {
-        self.index.shared().by_name.get(name).cloned()
+        self.read().by_name.get(name).cloned()
     }
 
     pub(crate) fn by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
-        self.index.shared().by_id.get(&id).cloned()
+        self.read().by_id.get(&id).cloned()
     }
 
     /// Returns the local replica of a partition, by topic name.
@@ -122,20 +131,20 @@ impl TopicRegistry {
 
     /// Returns all topics in arbitrary order.
     pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
-        self.index.shared().by_id.values().cloned().collect()
+        self.read().by_id.values().cloned().collect()
     }
 
     /// Adds a topic, or replaces it with one that has more partitions.
     pub(super) fn put(&self, topic: Topic) {
         let topic = Arc::new(topic);
-        let mut index = self.index.exclusive();
+        let mut index = self.write();
         index.by_name.insert(topic.name.clone(), topic.clone());
         index.by_id.insert(topic.id, topic);
     }
 
     /// Removes a topic.
     pub(super) fn remove(&self, id: TopicId) -> Option<Arc<Topic>> {
-        let mut index = self.index.exclusive();
+        let mut index = self.write();
         let topic = index.by_id.remove(&id)?;
         if index.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
             index.by_name.remove(&topic.name);

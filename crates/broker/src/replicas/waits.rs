@@ -1,9 +1,10 @@
 //! Detects produce timeouts and lagging followers. Only partitions with a waiting request or an unhealthy follower are
 //! checked.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use chronik_replica::{WaitCause, WaitingOn};
@@ -12,7 +13,6 @@ use super::Replicas;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
 use crate::util::rate_limit::RateLimit;
-use crate::util::sync::Hold;
 
 /// The sweep interval, which bounds how late a timeout is reported.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ impl Waits {
     /// Adds `partition` to the sweep. Costs one atomic read if it is already included.
     pub(super) fn add(&self, partition: &Arc<Partition>) {
         if partition.mark_waiting() {
-            self.partitions.hold().push(Arc::downgrade(partition));
+            self.partitions.lock().push(Arc::downgrade(partition));
             self.added.notify_one();
         }
     }
@@ -38,7 +38,7 @@ impl Waits {
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            if strong.waits.partitions.hold().is_empty() {
+            if strong.waits.partitions.lock().is_empty() {
                 let added = strong.waits.added.notified();
                 tokio::select! {
                     () = added => {}
@@ -56,7 +56,7 @@ impl Waits {
         let now_ms = replicas.node.now_ms();
         let is_isolated = replicas.metadata.quorum().is_isolated(now_ms);
         let mut wakers = Wakers::default();
-        let waiting = std::mem::take(&mut *self.partitions.hold());
+        let waiting = std::mem::take(&mut *self.partitions.lock());
         for partition in waiting.iter().filter_map(Weak::upgrade) {
             partition.unmark_waiting();
             let ticked = partition.tick(now_ms, is_isolated, &mut wakers, |offset, waited_ms, on| {

@@ -3,13 +3,13 @@
 mod topic;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use chronik_base::NodeId;
 use chronik_config::{NodeConfig, Settings};
 use chronik_meta::Image;
+use parking_lot::RwLock;
 
-use crate::util::sync::RwLockExt;
 pub(crate) use topic::TopicSettings;
 
 /// The settings of this node.
@@ -45,7 +45,7 @@ impl NodeSettings {
 
     /// Returns the current settings.
     pub(crate) fn now(&self) -> Arc<Dynamic> {
-        self.now.shared().clone()
+        self.now.read().clone()
     }
 
     /// Applies the dynamic overrides of `node`, which take precedence over the startup configuration.
@@ -54,6 +54,6 @@ impl NodeSettings {
         let own = image.broker_configs(node).unwrap_or(&none);
         let settings = self.now().settings.with_dynamic(image.default_broker_configs(), own);
         let config = NodeConfig::from_settings(&settings);
-        *self.now.exclusive() = Arc::new(Dynamic { settings, config });
+        *self.now.write() = Arc::new(Dynamic { settings, config });
     }
 }

@@ -20,7 +20,6 @@ use super::StatusReporter;
 use crate::metadata::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use crate::replicas::Partition;
 use crate::topic_names::is_internal;
-use crate::util::sync::Hold;
 
 /// How long the status shows a process that was rejected because its node id is in use.
 const CONFLICT_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
@@ -218,7 +217,7 @@ impl StatusReporter {
             encrypted: peer.is_encrypted,
         });
         let mut all: Vec<PeerStatus> = peers.collect();
-        for (address, (problem, since_ms)) in self.follower_problems.hold().clone() {
+        for (address, (problem, since_ms)) in self.follower_problems.lock().clone() {
             if !all.iter().any(|peer| peer.address == address) {
                 all.push(PeerStatus {
                     from: self.node.id,

@@ -5,18 +5,18 @@ mod metrics;
 mod rolling;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chronik_log::StorageState;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{DAMAGED_MAX, DamagedLog, StorageStatus};
+use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
-use crate::util::sync::Hold;
 
 /// Reports the status of the node and its cluster.
 pub(crate) struct StatusReporter {
@@ -100,7 +100,7 @@ impl StatusReporter {
     /// Records why the configured follower at `address` (`replication.followers`) is not following. `None` clears the
     /// problem.
     pub(crate) fn set_follower_problem(&self, address: &str, problem: Option<String>) {
-        let mut problems = self.follower_problems.hold();
+        let mut problems = self.follower_problems.lock();
         let Some(problem) = problem else {
             problems.remove(address);
             return;

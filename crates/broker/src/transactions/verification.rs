@@ -2,7 +2,7 @@
 //! transaction's first batch. The producer's later batches wait too, to stay in order.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,12 +16,12 @@ use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use chronik_protocol::{decode_payload, encode_payload};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Transactions;
 use crate::node_calls::JOIN_TRANSACTION;
 use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, ProduceShare};
-use crate::util::sync::Hold;
 use crate::util::text::{arc, text};
 
 /// The AddPartitionsToTxn version used between nodes.
@@ -97,7 +97,7 @@ fn append_and_store(
     opened: &AppendResultSlot,
     append: impl FnOnce() -> Result<LogAppendInfo, PartitionAppendError>,
 ) -> bool {
-    let mut opened = opened.hold();
+    let mut opened = opened.lock();
     opened.insert(append()).is_ok()
 }
 
@@ -114,7 +114,7 @@ impl Transactions {
         let (id, partition, joins) =
             (pending.transactional_id.clone(), pending.partition.clone(), pending.joins);
         let verification = {
-            let mut waiting = self.kind.verifications.waiting.hold();
+            let mut waiting = self.kind.verifications.waiting.lock();
             let guard = partition.log.begin_verification(producer.id, producer.epoch, sequence, version);
             let Some(guard) = guard else {
                 drop(waiting);
@@ -134,7 +134,7 @@ impl Transactions {
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };
             loop {
                 let covered =
-                    transactions.kind.verifications.waiting.hold().get(&verification).map_or(0, Vec::len);
+                    transactions.kind.verifications.waiting.lock().get(&verification).map_or(0, Vec::len);
                 let joined = transactions.join(request.clone(), joins).await;
                 if transactions.finish_verification(&verification, covered, joined) {
                     break;
@@ -154,7 +154,7 @@ impl Transactions {
         joined: Result<(), ErrorCode>,
     ) -> bool {
         // Batches that arrive meanwhile must come after these.
-        let mut waiting = self.kind.verifications.waiting.hold();
+        let mut waiting = self.kind.verifications.waiting.lock();
         let mut appends = waiting.remove(verification).unwrap_or_default();
         // The verification may have been for a late batch of the previous transaction, and the partition may have
         // joined the next one since.
@@ -287,7 +287,7 @@ mod tests {
         let (acknowledge, acknowledged) = std::sync::mpsc::channel();
         let reply = std::thread::spawn({
             let opened = opened.clone();
-            move || acknowledged.recv().ok().and_then(|()| opened.hold().take())
+            move || acknowledged.recv().ok().and_then(|()| opened.lock().take())
         });
         let is_appended = append_and_store(&opened, || {
             acknowledge.send(()).unwrap();

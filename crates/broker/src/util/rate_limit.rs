@@ -1,9 +1,8 @@
 //! Rate limits for log lines that hostile or broken clients can trigger indefinitely.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::util::sync::Hold;
+use parking_lot::Mutex;
 
 const INTERVAL_MS: u64 = 5_000;
 
@@ -55,7 +54,7 @@ impl BurstLimit {
 
     /// If a line is allowed now, returns how many were suppressed since the last one.
     pub(crate) fn allow(&self, now_ms: u64) -> Option<u64> {
-        let mut burst = self.burst.hold();
+        let mut burst = self.burst.lock();
         if now_ms >= burst.next_ms {
             burst.next_ms = now_ms + INTERVAL_MS;
             burst.lines = 0;

@@ -1,47 +1,8 @@
-//! Synchronization helpers: a waker slot, and locks that ignore poisoning.
+//! A slot for the waker of a single task.
 
-use std::ops::{Deref, DerefMut};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::Waker;
 
-use crossbeam_utils::sync::ShardedLock;
-
-/// [`Mutex::lock`] without poisoning: every holder leaves the data consistent wherever it could panic.
-pub(crate) trait Hold<T> {
-    fn hold(&self) -> MutexGuard<'_, T>;
-}
-
-impl<T> Hold<T> for Mutex<T> {
-    fn hold(&self) -> MutexGuard<'_, T> {
-        self.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Locks a reader-writer lock without poisoning.
-pub(crate) trait RwLockExt<T> {
-    fn shared(&self) -> impl Deref<Target = T>;
-    fn exclusive(&self) -> impl DerefMut<Target = T>;
-}
-
-impl<T> RwLockExt<T> for RwLock<T> {
-    fn shared(&self) -> impl Deref<Target = T> {
-        self.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn exclusive(&self) -> impl DerefMut<Target = T> {
-        self.write().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl<T> RwLockExt<T> for ShardedLock<T> {
-    fn shared(&self) -> impl Deref<Target = T> {
-        self.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn exclusive(&self) -> impl DerefMut<Target = T> {
-        self.write().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+use parking_lot::Mutex;
 
 /// The waker of a single waiting task.
 #[derive(Debug, Default)]
@@ -50,7 +11,7 @@ pub(crate) struct WakerSlot(Mutex<Option<Waker>>);
 impl WakerSlot {
     /// Stores the waker. The caller must recheck its condition afterwards.
     pub(crate) fn set(&self, waker: &Waker) {
-        let mut slot = self.0.hold();
+        let mut slot = self.0.lock();
         match &mut *slot {
             Some(old) => old.clone_from(waker),
             None => *slot = Some(waker.clone()),
@@ -59,6 +20,6 @@ impl WakerSlot {
 
     /// Takes the waker.
     pub(crate) fn take(&self) -> Option<Waker> {
-        self.0.hold().take()
+        self.0.lock().take()
     }
 }

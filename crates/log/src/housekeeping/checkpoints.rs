@@ -12,7 +12,6 @@ use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::partition::PartitionLog;
 use crate::shares::in_shares;
-use crate::sync::Lock;
 
 /// Number of threads that fsync segments for a checkpoint.
 const FLUSHERS: usize = 4;
@@ -30,7 +29,7 @@ impl Housekeeping {
     /// Spills all written batches to their segments, fsyncs them, persists the state of each changed partition, and
     /// releases the older journal files.
     pub(crate) fn checkpoint(&self, clean: bool) -> Result<(), LogError> {
-        self.checkpoint_all(&mut self.checkpoint.hold(), clean)
+        self.checkpoint_all(&mut self.checkpoint.lock(), clean)
     }
 
     fn checkpoint_all(&self, file: &mut CheckpointFile, clean: bool) -> Result<(), LogError> {
@@ -131,12 +130,12 @@ impl Housekeeping {
         partition.settle_segments().map_err(|e| self.not_stored(e))?;
         let own =
             Arc::new(PendingCheckpoint { partition: partition.clone(), is_noted: AtomicBool::new(false) });
-        self.to_note.hold().push(own.clone());
-        let mut file = self.checkpoint.hold();
+        self.to_note.lock().push(own.clone());
+        let mut file = self.checkpoint.lock();
         if own.is_noted.load(Ordering::Acquire) {
             return Ok(());
         }
-        let mut together = std::mem::take(&mut *self.to_note.hold());
+        let mut together = std::mem::take(&mut *self.to_note.lock());
         // Another caller may have included this partition in a failed attempt.
         if !together.iter().any(|one| Arc::ptr_eq(one, &own)) {
             together.push(own.clone());
@@ -217,12 +216,12 @@ mod tests {
         let house = &manager.house;
         std::thread::scope(|scope| {
             // As during another checkpoint.
-            let held = house.checkpoint.hold();
+            let held = house.checkpoint.lock();
             for log in &logs {
                 scope.spawn(move || log.truncate_to(1).unwrap());
             }
             let began = Instant::now();
-            while house.to_note.hold().len() < logs.len() {
+            while house.to_note.lock().len() < logs.len() {
                 assert!(began.elapsed() < Duration::from_secs(60), "they don't come together");
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -240,7 +239,7 @@ mod tests {
         let (_folder, manager, log) = a_log();
         (0..3).for_each(|_| append(&log, 5));
         std::thread::scope(|scope| {
-            let _held = manager.house.checkpoint.hold();
+            let _held = manager.house.checkpoint.lock();
             let cut = scope.spawn(|| log.truncate_quickly(1).unwrap());
             let began = Instant::now();
             while !cut.is_finished() {

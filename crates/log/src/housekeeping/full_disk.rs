@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use super::Housekeeping;
 use crate::storage::RESERVE_FILES;
-use crate::sync::Lock;
 
 /// Retention is applied at this interval, so that deleting records takes effect at once.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,7 +80,7 @@ impl Housekeeping {
         let mut has_freed = deleted > std::mem::replace(&mut outage.deleted, deleted);
         // A deletion wakes this thread once the directory is renamed.
         if deleted > 0 && (has_freed || was_woken) {
-            let _no_checkpoint = self.checkpoint.hold();
+            let _no_checkpoint = self.checkpoint.lock();
             has_freed |= self.remove_deleted();
         }
         if self.shared.options.keeps_reserve && now >= outage.next_retention {

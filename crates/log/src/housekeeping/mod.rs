@@ -11,9 +11,10 @@ mod spill;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
+use parking_lot::Mutex;
 
 use crate::checkpoint::CheckpointFile;
 use crate::disk::Disk;

@@ -1,13 +1,14 @@
 //! The registry of a node's logs, and of those that the next checkpoint must cover.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
 use crate::partition::{LogShared, PartitionLog};
-use crate::sync::Lock;
 
 /// All logs of a node, with the changed and deleted ones.
 #[derive(Default)]
@@ -21,12 +22,12 @@ pub(crate) struct PartitionLogs {
 
 impl PartitionLogs {
     pub(crate) fn get(&self, key: &PartitionKey) -> Option<Arc<PartitionLog>> {
-        self.logs.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+        self.logs.read().get(key).cloned()
     }
 
     /// Returns all logs, ordered by key.
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog>> {
-        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
+        let logs = self.logs.read();
         let mut all: Vec<_> = logs.values().cloned().collect();
         all.sort_by_key(|p| p.key());
         all
@@ -34,17 +35,17 @@ impl PartitionLogs {
 
     /// Returns the logs that match `is_selected`, in any order.
     pub(super) fn those(&self, is_selected: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
-        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
+        let logs = self.logs.read();
         logs.values().filter(|log| is_selected(log)).cloned().collect()
     }
 
     /// Returns the number of logs.
     pub(crate) fn count(&self) -> usize {
-        self.logs.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.logs.read().len()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, HashMap<PartitionKey, Arc<PartitionLog>>> {
-        self.logs.write().unwrap_or_else(PoisonError::into_inner)
+        self.logs.write()
     }
 
     /// Installs the logs that recovery found.
@@ -82,35 +83,35 @@ impl PartitionLogs {
 
     /// Marks a partition as changed since its last checkpoint.
     pub(crate) fn note_changed(&self, log: &Arc<PartitionLog>) {
-        self.changed.hold().push(log.clone());
+        self.changed.lock().push(log.clone());
     }
 
     pub(crate) fn changed(&self) -> Vec<Arc<PartitionLog>> {
-        self.changed.hold().clone()
+        self.changed.lock().clone()
     }
 
     /// Drains the list of changed logs, without duplicates.
     pub(super) fn take_changed(&self) -> Vec<Arc<PartitionLog>> {
-        each_once(std::mem::take(&mut *self.changed.hold()))
+        each_once(std::mem::take(&mut *self.changed.lock()))
     }
 
     /// Marks a partition as deleted. Its files may still exist.
     pub(crate) fn note_deleted(&self, key: PartitionKey) {
-        self.deleted.hold().push(key);
+        self.deleted.lock().push(key);
     }
 
     pub(crate) fn deleted(&self) -> Vec<PartitionKey> {
-        self.deleted.hold().clone()
+        self.deleted.lock().clone()
     }
 
     /// Forgets deleted partitions whose files are gone and whose deletion is checkpointed.
     pub(super) fn forget_deleted(&self, gone: &[PartitionKey]) {
-        self.deleted.hold().retain(|key| !gone.contains(key));
+        self.deleted.lock().retain(|key| !gone.contains(key));
     }
 
     /// Returns whether there are changes to checkpoint.
     pub(super) fn has_changes(&self) -> bool {
-        !self.changed.hold().is_empty() || !self.deleted.hold().is_empty()
+        !self.changed.lock().is_empty() || !self.deleted.lock().is_empty()
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use super::Housekeeping;
 use crate::disk::is_full;
 use crate::partition::PartitionLog;
-use crate::sync::Lock;
 
 /// A pass over many logs checks for busy logs each time it has processed this many.
 pub(super) const BUSY_CHECK_INTERVAL: usize = 32;
@@ -60,7 +59,7 @@ impl Housekeeping {
     /// A pass over thousands of logs takes seconds. Meanwhile a few busy logs would fill the memory and put
     /// backpressure on every connection.
     pub(super) fn spill_busy(&self) {
-        let Some(mut looked_at) = self.busy_looked_at.try_hold() else { return };
+        let Some(mut looked_at) = self.busy_looked_at.try_lock() else { return };
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
         let appended = self.shared.queue.appended_bytes();
         let unspilled = counters.unspilled.load(Ordering::Relaxed);

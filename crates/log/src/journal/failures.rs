@@ -8,7 +8,6 @@ use crate::listener::LogProgress;
 use crate::partition::PartitionLog;
 use crate::queue::AppendGroup;
 use crate::storage::StorageState;
-use crate::sync::Lock;
 
 impl Journal {
     /// Handles an unrecoverable write or fsync failure: rejects all further writes, and fails all unflushed appends.
@@ -49,7 +48,7 @@ impl Journal {
         let mut failed: Vec<LogProgress> = Vec::new();
         let mut last_sequence = 0;
         // Accept no appends until the failures are reported, because new appends would reuse the reported offsets.
-        let refusing = self.refusing.hold();
+        let refusing = self.refusing.lock();
         // Runs while the state is locked: space may free up at any moment, and a new append must not follow batches
         // that are about to be rolled back.
         let take_back = || {
@@ -108,7 +107,7 @@ impl Journal {
     /// Accepts the writes that may use the reserve of a full disk, until one of them fails.
     pub(crate) fn open_reserve(&self) {
         // As in `space_is_back`: a new append would reuse the offsets of one whose failure is still being reported.
-        let _notifications_done = self.refusing.hold();
+        let _notifications_done = self.refusing.lock();
         if !self.owes_checkpoint() {
             self.shared.queue.open_reserve();
         }
@@ -122,7 +121,7 @@ impl Journal {
     pub(crate) fn space_is_back(&self) {
         let accept = || self.shared.queue.accept();
         let is_back = {
-            let _notifications_done = self.refusing.hold();
+            let _notifications_done = self.refusing.lock();
             self.storage.is_full()
                 && self.storage.change(StorageState::Writable, accept).is_some_and(|(changed, ())| changed)
         };

@@ -2,9 +2,11 @@
 //! direct writes are fsynced by another thread (`bulk.rs`).
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::Journal;
 use super::bulk::{BulkFlushes, FlushPoint};
@@ -16,7 +18,6 @@ use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
-use crate::sync::{Lock, wait, wait_for};
 
 /// Segments are fsynced together with the journal while their pending bytes are at most this multiple of the direct
 /// write threshold, and the load is not mixed.
@@ -136,7 +137,7 @@ impl FlushCoordinator {
     /// Wakes the flusher if it has work.
     pub(crate) fn kick(&self) {
         if self.requested.load(Ordering::SeqCst) > self.synced.load(Ordering::SeqCst) {
-            let mut state = self.state.hold();
+            let mut state = self.state.lock();
             let is_due = self.is_due(&mut state);
             drop(state);
             if is_due {
@@ -168,7 +169,7 @@ impl FlushCoordinator {
     /// Waits until something was written or flushed.
     fn wait_for_progress<'a>(&self, mut state: MutexGuard<'a, FlushState>) -> MutexGuard<'a, FlushState> {
         state.waiting += 1;
-        state = wait(&self.done, state);
+        self.done.wait(&mut state);
         state.waiting -= 1;
         state
     }
@@ -180,7 +181,7 @@ impl FlushCoordinator {
 
     /// Registers a journal file whose contents are all unflushed.
     pub(crate) fn note_journal(&self, file: u64, handle: &Arc<dyn DiskFile>) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.journal = Some((file, handle.clone()));
     }
 
@@ -193,7 +194,7 @@ impl FlushCoordinator {
         bytes: u64,
         is_copied: bool,
     ) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.unflushed.direct_bytes += bytes;
         if is_copied {
             state.unflushed.copied_bytes += bytes;
@@ -215,7 +216,7 @@ impl FlushCoordinator {
         records: u64,
         now_ms: u64,
     ) -> bool {
-        let mut held = self.state.hold();
+        let mut held = self.state.lock();
         if held.failed {
             return false;
         }
@@ -252,7 +253,7 @@ impl FlushCoordinator {
     /// Returns the position up to which the journal, including earlier files and all data that it refers to, is
     /// flushed.
     pub(crate) fn journal_flushed(&self) -> JournalPosition {
-        self.state.hold().flushed.1
+        self.state.lock().flushed.1
     }
 
     /// Returns the unflushed bytes of copied history.
@@ -262,7 +263,7 @@ impl FlushCoordinator {
 
     /// Stops flushing permanently. Returns the unflushed progress.
     pub(crate) fn fail(&self) -> Vec<LogProgress> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.failed = true;
         self.done.notify_all();
         self.bulk_wake.notify_all();
@@ -277,7 +278,7 @@ impl FlushCoordinator {
 
     /// Records that the entries up to `sequence` were rolled back.
     pub(crate) fn skip_to(&self, sequence: u64) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         // Without further writes, no flush would clear these bytes and end the backpressure.
         uncount(&self.copied_bytes, std::mem::take(&mut state.unflushed.copied_bytes));
         state.written = state.written.max(sequence);
@@ -295,7 +296,7 @@ impl FlushCoordinator {
 
     /// Waits until the entries up to `sequence` are flushed. Returns false if they never will be.
     pub(crate) fn wait_for(&self, sequence: u64) -> bool {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         while state.flushed.0 < sequence && !state.failed && !state.stop {
             state = self.wait_for_progress(state);
         }
@@ -304,7 +305,7 @@ impl FlushCoordinator {
 
     /// Waits until the entries up to `sequence` are written. Returns false if they never will be.
     pub(crate) fn wait_written(&self, sequence: u64) -> bool {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         while state.written < sequence && !state.failed && !state.stop {
             state = self.wait_for_progress(state);
         }
@@ -313,7 +314,7 @@ impl FlushCoordinator {
 
     /// Stops the flusher threads.
     pub(crate) fn stop(&self) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.stop = true;
         state.waits = false;
         self.wake.notify_all();
@@ -323,7 +324,7 @@ impl FlushCoordinator {
 
     /// Returns whether flushing has stopped permanently.
     fn is_over(&self) -> bool {
-        let state = self.state.hold();
+        let state = self.state.lock();
         state.stop || state.failed
     }
 
@@ -335,7 +336,7 @@ impl FlushCoordinator {
         now_ms: &dyn Fn() -> u64,
         mixed_load: &MixedLoad,
     ) -> Option<PendingFlush> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         loop {
             if state.stop || state.failed {
                 return None;
@@ -350,7 +351,7 @@ impl FlushCoordinator {
                 let since_last = state.began.map_or(Duration::MAX, |began| began.elapsed());
                 if let Some(group_commit) = state.group_commit.wait(entries, since_last) {
                     (state.waits, state.enough) = (true, group_commit.entries);
-                    state = wait_for(&self.wake, state, group_commit.at_most);
+                    self.wake.wait_for(&mut state, group_commit.at_most);
                     state.enough = 0;
                     continue;
                 }
@@ -371,19 +372,20 @@ impl FlushCoordinator {
                 return Some(unflushed);
             }
             state.waits = true;
-            state = match age {
+            match age {
                 Some(age) => {
-                    wait_for(&self.wake, state, Duration::from_millis((flush_ms - age.min(flush_ms)).max(1)))
+                    let timeout = Duration::from_millis((flush_ms - age.min(flush_ms)).max(1));
+                    self.wake.wait_for(&mut state, timeout);
                 }
-                None => wait(&self.wake, state),
-            };
+                None => self.wake.wait(&mut state),
+            }
         }
     }
 
     /// Called after the journal fsync. Defers the progress in `unflushed` that must also wait for segments. Returns
     /// false if storage failed meanwhile, in which case the durability of these records is unknown.
     fn defer(&self, unflushed: &mut PendingFlush) -> bool {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.bulk.defer(&mut unflushed.progress);
         !state.failed
     }
@@ -391,7 +393,7 @@ impl FlushCoordinator {
     /// Completes a flush. `took` is the fsync duration, or `None` if the data only reached the page cache, in which
     /// case the journal must not record it as fsynced.
     fn finish(&self, flushed: &PendingFlush, took: Option<Duration>) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.busy = false;
         let sequence = flushed.sequence.max(std::mem::take(&mut state.skipped));
         let mut at = state.synced.1;
@@ -406,7 +408,7 @@ impl FlushCoordinator {
 
     /// Waits for segments with bulk writes; returns `None` when stopped.
     pub(crate) fn take_bulk(&self) -> Option<Vec<DirtySegment>> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         loop {
             if state.stop || state.failed {
                 return None;
@@ -415,13 +417,13 @@ impl FlushCoordinator {
             if let Some(segments) = state.bulk.begin(synced) {
                 return Some(segments);
             }
-            state = wait(&self.bulk_wake, state);
+            self.bulk_wake.wait(&mut state);
         }
     }
 
     /// Completes the bulk flush. If this returns progress, the caller must report it and call again.
     pub(crate) fn end_bulk(&self) -> Option<Vec<LogProgress>> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         let progress = state.bulk.due();
         if !progress.is_empty() {
             return Some(progress);
@@ -567,7 +569,7 @@ impl Journal {
 impl FlushCoordinator {
     /// Returns the data of a failed flush to the pending set.
     fn put_back(&self, mut older: PendingFlush) {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         state.generation += 1;
         let newer = std::mem::take(&mut state.unflushed);
         for (partition, end) in newer.progress {
@@ -581,6 +583,6 @@ impl FlushCoordinator {
 
     /// Returns true on the first call for a journal file, whose directory entry then needs an fsync too.
     fn is_new_journal(&self, number: u64) -> bool {
-        self.state.hold().synced.1.file < number
+        self.state.lock().synced.1.file < number
     }
 }

@@ -13,13 +13,14 @@ mod spares;
 mod writer;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::storage::NodeStorage;
-use crate::sync::Lock;
 pub(crate) use files::parse_journal_name;
 use flusher::FlushCoordinator;
 use mixed_load::MixedLoad;
@@ -171,28 +172,28 @@ impl Journal {
 
     /// Records that a group's batches are in memory.
     pub(crate) fn note_tails(&self, progress: Vec<LogProgress>) {
-        self.tails.hold().push_back(progress);
+        self.tails.lock().push_back(progress);
     }
 
     /// Returns the number of groups whose batches are in memory.
     pub(crate) fn tails(&self) -> usize {
-        self.tails.hold().len()
+        self.tails.lock().len()
     }
 
     /// Removes and returns the oldest group in memory.
     pub(crate) fn take_tails(&self) -> Option<Vec<LogProgress>> {
-        self.tails.hold().pop_front()
+        self.tails.lock().pop_front()
     }
 
     /// Removes deleted partitions from the list. Their batches are already freed, so eviction would never reach them.
     pub(crate) fn forget_deleted_tails(&self) {
         // Take the list out, to avoid blocking the writer.
-        let mut tails = std::mem::take(&mut *self.tails.hold());
+        let mut tails = std::mem::take(&mut *self.tails.lock());
         tails.retain_mut(|group| {
             group.retain(|(partition, _)| !partition.lock().deleted);
             !group.is_empty()
         });
-        let mut list = self.tails.hold();
+        let mut list = self.tails.lock();
         tails.append(&mut list);
         *list = tails;
     }

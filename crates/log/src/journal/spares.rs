@@ -5,13 +5,14 @@
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::Journal;
 use super::writer::FILES_PER_CHECKPOINT;
 use crate::disk::{DiskFile, OpenMode};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalEntryKind, encode_file_header, encode_header};
-use crate::sync::Lock;
 
 /// Maximum number of spare files: as many as are written between two checkpoints.
 const MOST: usize = FILES_PER_CHECKPOINT as usize + 1;
@@ -54,7 +55,7 @@ impl Journal {
     /// Keeps an obsolete journal file as a spare, or removes it.
     pub(crate) fn retire_journal(&self, number: u64) -> io::Result<()> {
         let path = self.path(number);
-        let mut spares = self.spares.kept.hold();
+        let mut spares = self.spares.kept.lock();
         let length = self.shared.disk.file_len(&path).unwrap_or(0);
         // A short file would soon have to grow anyway.
         let useful = length >= self.storage.journal_file_bytes(&self.shared.options) / 8;
@@ -71,7 +72,7 @@ impl Journal {
     /// Recycles the longest spare file, if any, as journal file `number`.
     pub(crate) fn reuse_journal(&self, number: u64) -> Option<OpenedJournalFile> {
         let spare = {
-            let mut spares = self.spares.kept.hold();
+            let mut spares = self.spares.kept.lock();
             spares.used_ms = self.shared.clock.monotonic_ms();
             let longest = spares.files.iter().enumerate().max_by_key(|(_, s)| s.length)?.0;
             spares.files.swap_remove(longest)
@@ -99,7 +100,7 @@ impl Journal {
 
     /// Deletes all spare files. Returns whether there were any.
     pub(crate) fn drop_spares(&self) -> bool {
-        let files = std::mem::take(&mut self.spares.kept.hold().files);
+        let files = std::mem::take(&mut self.spares.kept.lock().files);
         for spare in &files {
             if let Err(e) = self.shared.disk.remove(&spare.path) {
                 tracing::warn!(path = %spare.path.display(), error = %e, "failed to remove spare journal file; retrying at the next startup");
@@ -111,7 +112,7 @@ impl Journal {
     /// Deletes the spare files if none was used recently.
     pub(crate) fn drop_idle_spares(&self, now_ms: u64) {
         let idle = {
-            let spares = self.spares.kept.hold();
+            let spares = self.spares.kept.lock();
             !spares.files.is_empty() && now_ms.saturating_sub(spares.used_ms) >= IDLE_MS
         };
         if idle {

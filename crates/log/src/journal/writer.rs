@@ -18,7 +18,6 @@ use crate::listener::LogProgress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
 use crate::queue::{AppendGroup, DirectWrite};
-use crate::sync::Lock;
 
 /// The error for appends after storage has failed.
 const TOO_LATE: &str = "storage is rejecting writes after an earlier failure";
@@ -69,7 +68,7 @@ impl Journal {
 
     /// Writes all queued groups.
     pub(crate) fn write_queued(&self) {
-        let mut journal = self.file.hold();
+        let mut journal = self.file.lock();
         while let Some(group) = self.shared.queue.take() {
             self.write_group(&mut journal, group);
         }
@@ -84,7 +83,7 @@ impl Journal {
         if self.shared.queue.bytes() == 0 || now() < self.slow_until_ms.load(Ordering::Relaxed) {
             return true;
         }
-        let Some(mut journal) = self.file.try_hold() else { return false };
+        let Some(mut journal) = self.file.try_lock() else { return false };
         // Never create or extend a file inline, because both can be slow.
         let room = journal.allocated.saturating_sub(journal.at.position + MARK as u64).min(SMALL_BYTES.get());
         if journal.file.is_some()

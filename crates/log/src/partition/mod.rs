@@ -25,7 +25,9 @@ mod verify;
 
 use std::any::Any;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -33,7 +35,6 @@ use crate::options::PartitionOptions;
 pub(crate) use crate::producers::ProducerAnchor;
 use crate::producers::ProducerInfo;
 use crate::queue::QueueItem;
-use crate::sync::Lock;
 
 pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
@@ -299,11 +300,11 @@ impl PartitionLog {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LogState> {
-        self.state.hold()
+        self.state.lock()
     }
 
     pub(crate) fn lock_io(&self) -> MutexGuard<'_, ()> {
-        self.io.hold()
+        self.io.lock()
     }
 
     /// Records that everything below `end` is flushed.

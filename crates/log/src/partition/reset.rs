@@ -11,7 +11,6 @@ use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::producers::PartitionProducers;
 use crate::queue::QueueItem;
 use crate::segment::parse_log_name;
-use crate::sync::Lock;
 
 impl PartitionLog {
     /// Discards the whole log and restarts it, empty, at `offset`.
@@ -27,7 +26,7 @@ impl PartitionLog {
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
             return Err(AppendError::OutOfRange(OffsetOutOfRange { offset, log_start, log_end }));
         }
-        let _one_at_a_time = self.truncations.hold();
+        let _one_at_a_time = self.truncations.lock();
         {
             let mut state = self.lock();
             if state.deleted {

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
+use parking_lot::Mutex;
 
 use super::PartitionLog;
 use crate::counters::LogCounters;

@@ -15,7 +15,6 @@ use crate::entry::{ENTRY_HEADER, JournalEntryKind, JournalPosition};
 use crate::index::{ENTRY_SIZE, IndexCursor};
 use crate::queue::{AppendGroup, NONE, PartitionShare};
 use crate::segment::Sealed;
-use crate::sync::Lock;
 
 /// Bytes of a segment that are written and fsynced at a time.
 const PIECE_BYTES: Capacity<u64> = Capacity::new(256 << 10, 300);
@@ -260,7 +259,7 @@ impl PartitionLog {
             let written: u64 = piece.iter().map(|b| u64::from(b.size)).sum();
             count(&self.shared.counters.segment_bytes, written);
             if !others.is_empty() {
-                let _one_at_a_time = self.shared.settling.hold();
+                let _one_at_a_time = self.shared.settling.lock();
                 flush(&*file)?;
             }
             rest = others;

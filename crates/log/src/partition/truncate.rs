@@ -12,7 +12,6 @@ use crate::error::{AppendError, LogError};
 use crate::index::IndexCursor;
 use crate::queue::QueueItem;
 use crate::segment::Scanner;
-use crate::sync::Lock;
 
 impl PartitionLog {
     /// Truncates the log to `end`, for a follower that diverged from its leader. Blocks until in-flight appends are
@@ -38,7 +37,7 @@ impl PartitionLog {
     }
 
     fn truncate_end(self: &Arc<Self>, end: i64, is_urgent: bool) -> Result<(), AppendError> {
-        let _one_at_a_time = self.truncations.hold();
+        let _one_at_a_time = self.truncations.lock();
         let (truncating, is_begun) = {
             let mut state = self.lock();
             state.usable()?;

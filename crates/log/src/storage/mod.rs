@@ -5,12 +5,13 @@ mod space;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, are_too_many_open};
 use crate::options::LogOptions;
-use crate::sync::Lock;
 pub(crate) use reserve::RESERVE_FILES;
 use space::Space;
 
@@ -123,7 +124,7 @@ impl NodeStorage {
     }
 
     pub(crate) fn state(&self) -> StorageState {
-        self.state.hold().clone()
+        self.state.lock().clone()
     }
 
     pub(crate) fn is_poisoned(&self) -> bool {
@@ -139,7 +140,7 @@ impl NodeStorage {
     ///
     /// Returns whether the state changed, or `None` if storage is poisoned.
     pub(crate) fn change<R>(&self, new: StorageState, follow: impl FnOnce() -> R) -> Option<(bool, R)> {
-        let mut state = self.state.hold();
+        let mut state = self.state.lock();
         if matches!(*state, StorageState::Poisoned(_)) {
             return None;
         }
@@ -151,7 +152,7 @@ impl NodeStorage {
 
     /// Calls `notify` with the current state. Calls are serialized, so the last one reports the latest state.
     pub(crate) fn notify(&self, notify: impl FnOnce(&StorageState)) {
-        let _one_at_a_time = self.notifying.hold();
+        let _one_at_a_time = self.notifying.lock();
         notify(&self.state());
     }
 
@@ -169,7 +170,7 @@ impl NodeStorage {
 
     /// Returns why the disk was last found full, with details.
     pub(crate) fn shortage(&self) -> (Shortage, String) {
-        self.shortage.hold().clone()
+        self.shortage.lock().clone()
     }
 
     /// Records why the disk is about to count as full: because of `error`, or of too little free space.
@@ -183,7 +184,7 @@ impl NodeStorage {
             _ if self.free_inodes() < MIN_FREE_INODES => Shortage::Inodes,
             _ => Shortage::Bytes,
         };
-        *self.shortage.hold() = (shortage, cause.to_owned());
+        *self.shortage.lock() = (shortage, cause.to_owned());
     }
 
     fn free_inodes(&self) -> u64 {

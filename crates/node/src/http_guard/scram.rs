@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_auth::{Mechanism, SaslServer, SaslStep};
@@ -11,6 +10,7 @@ use chronik_broker::Broker;
 use chronik_client::ScramParameters;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
+use parking_lot::Mutex;
 
 use super::{Authenticated, VerifiedCredential};
 
@@ -39,7 +39,7 @@ struct PendingExchange {
 
 impl PendingExchanges {
     fn insert(&self, new: PendingExchange) {
-        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.0.lock();
         pending.retain(|other| other.connection != new.connection);
         if pending.len() >= PENDING_MAX {
             pending.pop_front();
@@ -49,7 +49,7 @@ impl PendingExchanges {
 
     /// Removes the connection's exchange, so that a proof can't be replayed.
     fn take(&self, connection: SocketAddr, sid: &str, now: Instant) -> Option<PendingExchange> {
-        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.0.lock();
         let at = pending.iter().rposition(|one| one.connection == connection)?;
         pending
             .remove(at)
@@ -155,6 +155,6 @@ mod tests {
         (0..2 * PENDING_MAX).for_each(|_| start(&exchanges, 2, now));
         assert!(exchanges.take(connection(1), "id", now).is_some());
         (0..PENDING_MAX + 10).for_each(|port| start(&exchanges, port, now));
-        assert_eq!(exchanges.0.lock().unwrap().len(), PENDING_MAX);
+        assert_eq!(exchanges.0.lock().len(), PENDING_MAX);
     }
 }

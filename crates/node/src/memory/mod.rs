@@ -19,8 +19,9 @@ mod tests;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::owner::ConnectionOwner;
@@ -119,7 +120,7 @@ impl MemoryPool {
 
     /// The account that all connections of `owner` share.
     pub(crate) fn account(self: &Arc<Self>, owner: ConnectionOwner) -> Arc<Account> {
-        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accounts = self.accounts.lock();
         if let Some(account) = accounts.get(&owner).and_then(Weak::upgrade) {
             return account;
         }
@@ -161,7 +162,7 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        let mut accounts = self.pool.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accounts = self.pool.accounts.lock();
         // A new connection may have replaced the entry already.
         if accounts.get(&self.owner).is_some_and(|account| account.strong_count() == 0) {
             accounts.remove(&self.owner);

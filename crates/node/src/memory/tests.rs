@@ -58,7 +58,7 @@ fn only_received_bytes_are_charged() {
     assert_eq!(pool.held(), 400 * 16);
     drop(clients);
     assert_eq!(pool.held(), 0);
-    assert!(pool.accounts.lock().unwrap().is_empty());
+    assert!(pool.accounts.lock().is_empty());
 }
 
 #[test]

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_meta::Image;
+use parking_lot::Mutex;
 
 use super::{
     DirectoryLock, HEAD, PAUSE, StorageOptions, check_crc, check_head, damaged, head, io_error, passing,
@@ -217,7 +218,7 @@ impl SnapshotFile {
         bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
         bytes.extend_from_slice(&body);
         put_crc(&mut bytes, HEAD + 8);
-        let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.writing.lock();
         if self.last_log_id() > meta.last_log_id {
             return Ok(());
         }
@@ -255,8 +256,8 @@ impl SnapshotFile {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<CurrentSnapshot>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Option<CurrentSnapshot>> {
+        self.current.lock()
     }
 }
 
@@ -285,7 +286,7 @@ mod tests {
         let options = StorageOptions::for_test(directory.path(), 300);
         let lock = Arc::new(super::super::lock(&options).unwrap());
         let file = SnapshotFile::open(&options, &lock).unwrap();
-        let writing = file.writing.lock().unwrap();
+        let writing = file.writing.lock();
         assert_eq!((file.bytes(), file.last_log_id()), (0, None));
         drop(writing);
         file.write(&SnapshotMeta::default(), &Arc::default()).unwrap();

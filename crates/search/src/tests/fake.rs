@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 use chronik_schemas::ParsedSchema;
+use parking_lot::Mutex;
 
 use crate::{Bounds, CommittedBatches, HostError, Search, SearchHost, TopicInfo};
 
@@ -79,7 +80,7 @@ impl Fake {
     /// Adds another topic to the same node.
     pub(crate) fn add_topic(&self, name: &str, partitions: usize) -> Arc<Self> {
         let other = Self::of_node(self.node, vec![vec![self.node]; partitions], "");
-        let mut beside = self.beside.lock().unwrap();
+        let mut beside = self.beside.lock();
         other.change(|topic| {
             topic.name = name.to_owned();
             topic.id = TopicId::from_random([8 + beside.len() as u8; 16]);
@@ -91,12 +92,12 @@ impl Fake {
 
     /// Returns the topic with this id, unless it is the first topic.
     fn other(&self, id: &TopicId) -> Option<Arc<Fake>> {
-        self.beside.lock().unwrap().iter().find(|other| other.id() == *id).cloned()
+        self.beside.lock().iter().find(|other| other.id() == *id).cloned()
     }
 
     /// Connects this node to another, or disconnects it.
     pub(crate) fn connect(&self, node: NodeId, other: Option<&Arc<Search>>) {
-        let mut others = self.others.lock().unwrap();
+        let mut others = self.others.lock();
         match other {
             Some(other) => others.insert(node, Arc::downgrade(other)),
             None => others.remove(&node),
@@ -112,21 +113,16 @@ impl Fake {
         if self.has_dropped.load(Ordering::SeqCst) {
             return false;
         }
-        self.topic
-            .lock()
-            .unwrap()
-            .replicas
-            .get(partition as usize)
-            .is_some_and(|all| all.contains(&self.node))
+        self.topic.lock().replicas.get(partition as usize).is_some_and(|all| all.contains(&self.node))
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut TopicInfo)) {
-        change(&mut self.topic.lock().unwrap());
+        change(&mut self.topic.lock());
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(crate) fn id(&self) -> TopicId {
-        self.topic.lock().unwrap().id
+        self.topic.lock().id
     }
 
     pub(crate) fn add(&self, partition: i32, key: Option<&str>, value: Option<&str>, timestamp: i64) -> i64 {
@@ -141,7 +137,7 @@ impl Fake {
         timestamp: i64,
         headers: &[(&[u8], Option<&[u8]>)],
     ) -> i64 {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         let offset = log.end;
         let options = BatchOptions {
@@ -163,7 +159,7 @@ impl Fake {
 
     /// Adds a record with an arbitrary value and headers.
     pub(crate) fn add_bytes_with(&self, key: &str, value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> i64 {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[0];
         let options = BatchOptions {
             base_offset: log.end,
@@ -179,7 +175,7 @@ impl Fake {
 
     /// Adds several records as one batch, 1 ms apart, starting at `timestamp`.
     pub(crate) fn add_batch(&self, partition: i32, key: Option<&str>, values: &[String], timestamp: i64) {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         let options = BatchOptions {
             base_offset: log.end,
@@ -197,7 +193,7 @@ impl Fake {
 
     /// Simulates DeleteRecords.
     pub(crate) fn delete_before(&self, partition: i32, start: i64) {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         log.start = start;
         log.batches.retain(|(offset, _)| *offset >= start);
@@ -205,7 +201,7 @@ impl Fake {
 
     /// Simulates compaction of these offsets.
     pub(crate) fn compact(&self, partition: i32, gone: &[i64]) {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         log.batches.retain(|(offset, _)| !gone.contains(offset));
         log.cleaned = (log.end, 1);
@@ -213,17 +209,17 @@ impl Fake {
 
     /// Skips to this offset, as if the records in between had been removed.
     pub(crate) fn skip_to(&self, partition: i32, offset: i64) {
-        self.logs.lock().unwrap()[partition as usize].end = offset;
+        self.logs.lock()[partition as usize].end = offset;
     }
 
     /// Sets the replica's high watermark; `None` for the log end offset.
     pub(crate) fn know_committed(&self, partition: i32, end: Option<i64>) {
-        self.logs.lock().unwrap()[partition as usize].committed = end;
+        self.logs.lock()[partition as usize].committed = end;
     }
 
     /// Simulates a follower's truncation after its log diverged from the leader's.
     pub(crate) fn truncate(&self, partition: i32, end: i64) {
-        let mut logs = self.logs.lock().unwrap();
+        let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         log.batches.retain(|(offset, _)| *offset < end);
         log.end = end;
@@ -254,14 +250,14 @@ impl SearchHost for Fake {
     }
 
     fn topics(&self) -> Vec<TopicInfo> {
-        let own = self.topic.lock().unwrap().clone();
-        let others = self.beside.lock().unwrap().iter().flat_map(|other| other.topics()).collect::<Vec<_>>();
+        let own = self.topic.lock().clone();
+        let others = self.beside.lock().iter().flat_map(|other| other.topics()).collect::<Vec<_>>();
         std::iter::once(own).filter(|topic| topic.enabled).chain(others).collect()
     }
 
     fn topic(&self, name: &str) -> Option<TopicInfo> {
-        let own = Some(self.topic.lock().unwrap().clone()).filter(|topic| topic.name == name);
-        own.or_else(|| self.beside.lock().unwrap().iter().find_map(|other| other.topic(name)))
+        let own = Some(self.topic.lock().clone()).filter(|topic| topic.name == name);
+        own.or_else(|| self.beside.lock().iter().find_map(|other| other.topic(name)))
     }
 
     fn bounds(&self, id: &TopicId, partition: i32) -> Option<Bounds> {
@@ -271,7 +267,7 @@ impl SearchHost for Fake {
         if !self.has(partition) {
             return None;
         }
-        let logs = self.logs.lock().unwrap();
+        let logs = self.logs.lock();
         let log = logs.get(partition as usize)?;
         let high_watermark = log.committed.unwrap_or(log.end);
         Some(Bounds { log_start: log.start, high_watermark, cleaned: log.cleaned })
@@ -288,7 +284,7 @@ impl SearchHost for Fake {
             return other.read(id, partition, offset, max_bytes);
         }
         std::thread::sleep(Duration::from_millis(self.slow_ms.load(Ordering::SeqCst)));
-        let logs = self.logs.lock().unwrap();
+        let logs = self.logs.lock();
         let log = logs.get(partition as usize).ok_or(HostError::NotHosted(partition))?;
         if offset < log.start || offset > log.end {
             return Err(HostError::OutOfRange { offset, start: log.start, end: log.end });
@@ -313,7 +309,7 @@ impl SearchHost for Fake {
         if let Some(other) = self.other(id) {
             return other.end_of_epoch(id, partition, epoch);
         }
-        let logs = self.logs.lock().unwrap();
+        let logs = self.logs.lock();
         let log = &logs[partition as usize];
         Some(log.ends.get(epoch as usize - 1).copied().unwrap_or(log.end))
     }
@@ -323,7 +319,7 @@ impl SearchHost for Fake {
     }
 
     fn schema(&self, _: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String> {
-        let schemas = self.schemas.lock().unwrap();
+        let schemas = self.schemas.lock();
         schemas
             .as_ref()
             .map(|known| known.get(&schema).cloned())
@@ -331,7 +327,7 @@ impl SearchHost for Fake {
     }
 
     fn call(&self, node: NodeId, payload: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
-        match self.others.lock().unwrap().get(&node).and_then(Weak::upgrade) {
+        match self.others.lock().get(&node).and_then(Weak::upgrade) {
             Some(other) => other.handle_peer_call(&payload),
             None => Box::pin(std::future::ready(Err(format!("node {node} is unreachable")))),
         }

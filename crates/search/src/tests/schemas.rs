@@ -21,7 +21,7 @@ fn register(fake: &Fake, id: i32, schema: &Arc<ParsedSchema>) {
 }
 
 fn register_as(fake: &Fake, name: SchemaName, schema: &Arc<ParsedSchema>) {
-    fake.schemas.lock().unwrap().get_or_insert_default().insert(name, schema.clone());
+    fake.schemas.lock().get_or_insert_default().insert(name, schema.clone());
 }
 
 fn order(city: &str, n: i64) -> Value {
@@ -63,7 +63,7 @@ async fn a_late_schema_neither_blocks_indexing_nor_loses_records() {
     let fake = Fake::new(1, "");
     let avro = parsed(SchemaType::Avro, AVRO);
     // The registry does not respond at all.
-    *fake.schemas.lock().unwrap() = None;
+    *fake.schemas.lock() = None;
     for n in 0..50 {
         let value = avro.encode(&order("Oslo", n)).unwrap();
         fake.add_bytes(&format!("k{n}"), &frame(if n % 2 == 0 { 7 } else { 8 }, &value));

@@ -12,7 +12,6 @@ use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::partition::{CleanableRange, PartitionLog};
 use crate::segment::Scanner;
-use crate::sync::Lock;
 
 /// Memory per key: 16 bytes of hash, 8 of offset, and the hash table's unused capacity.
 const BYTES_PER_KEY: usize = 56;
@@ -39,7 +38,7 @@ impl OffsetMap {
         from: i64,
         throttle: &mut CleanerThrottle<'_>,
     ) -> Result<Option<Self>, LogError> {
-        let capacity = (throttle.cleaner.signals.hold().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
+        let capacity = (throttle.cleaner.signals.lock().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
         let most = partition.options().max_decompressed_bytes;
         let mut keys = Self::new(from, capacity);
         for segment in cleanable_range.segments.iter().filter(|s| s.end > from) {

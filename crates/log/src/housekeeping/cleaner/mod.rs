@@ -8,11 +8,12 @@ mod output;
 mod round;
 mod transactions;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use chronik_records::FilteredBatch;
+use parking_lot::{Condvar, Mutex};
 
 use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
@@ -21,7 +22,6 @@ use crate::listener::LogListener;
 use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment};
 use crate::segment::Scanner;
 use crate::storage::NodeStorage;
-use crate::sync::{Lock, wait_for};
 use keys::OffsetMap;
 use output::{CleanedSegment, group_segments};
 use round::Round;
@@ -85,7 +85,7 @@ impl CleanerThrottle<'_> {
     /// Accounts for bytes read or written, and sleeps if over the limit. Returns false if the log is closing.
     fn spend(&mut self, bytes: usize) -> bool {
         self.bytes += bytes as f64;
-        let mut signals = self.cleaner.signals.hold();
+        let mut signals = self.cleaner.signals.lock();
         loop {
             if signals.stop {
                 return false;
@@ -96,7 +96,7 @@ impl CleanerThrottle<'_> {
             if ahead < Duration::from_millis(20) {
                 return true;
             }
-            signals = wait_for(&self.cleaner.wake, signals, ahead);
+            self.cleaner.wake.wait_for(&mut signals, ahead);
         }
     }
 }
@@ -116,13 +116,13 @@ impl Cleaner {
 
     /// Sets the options, effective from the next pass.
     pub(crate) fn set_options(&self, options: CleanerOptions) {
-        self.signals.hold().options = options;
+        self.signals.lock().options = options;
         self.wake.notify_all();
     }
 
     /// Stops the thread, even in the middle of a pass.
     pub(crate) fn stop(&self) {
-        self.signals.hold().stop = true;
+        self.signals.lock().stop = true;
         self.wake.notify_all();
     }
 
@@ -130,12 +130,12 @@ impl Cleaner {
     pub(crate) fn run(&self) {
         loop {
             {
-                let signals = self.signals.hold();
+                let mut signals = self.signals.lock();
                 if signals.stop {
                     return;
                 }
                 let backoff = Duration::from_millis(signals.options.backoff_ms.max(10));
-                let signals = wait_for(&self.wake, signals, backoff);
+                self.wake.wait_for(&mut signals, backoff);
                 if signals.stop {
                     return;
                 }
@@ -152,7 +152,7 @@ impl Cleaner {
         if self.storage.is_poisoned() || self.storage.is_full() {
             return false;
         }
-        let _one_at_a_time = self.cleaning.hold();
+        let _one_at_a_time = self.cleaning.lock();
         let mut best: Option<(Arc<PartitionLog>, CleanableRange)> = None;
         let mut uncleanable = 0;
         for partition in self.partitions.all() {

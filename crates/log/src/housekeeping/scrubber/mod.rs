@@ -4,8 +4,10 @@
 mod scan;
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 use super::{Housekeeping, PartitionLogs};
 use crate::counters::count;
@@ -13,7 +15,6 @@ use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::listener::LogListener;
 use crate::partition::{LogShared, PartitionLog, StoredSegment};
-use crate::sync::{Lock, wait_for};
 use scan::SegmentScan;
 
 /// Options of the scrubber. By default it is off.
@@ -55,13 +56,13 @@ impl Scrubber {
 
     /// Sets the options, with immediate effect.
     pub(crate) fn set_options(&self, options: ScrubberOptions) {
-        self.signals.hold().options = options;
+        self.signals.lock().options = options;
         self.wake.notify_all();
     }
 
     /// Stops the thread, even in the middle of a pass.
     pub(crate) fn stop(&self) {
-        self.signals.hold().stop = true;
+        self.signals.lock().stop = true;
         self.wake.notify_all();
     }
 
@@ -82,7 +83,7 @@ impl Scrubber {
     /// stopped.
     fn sleep(&self, duration: impl Fn(ScrubberOptions) -> Duration) -> bool {
         let began = Instant::now();
-        let mut signals = self.signals.hold();
+        let mut signals = self.signals.lock();
         while !signals.stop {
             let left = match signals.options.io_bytes_per_second {
                 0 => SLEEP_MAX,
@@ -91,7 +92,7 @@ impl Scrubber {
             if left.is_zero() {
                 return true;
             }
-            signals = wait_for(&self.wake, signals, left.min(SLEEP_MAX));
+            self.wake.wait_for(&mut signals, left.min(SLEEP_MAX));
         }
         false
     }

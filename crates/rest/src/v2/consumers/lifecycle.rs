@@ -1,6 +1,6 @@
 //! Creates and deletes consumer instances.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
@@ -9,11 +9,12 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, NoSlot, Operation, Path, Requester, Routes};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, find, hold, of};
+use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, find, of};
 use crate::client::{client_of, escaped};
 use crate::v2::format::EmbeddedFormat;
 use crate::v2::{MEDIA_TYPE, Typed, V2State, error};
@@ -130,7 +131,7 @@ async fn create(
     });
     let key = (group.clone(), name.clone());
     {
-        let mut consumers = hold(&consumers);
+        let mut consumers = consumers.lock();
         if consumers.contains_key(&key) {
             let message =
                 "Consumer with specified consumer ID already exists in the specified consumer group.";
@@ -173,7 +174,7 @@ async fn end_when_idle(
     instance: Weak<Instance>,
     mut ended: oneshot::Receiver<()>,
 ) {
-    while let Some(idle) = instance.upgrade().map(|instance| hold(&instance.used).elapsed())
+    while let Some(idle) = instance.upgrade().map(|instance| instance.used.lock().elapsed())
         && idle < IDLE_MAX
     {
         if tokio::time::timeout(IDLE_MAX - idle, &mut ended).await.is_ok() {
@@ -182,7 +183,7 @@ async fn end_when_idle(
     }
     let (Some(consumers), Some(instance)) = (consumers.upgrade(), instance.upgrade()) else { return };
     {
-        let mut consumers = hold(&consumers);
+        let mut consumers = consumers.lock();
         if consumers.get(&key).is_some_and(|known| Arc::ptr_eq(known, &instance)) {
             consumers.remove(&key);
         }
@@ -196,7 +197,7 @@ async fn end(
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key.clone())?;
-    hold(&consumers).remove(&key);
+    consumers.lock().remove(&key);
     let mut reading = instance.consumer.lock().await;
     if instance.commits {
         reading.commit().await;

@@ -6,7 +6,7 @@ mod records;
 mod subscriptions;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_access::Principal;
@@ -14,6 +14,7 @@ use chronik_client::Consumer;
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Operation, Path, Requester, Routes, Slot};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -71,19 +72,15 @@ fn of(method: Method, path: &'static str, id: &'static str, about: &'static str)
         .refuses(404, "The consumer instance does not exist on this node")
 }
 
-fn hold<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns the consumer instance, if it exists and belongs to `requester`.
 fn find(
     consumers: &Consumers,
     requester: &Requester,
     key: (String, String),
 ) -> Result<Arc<Instance>, ApiError> {
-    let found = hold(consumers).get(&key).filter(|one| one.principal == requester.principal).cloned();
+    let found = consumers.lock().get(&key).filter(|one| one.principal == requester.principal).cloned();
     let found = found.ok_or_else(|| error(404, 40_403, "Consumer instance not found."))?;
-    *hold(&found.used) = Instant::now();
+    *found.used.lock() = Instant::now();
     Ok(found)
 }
 

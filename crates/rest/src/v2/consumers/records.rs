@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Consumers, InstancePath, InstanceState, find, hold, of};
+use super::{Consumers, InstancePath, InstanceState, find, of};
 use crate::client::client_of;
 use crate::v2::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
 use crate::v2::{Typed, V2State, error, refusal};
@@ -102,7 +102,7 @@ async fn records(
     }
     reading.refresh_pattern(&client_of(&requester), instance.commits).await.map_err(refusal)?;
     let timeout = requested.timeout.and_then(|ms| u64::try_from(ms).ok()).map_or(WAIT, Duration::from_millis);
-    let share = (SHARED_BYTES / hold(&consumers).len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
+    let share = (SHARED_BYTES / consumers.lock().len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
     let bytes_max =
         requested.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(share).min(share);
     let (mut received, mut bytes) = (Vec::new(), 0);
