@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AddOffsetsToTxn.
+/// The AddOffsetsToTxn request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddOffsetsToTxnRequest {
     /// The producer's transactional id; null if it is only idempotent.
@@ -49,7 +49,7 @@ impl Encode for AddOffsetsToTxnRequest {
     }
 }
 
-/// The answer to [`AddOffsetsToTxnRequest`].
+/// The response to [`AddOffsetsToTxnRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddOffsetsToTxnResponse {
     /// How long the client should wait because of a quota, in milliseconds.

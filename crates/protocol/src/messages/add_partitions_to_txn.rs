@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AddPartitionsToTxn.
+/// The AddPartitionsToTxn request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddPartitionsToTxnRequest {
-    /// The transactions that partitions are to join. From version 4 on.
+    /// The transactions to add partitions to. Since version 4.
     pub transactions: Vec<AddPartitionsToTxnTransaction>,
     /// The transactional id. Versions 0 to 3.
     pub v3_and_below_transactional_id: Str,
@@ -17,7 +17,7 @@ pub struct AddPartitionsToTxnRequest {
     pub v3_and_below_producer_id: i64,
     /// The producer's epoch. Versions 0 to 3.
     pub v3_and_below_producer_epoch: i16,
-    /// The partitions that are to join. Versions 0 to 3.
+    /// The partitions to add. Versions 0 to 3.
     pub v3_and_below_topics: Vec<AddPartitionsToTxnTopic>,
 }
 
@@ -96,7 +96,7 @@ pub struct AddPartitionsToTxnTransaction {
     pub producer_id: i64,
     /// The producer's epoch, -1 if it has none.
     pub producer_epoch: i16,
-    /// True if nothing is to change: the broker only asks whether the partitions have joined.
+    /// True to change nothing and only verify that the partitions are in the transaction.
     pub verify_only: bool,
     /// The topics.
     pub topics: Vec<AddPartitionsToTxnTopic>,
@@ -134,16 +134,16 @@ impl Encode for AddPartitionsToTxnTransaction {
     }
 }
 
-/// The answer to [`AddPartitionsToTxnRequest`].
+/// The response to [`AddPartitionsToTxnRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddPartitionsToTxnResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An error code, 0 for none. From version 4 on.
+    /// An error code, 0 for none. Since version 4.
     pub error_code: i16,
-    /// What became of each transaction's partitions. From version 4 on.
+    /// The outcome for each transaction's partitions. Since version 4.
     pub results_by_transaction: Vec<AddPartitionsToTxnResult>,
-    /// What became of each topic's partitions. Versions 0 to 3.
+    /// The outcome for each topic's partitions. Versions 0 to 3.
     pub results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult>,
 }
 
@@ -204,7 +204,7 @@ impl Encode for AddPartitionsToTxnResponse {
 pub struct AddPartitionsToTxnResult {
     /// The producer's transactional id; null if it is only idempotent.
     pub transactional_id: Str,
-    /// What became of each topic's partitions.
+    /// The outcome for each topic's partitions.
     pub topic_results: Vec<AddPartitionsToTxnTopicResult>,
 }
 
@@ -274,7 +274,7 @@ impl Encode for AddPartitionsToTxnTopic {
 pub struct AddPartitionsToTxnTopicResult {
     /// The name.
     pub name: Str,
-    /// What became of each partition.
+    /// The outcome for each partition.
     pub results_by_partition: Vec<AddPartitionsToTxnPartitionResult>,
 }
 

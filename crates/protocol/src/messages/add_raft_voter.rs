@@ -8,12 +8,12 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AddRaftVoter.
+/// The AddRaftVoter request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AddRaftVoterRequest {
-    /// The id that the cluster must have; null for no check.
+    /// The expected cluster id; null to skip the check.
     pub cluster_id: Option<Str>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
     /// The voter's node id.
     pub voter_id: i32,
@@ -21,7 +21,7 @@ pub struct AddRaftVoterRequest {
     pub voter_directory_id: Uuid,
     /// The addresses the node listens on.
     pub listeners: Vec<Listener>,
-    /// True if the answer is to wait until the new set of voters is committed (KIP-1186). From version 1 on.
+    /// True to delay the response until the new voter set is committed (KIP-1186). Since version 1.
     pub ack_when_committed: bool,
 }
 
@@ -116,14 +116,14 @@ impl Encode for Listener {
     }
 }
 
-/// The answer to [`AddRaftVoterRequest`].
+/// The response to [`AddRaftVoterRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct AddRaftVoterResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

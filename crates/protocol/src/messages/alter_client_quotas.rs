@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AlterClientQuotas.
+/// The AlterClientQuotas request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterClientQuotasRequest {
-    /// Whose quotas are to change, and how.
+    /// The entities and their quota changes.
     pub entries: Vec<QuotaChanges>,
-    /// True to only check the request.
+    /// True to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -49,7 +49,7 @@ impl Encode for AlterClientQuotasRequest {
 /// Part of [`AlterClientQuotasRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaChanges {
-    /// Whom the quota is for.
+    /// The entity that the quota applies to.
     pub entity: Vec<QuotaEntity>,
     /// The changes.
     pub ops: Vec<QuotaChange>,
@@ -87,7 +87,7 @@ impl Encode for QuotaChanges {
 pub struct QuotaChange {
     /// The quota's name.
     pub key: Str,
-    /// How much is allowed from now on; without a meaning where it is removed.
+    /// The new quota value; ignored if the quota is removed.
     pub value: f64,
     /// True to remove the quota.
     pub remove: bool,
@@ -116,12 +116,12 @@ impl Encode for QuotaChange {
     }
 }
 
-/// The answer to [`AlterClientQuotasRequest`].
+/// The response to [`AlterClientQuotasRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterClientQuotasResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An answer for each entity.
+    /// One result per entity.
     pub entries: Vec<QuotasChanged>,
 }
 
@@ -161,9 +161,9 @@ impl Encode for AlterClientQuotasResponse {
 pub struct QuotasChanged {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// Whom the quota is for.
+    /// The entity that the quota applies to.
     pub entity: Vec<QuotaEntity>,
 }
 

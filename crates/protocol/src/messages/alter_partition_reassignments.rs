@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AlterPartitionReassignments.
+/// The AlterPartitionReassignments request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPartitionReassignmentsRequest {
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
-    /// True if the reassignment may change the count of replicas (KIP-860). From version 1 on.
+    /// True if the reassignment may change the replication factor (KIP-860). Since version 1.
     pub allow_replication_factor_change: bool,
     /// The topics.
     pub topics: Vec<ReassignableTopic>,
@@ -102,7 +102,7 @@ impl Encode for ReassignableTopic {
 pub struct ReassignablePartition {
     /// The partition's index.
     pub partition_index: i32,
-    /// The replicas that the partition is to have; null to cancel its reassignment.
+    /// The partition's target replicas; null to cancel its reassignment.
     pub replicas: Option<Vec<i32>>,
 }
 
@@ -132,18 +132,18 @@ impl Encode for ReassignablePartition {
     }
 }
 
-/// The answer to [`AlterPartitionReassignmentsRequest`].
+/// The response to [`AlterPartitionReassignmentsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPartitionReassignmentsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// True if the reassignment may change the count of replicas (KIP-860). From version 1 on.
+    /// True if the reassignment may change the replication factor (KIP-860). Since version 1.
     pub allow_replication_factor_change: bool,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// The answers.
+    /// The responses.
     pub responses: Vec<ReassignableTopicResponse>,
 }
 
@@ -245,7 +245,7 @@ pub struct ReassignablePartitionResponse {
     pub partition_index: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AlterReplicaLogDirs.
+/// The AlterReplicaLogDirs request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterReplicaLogDirsRequest {
-    /// The directories, each with what is to be moved there.
+    /// The target directories, each with the partitions to move there.
     pub dirs: Vec<AlterReplicaLogDir>,
 }
 
@@ -112,12 +112,12 @@ impl Encode for AlterReplicaLogDirTopic {
     }
 }
 
-/// The answer to [`AlterReplicaLogDirsRequest`].
+/// The response to [`AlterReplicaLogDirsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterReplicaLogDirsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The results.
     pub results: Vec<AlterReplicaLogDirTopicResult>,
 }
 

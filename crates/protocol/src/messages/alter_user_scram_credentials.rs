@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of AlterUserScramCredentials.
+/// The AlterUserScramCredentials request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterUserScramCredentialsRequest {
-    /// Passwords to remove.
+    /// The credentials to delete.
     pub deletions: Vec<ScramCredentialDeletion>,
-    /// Passwords to set.
+    /// The credentials to create or replace.
     pub upsertions: Vec<ScramCredentialUpsertion>,
 }
 
@@ -88,13 +88,13 @@ impl Encode for ScramCredentialDeletion {
 pub struct ScramCredentialUpsertion {
     /// The user's name.
     pub name: Str,
-    /// As above.
+    /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
     pub mechanism: i8,
-    /// How often it is hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
-    /// What went into the hash.
+    /// The salt of the password hash.
     pub salt: Bytes,
-    /// The password as the client has hashed it.
+    /// The password, salted and hashed by the client.
     pub salted_password: Bytes,
 }
 
@@ -125,12 +125,12 @@ impl Encode for ScramCredentialUpsertion {
     }
 }
 
-/// The answer to [`AlterUserScramCredentialsRequest`].
+/// The response to [`AlterUserScramCredentialsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterUserScramCredentialsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An answer for each user.
+    /// One result per user.
     pub results: Vec<ScramAlteration>,
 }
 
@@ -172,7 +172,7 @@ pub struct ScramAlteration {
     pub user: Str,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

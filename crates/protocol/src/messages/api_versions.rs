@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ApiVersions.
+/// The ApiVersions request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsRequest {
-    /// The name of the client's library. From version 3 on.
+    /// The name of the client's library. Since version 3.
     pub client_software_name: Str,
-    /// The version of the client's library. From version 3 on.
+    /// The version of the client's library. Since version 3.
     pub client_software_version: Str,
-    /// The cluster that the client means to talk to; null if it does not know. From version 5 on.
+    /// The cluster that the client expects to reach; null if unknown. Since version 5.
     pub cluster_id: Option<Str>,
-    /// The broker that the client means to talk to, -1 if it does not know. From version 5 on.
+    /// The broker that the client expects to reach, -1 if unknown. Since version 5.
     pub node_id: i32,
 }
 
@@ -76,22 +76,22 @@ impl Encode for ApiVersionsRequest {
     }
 }
 
-/// The answer to [`ApiVersionsRequest`].
+/// The response to [`ApiVersionsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The APIs that are served.
+    /// The supported APIs.
     pub api_keys: Vec<ApiVersion>,
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
-    /// Features that the broker could support (KIP-584). From version 3 on.
+    /// The features that the broker is able to support (KIP-584). Since version 3.
     pub supported_features: Vec<SupportedFeatureKey>,
-    /// The epoch of the features in force, -1 if unknown. From version 3 on.
+    /// The epoch of the finalized features, -1 if unknown. Since version 3.
     pub finalized_features_epoch: i64,
-    /// Features in force in the cluster (KIP-584). From version 3 on.
+    /// The features in effect across the cluster (KIP-584). Since version 3.
     pub finalized_features: Vec<FinalizedFeatureKey>,
-    /// True if the controller is ready to leave ZooKeeper; no broker without it sets this. From version 3 on.
+    /// True if the controller is ready to migrate from ZooKeeper; never set by a broker without ZooKeeper. Since version 3.
     pub zk_migration_ready: bool,
 }
 
@@ -206,11 +206,11 @@ impl Encode for ApiVersionsResponse {
 /// Part of [`ApiVersionsResponse`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApiVersion {
-    /// The API's number.
+    /// The API's numeric key.
     pub api_key: i16,
-    /// The first version that is served.
+    /// The lowest supported version.
     pub min_version: i16,
-    /// The last version that is served.
+    /// The highest supported version.
     pub max_version: i16,
 }
 
@@ -242,9 +242,9 @@ impl Encode for ApiVersion {
 pub struct SupportedFeatureKey {
     /// The name.
     pub name: Str,
-    /// The first version that is served.
+    /// The lowest supported version.
     pub min_version: i16,
-    /// The last version that is served.
+    /// The highest supported version.
     pub max_version: i16,
 }
 
@@ -276,9 +276,9 @@ impl Encode for SupportedFeatureKey {
 pub struct FinalizedFeatureKey {
     /// The name.
     pub name: Str,
-    /// The last level.
+    /// The highest level.
     pub max_version_level: i16,
-    /// The first level.
+    /// The lowest level.
     pub min_version_level: i16,
 }
 

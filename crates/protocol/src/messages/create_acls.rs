@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of CreateAcls.
+/// The CreateAcls request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreateAclsRequest {
-    /// The rules to make.
+    /// The ACLs to create.
     pub creations: Vec<AclCreation>,
 }
 
@@ -44,17 +44,17 @@ impl Encode for CreateAclsRequest {
 /// Part of [`CreateAclsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct AclCreation {
-    /// What it is: 2 a topic, 3 a group, 4 the cluster, 5 a transactional id, 6 a delegation token, 7 a user.
+    /// The kind of resource: 2 a topic, 3 a group, 4 the cluster, 5 a transactional id, 6 a delegation token, 7 a user.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
-    /// How the name is meant: 3 literally, 4 as the beginning of names.
+    /// How the name is matched: 3 literal, 4 prefixed.
     pub resource_pattern_type: i8,
-    /// Who the rule is for, such as `User:alice`.
+    /// The principal that the ACL applies to, such as `User:alice`.
     pub principal: Str,
-    /// The address that the client may come from, * for all.
+    /// The client address that the ACL applies to, * for all.
     pub host: Str,
-    /// What is done: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
+    /// The ACL operation: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
     pub operation: i8,
     /// 1 any, 2 deny, 3 allow.
     pub permission_type: i8,
@@ -105,12 +105,12 @@ impl Encode for AclCreation {
     }
 }
 
-/// The answer to [`CreateAclsRequest`].
+/// The response to [`CreateAclsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreateAclsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The results.
     pub results: Vec<AclCreationResult>,
 }
 
@@ -150,7 +150,7 @@ impl Encode for CreateAclsResponse {
 pub struct AclCreationResult {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

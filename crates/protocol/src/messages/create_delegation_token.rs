@@ -8,16 +8,16 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of CreateDelegationToken.
+/// The CreateDelegationToken request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateDelegationTokenRequest {
-    /// The kind of principal that the token is to stand for; null for who asks. From version 3 on.
+    /// The type of the principal that will own the token; null for the requester. Since version 3.
     pub owner_principal_type: Option<Str>,
-    /// The name of that principal. From version 3 on.
+    /// The name of that principal. Since version 3.
     pub owner_principal_name: Option<Str>,
-    /// Who may renew the token, beside its owner.
+    /// The principals that may renew the token, in addition to its owner.
     pub renewers: Vec<CreatableRenewer>,
-    /// How long the token may be used at most; -1 for as long as the broker allows.
+    /// The token's lifetime limit; -1 for the longest that the broker allows.
     pub max_lifetime_ms: i64,
 }
 
@@ -80,9 +80,9 @@ impl Encode for CreateDelegationTokenRequest {
 /// Part of [`CreateDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreatableRenewer {
-    /// The kind of a principal, such as `User`.
+    /// The principal's type, such as `User`.
     pub principal_type: Str,
-    /// The name of a principal.
+    /// The principal's name.
     pub principal_name: Str,
 }
 
@@ -107,28 +107,28 @@ impl Encode for CreatableRenewer {
     }
 }
 
-/// The answer to [`CreateDelegationTokenRequest`].
+/// The response to [`CreateDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreateDelegationTokenResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The kind of a principal, such as `User`.
+    /// The principal's type, such as `User`.
     pub principal_type: Str,
-    /// The name of a principal.
+    /// The principal's name.
     pub principal_name: Str,
-    /// The kind of the principal who asked for the token. From version 3 on.
+    /// The type of the principal that requested the token. Since version 3.
     pub token_requester_principal_type: Str,
-    /// The name of the principal who asked for the token. From version 3 on.
+    /// The name of the principal that requested the token. Since version 3.
     pub token_requester_principal_name: Str,
-    /// When the token was made, in milliseconds since 1970.
+    /// When the token was issued, in milliseconds since the epoch.
     pub issue_timestamp_ms: i64,
-    /// When the token ends if nobody renews it, in milliseconds since 1970.
+    /// When the token expires unless it is renewed, in milliseconds since the epoch.
     pub expiry_timestamp_ms: i64,
-    /// When the token ends in any case, in milliseconds since 1970.
+    /// When the token expires regardless of renewals, in milliseconds since the epoch.
     pub max_timestamp_ms: i64,
-    /// The identifier of the delegation token, by which it signs in.
+    /// The delegation token's id, with which a client authenticates.
     pub token_id: Str,
-    /// The secret of the delegation token, with which it signs in as if it were a password.
+    /// The delegation token's secret, which serves as the password when authenticating.
     pub hmac: Bytes,
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,

@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of CreatePartitions.
+/// The CreatePartitions request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreatePartitionsRequest {
     /// The topics.
     pub topics: Vec<CreatePartitionsTopic>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
-    /// True to only check the request.
+    /// True to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -55,7 +55,7 @@ impl Encode for CreatePartitionsRequest {
 pub struct CreatePartitionsTopic {
     /// The name.
     pub name: Str,
-    /// The count of partitions that the topic is to have in all.
+    /// The desired total number of partitions.
     pub count: i32,
     /// The replicas of each new partition; null to let the broker place them.
     pub assignments: Option<Vec<CreatePartitionsAssignment>>,
@@ -98,7 +98,7 @@ impl Encode for CreatePartitionsTopic {
 /// Part of [`CreatePartitionsTopic`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreatePartitionsAssignment {
-    /// Ids of the brokers that get the replicas, the preferred leader first.
+    /// The ids of the brokers to host the replicas, preferred leader first.
     pub broker_ids: Vec<i32>,
 }
 
@@ -126,12 +126,12 @@ impl Encode for CreatePartitionsAssignment {
     }
 }
 
-/// The answer to [`CreatePartitionsRequest`].
+/// The response to [`CreatePartitionsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreatePartitionsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The results.
     pub results: Vec<CreatePartitionsTopicResult>,
 }
 
@@ -173,7 +173,7 @@ pub struct CreatePartitionsTopicResult {
     pub name: Str,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

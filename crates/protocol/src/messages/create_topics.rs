@@ -8,14 +8,14 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of CreateTopics.
+/// The CreateTopics request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateTopicsRequest {
     /// The topics.
     pub topics: Vec<CreatableTopic>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
-    /// True to only check the request.
+    /// True to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -62,9 +62,9 @@ impl Encode for CreateTopicsRequest {
 pub struct CreatableTopic {
     /// The name.
     pub name: Str,
-    /// The count of partitions; -1 for the broker's default, or where the assignments give it.
+    /// The partition count; -1 for the broker's default, or if the assignments determine it.
     pub num_partitions: i32,
-    /// The count of replicas; -1 for the broker's default, or where the assignments give it.
+    /// The number of replicas; -1 for the broker's default, or if the assignments determine it.
     pub replication_factor: i16,
     /// The replicas of each partition; empty to let the broker place them.
     pub assignments: Vec<CreatableReplicaAssignment>,
@@ -113,7 +113,7 @@ impl Encode for CreatableTopic {
 pub struct CreatableReplicaAssignment {
     /// The partition's index.
     pub partition_index: i32,
-    /// Ids of the brokers that get the replicas, the preferred leader first.
+    /// The ids of the brokers to host the replicas, preferred leader first.
     pub broker_ids: Vec<i32>,
 }
 
@@ -179,7 +179,7 @@ impl Encode for CreatableTopicConfig {
     }
 }
 
-/// The answer to [`CreateTopicsRequest`].
+/// The response to [`CreateTopicsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreateTopicsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
@@ -224,19 +224,19 @@ impl Encode for CreateTopicsResponse {
 pub struct CreatableTopicResult {
     /// The name.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 7 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 7.
     pub topic_id: Uuid,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// Why the settings are not shown, 0 if they are. From version 5 on.
+    /// The reason the settings are omitted, 0 if they are included. Since version 5.
     pub topic_config_error_code: i16,
-    /// The count of partitions; -1 for the broker's default, or where the assignments give it. From version 5 on.
+    /// The partition count; -1 for the broker's default, or if the assignments determine it. Since version 5.
     pub num_partitions: i32,
-    /// The count of replicas; -1 for the broker's default, or where the assignments give it. From version 5 on.
+    /// The number of replicas; -1 for the broker's default, or if the assignments determine it. Since version 5.
     pub replication_factor: i16,
-    /// The settings. From version 5 on.
+    /// The settings. Since version 5.
     pub configs: Option<Vec<CreatableTopicConfigs>>,
 }
 
@@ -327,9 +327,9 @@ pub struct CreatableTopicConfigs {
     pub value: Option<Str>,
     /// True if the setting cannot be changed.
     pub read_only: bool,
-    /// Where the value comes from: 1 topic, 2 this broker, 3 every broker's default, 4 the broker's start, 5 default, 6 logger.
+    /// The value's source: 1 topic, 2 this broker, 3 cluster-wide broker default, 4 broker startup config, 5 built-in default, 6 logger.
     pub config_source: i8,
-    /// True if the value is secret and therefore not shown.
+    /// True if the value is secret and therefore omitted.
     pub is_sensitive: bool,
 }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DeleteGroups.
+/// The DeleteGroups request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteGroupsRequest {
     /// The groups to delete.
@@ -42,12 +42,12 @@ impl Encode for DeleteGroupsRequest {
     }
 }
 
-/// The answer to [`DeleteGroupsRequest`].
+/// The response to [`DeleteGroupsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteGroupsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The results.
     pub results: Vec<DeletableGroupResult>,
 }
 
@@ -89,7 +89,7 @@ pub struct DeletableGroupResult {
     pub group_id: Str,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. From version 3 on.
+    /// A human-readable description of the error; null on success. Since version 3.
     pub error_message: Option<Str>,
 }
 

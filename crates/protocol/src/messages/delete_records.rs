@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DeleteRecords.
+/// The DeleteRecords request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteRecordsRequest {
     /// The topics.
     pub topics: Vec<DeleteRecordsTopic>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -111,7 +111,7 @@ impl Encode for DeleteRecordsPartition {
     }
 }
 
-/// The answer to [`DeleteRecordsRequest`].
+/// The response to [`DeleteRecordsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteRecordsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
@@ -191,7 +191,7 @@ impl Encode for DeleteRecordsTopicResult {
 pub struct DeleteRecordsPartitionResult {
     /// The partition's index.
     pub partition_index: i32,
-    /// The first offset that is left, -1 on an error.
+    /// The first remaining offset, -1 on error.
     pub low_watermark: i64,
     /// An error code, 0 for none.
     pub error_code: i16,

@@ -8,14 +8,14 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DeleteTopics.
+/// The DeleteTopics request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteTopicsRequest {
-    /// The topics. From version 6 on.
+    /// The topics. Since version 6.
     pub topics: Vec<DeleteTopicState>,
     /// The topics' names. Versions 1 to 5.
     pub topic_names: Vec<Str>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -70,7 +70,7 @@ impl Encode for DeleteTopicsRequest {
 /// Part of [`DeleteTopicsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteTopicState {
-    /// The topic's name; null if it is named by its id.
+    /// The topic's name; null if the topic is identified by its id.
     pub name: Option<Str>,
     /// The topic's id (KIP-516), zero if unknown.
     pub topic_id: Uuid,
@@ -97,12 +97,12 @@ impl Encode for DeleteTopicState {
     }
 }
 
-/// The answer to [`DeleteTopicsRequest`].
+/// The response to [`DeleteTopicsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeleteTopicsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The responses.
     pub responses: Vec<DeletableTopicResult>,
 }
 
@@ -142,11 +142,11 @@ impl Encode for DeleteTopicsResponse {
 pub struct DeletableTopicResult {
     /// The topic's name; null if its id is not known.
     pub name: Option<Str>,
-    /// The topic's id (KIP-516), zero if unknown. From version 6 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 6.
     pub topic_id: Uuid,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. From version 5 on.
+    /// A human-readable description of the error; null on success. Since version 5.
     pub error_message: Option<Str>,
 }
 

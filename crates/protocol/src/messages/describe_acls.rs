@@ -6,20 +6,20 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeAcls.
+/// The DescribeAcls request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsRequest {
-    /// What the resource is; 1 for anything.
+    /// The kind of resource; 1 for any.
     pub resource_type_filter: i8,
     /// The resource's name; null for any.
     pub resource_name_filter: Option<Str>,
-    /// How the name is meant: 1 any way, 2 whatever covers it, 3 literally, 4 as the beginning of names.
+    /// How the name is matched: 1 any pattern type, 2 every pattern that covers the name, 3 literal, 4 prefixed.
     pub pattern_type_filter: i8,
-    /// Who the rule is for; null for anybody.
+    /// The principal that the ACL applies to; null for any.
     pub principal_filter: Option<Str>,
-    /// The address that the rule is for; null for any.
+    /// The host that the ACL applies to; null for any.
     pub host_filter: Option<Str>,
-    /// What is done: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
+    /// The ACL operation: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
     pub operation: i8,
     /// 1 any, 2 deny, 3 allow.
     pub permission_type: i8,
@@ -75,14 +75,14 @@ impl Encode for DescribeAclsRequest {
     }
 }
 
-/// The answer to [`DescribeAclsRequest`].
+/// The response to [`DescribeAclsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
     /// The resources.
     pub resources: Vec<DescribeAclsResource>,
@@ -132,13 +132,13 @@ impl Encode for DescribeAclsResponse {
 /// Part of [`DescribeAclsResponse`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsResource {
-    /// What it is: 2 a topic, 3 a group, 4 the cluster, 5 a transactional id, 6 a delegation token, 7 a user.
+    /// The kind of resource: 2 a topic, 3 a group, 4 the cluster, 5 a transactional id, 6 a delegation token, 7 a user.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
-    /// How the name is meant: 3 literally, 4 as the beginning of names.
+    /// How the name is matched: 3 literal, 4 prefixed.
     pub pattern_type: i8,
-    /// The rules.
+    /// The ACLs.
     pub acls: Vec<AclDescription>,
 }
 
@@ -180,11 +180,11 @@ impl Encode for DescribeAclsResource {
 /// Part of [`DescribeAclsResource`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclDescription {
-    /// Who the rule is for, such as `User:alice`.
+    /// The principal that the ACL applies to, such as `User:alice`.
     pub principal: Str,
-    /// The address that the client may come from, * for all.
+    /// The client address that the ACL applies to, * for all.
     pub host: Str,
-    /// What is done: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
+    /// The ACL operation: 1 any, 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.
     pub operation: i8,
     /// 1 any, 2 deny, 3 allow.
     pub permission_type: i8,

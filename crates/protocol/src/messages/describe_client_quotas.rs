@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeClientQuotas.
+/// The DescribeClientQuotas request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeClientQuotasRequest {
-    /// Which quotas are meant: all of these have to fit.
+    /// The filter components, all of which must match.
     pub components: Vec<QuotaComponent>,
-    /// True if quotas that name further entities are not meant.
+    /// True to exclude quotas that also name other entities.
     pub strict: bool,
 }
 
@@ -53,7 +53,7 @@ pub struct QuotaComponent {
     pub entity_type: Str,
     /// 0 this name, 1 the default, 2 any name.
     pub match_type: i8,
-    /// The name; null if none is meant.
+    /// The name; null if the match type takes none.
     pub match_name: Option<Str>,
 }
 
@@ -86,14 +86,14 @@ impl Encode for QuotaComponent {
     }
 }
 
-/// The answer to [`DescribeClientQuotasRequest`].
+/// The response to [`DescribeClientQuotasRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClientQuotasResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
     /// The quotas.
     pub entries: Option<Vec<QuotaEntry>>,
@@ -148,9 +148,9 @@ impl Encode for DescribeClientQuotasResponse {
 /// Part of [`DescribeClientQuotasResponse`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaEntry {
-    /// Whom the quota is for.
+    /// The entity that the quota applies to.
     pub entity: Vec<QuotaEntity>,
-    /// What is allowed.
+    /// The quota values.
     pub values: Vec<QuotaValue>,
 }
 
@@ -222,7 +222,7 @@ impl Encode for QuotaEntity {
 pub struct QuotaValue {
     /// The quota's name.
     pub key: Str,
-    /// How much is allowed.
+    /// The quota value.
     pub value: f64,
 }
 

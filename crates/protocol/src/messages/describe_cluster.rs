@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeCluster.
+/// The DescribeCluster request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterRequest {
-    /// True if the operations allowed on the cluster are wanted.
+    /// True to return the operations allowed on the cluster.
     pub include_cluster_authorized_operations: bool,
-    /// Which endpoints: 1 brokers, 2 controllers. From version 1 on.
+    /// The kind of endpoints: 1 brokers, 2 controllers. Since version 1.
     pub endpoint_type: i8,
-    /// True if fenced brokers are wanted too. From version 2 on.
+    /// True to also return fenced brokers. Since version 2.
     pub include_fenced_brokers: bool,
 }
 
@@ -60,24 +60,24 @@ impl Encode for DescribeClusterRequest {
     }
 }
 
-/// The answer to [`DescribeClusterRequest`].
+/// The response to [`DescribeClusterRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// Which endpoints: 1 brokers, 2 controllers. From version 1 on.
+    /// The kind of endpoints: 1 brokers, 2 controllers. Since version 1.
     pub endpoint_type: i8,
     /// The cluster's id.
     pub cluster_id: Str,
-    /// The broker to send administration to; -1 if unknown.
+    /// The broker that admin requests should be sent to; -1 if unknown.
     pub controller_id: i32,
-    /// The brokers that are alive.
+    /// The live brokers.
     pub brokers: Vec<DescribeClusterBroker>,
-    /// A bit for each ACL operation allowed on the cluster; -2147483648 if not asked for.
+    /// A bitmask of the ACL operations allowed on the cluster; -2147483648 if not requested.
     pub cluster_authorized_operations: i32,
 }
 
@@ -152,7 +152,7 @@ pub struct DescribeClusterBroker {
     pub port: i32,
     /// The broker's rack, null if it has none.
     pub rack: Option<Str>,
-    /// True if the broker is fenced. From version 2 on.
+    /// True if the broker is fenced. Since version 2.
     pub is_fenced: bool,
 }
 

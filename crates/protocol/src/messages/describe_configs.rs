@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeConfigs.
+/// The DescribeConfigs request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeConfigsRequest {
     /// The resources.
     pub resources: Vec<DescribeConfigsResource>,
-    /// True if every place that gives the setting a value is wanted.
+    /// True to return every source that sets a value for the setting.
     pub include_synonyms: bool,
-    /// True if the documentation of settings is wanted. From version 3 on.
+    /// True to return each setting's description. Since version 3.
     pub include_documentation: bool,
 }
 
@@ -59,11 +59,11 @@ impl Encode for DescribeConfigsRequest {
 /// Part of [`DescribeConfigsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsResource {
-    /// What the resource is: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
+    /// The kind of resource: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
-    /// Names of the settings wanted; null for all.
+    /// The names of the requested settings; null for all.
     pub configuration_keys: Option<Vec<Str>>,
 }
 
@@ -104,12 +104,12 @@ impl Encode for DescribeConfigsResource {
     }
 }
 
-/// The answer to [`DescribeConfigsRequest`].
+/// The response to [`DescribeConfigsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeConfigsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The results.
     pub results: Vec<DescribeConfigsResult>,
 }
 
@@ -149,11 +149,11 @@ impl Encode for DescribeConfigsResponse {
 pub struct DescribeConfigsResult {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// What the resource is: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
+    /// The kind of resource: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
     /// The settings.
     pub configs: Vec<DescribeConfigsResourceResult>,
@@ -212,15 +212,15 @@ pub struct DescribeConfigsResourceResult {
     pub value: Option<Str>,
     /// True if the setting cannot be changed.
     pub read_only: bool,
-    /// Where the value comes from: 1 topic, 2 this broker, 3 every broker's default, 4 the broker's start, 5 default, 6 logger.
+    /// The value's source: 1 topic, 2 this broker, 3 cluster-wide broker default, 4 broker startup config, 5 built-in default, 6 logger.
     pub config_source: i8,
-    /// True if the value is secret and therefore not shown.
+    /// True if the value is secret and therefore omitted.
     pub is_sensitive: bool,
-    /// Every place that gives the setting a value, the one that holds first.
+    /// Every source that sets a value for the setting, the effective one first.
     pub synonyms: Vec<DescribeConfigsSynonym>,
-    /// The value's type: 0 unknown, 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password. From version 3 on.
+    /// The value's type: 0 unknown, 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password. Since version 3.
     pub config_type: i8,
-    /// What the setting is for; null if not asked for. From version 3 on.
+    /// The setting's description; null if not requested. Since version 3.
     pub documentation: Option<Str>,
 }
 
@@ -290,7 +290,7 @@ pub struct DescribeConfigsSynonym {
     pub name: Str,
     /// The value, null for none.
     pub value: Option<Str>,
-    /// Where the value comes from, numbered as a setting's source.
+    /// The value's source, numbered like `config_source`.
     pub source: i8,
 }
 

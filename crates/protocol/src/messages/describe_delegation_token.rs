@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeDelegationToken.
+/// The DescribeDelegationToken request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeDelegationTokenRequest {
-    /// Whose tokens; null for everybody's.
+    /// The owners whose tokens are requested; null for all.
     pub owners: Option<Vec<DelegationTokenOwner>>,
 }
 
@@ -53,9 +53,9 @@ impl Encode for DescribeDelegationTokenRequest {
 /// Part of [`DescribeDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DelegationTokenOwner {
-    /// The kind of a principal, such as `User`.
+    /// The principal's type, such as `User`.
     pub principal_type: Str,
-    /// The name of a principal.
+    /// The principal's name.
     pub principal_name: Str,
 }
 
@@ -80,7 +80,7 @@ impl Encode for DelegationTokenOwner {
     }
 }
 
-/// The answer to [`DescribeDelegationTokenRequest`].
+/// The response to [`DescribeDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeDelegationTokenResponse {
     /// An error code, 0 for none.
@@ -127,25 +127,25 @@ impl Encode for DescribeDelegationTokenResponse {
 /// Part of [`DescribeDelegationTokenResponse`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribedDelegationToken {
-    /// The kind of a principal, such as `User`.
+    /// The principal's type, such as `User`.
     pub principal_type: Str,
-    /// The name of a principal.
+    /// The principal's name.
     pub principal_name: Str,
-    /// The kind of the principal who asked for the token. From version 3 on.
+    /// The type of the principal that requested the token. Since version 3.
     pub token_requester_principal_type: Str,
-    /// The name of the principal who asked for the token. From version 3 on.
+    /// The name of the principal that requested the token. Since version 3.
     pub token_requester_principal_name: Str,
-    /// When the token was made, in milliseconds since 1970.
+    /// When the token was issued, in milliseconds since the epoch.
     pub issue_timestamp: i64,
-    /// When the token ends if nobody renews it, in milliseconds since 1970.
+    /// When the token expires unless it is renewed, in milliseconds since the epoch.
     pub expiry_timestamp: i64,
-    /// When the token ends in any case, in milliseconds since 1970.
+    /// When the token expires regardless of renewals, in milliseconds since the epoch.
     pub max_timestamp: i64,
-    /// The identifier of the delegation token, by which it signs in.
+    /// The delegation token's id, with which a client authenticates.
     pub token_id: Str,
-    /// The secret of the delegation token, with which it signs in as if it were a password.
+    /// The delegation token's secret, which serves as the password when authenticating.
     pub hmac: Bytes,
-    /// Who may renew the token, beside its owner.
+    /// The principals that may renew the token, in addition to its owner.
     pub renewers: Vec<DescribedRenewer>,
 }
 
@@ -204,9 +204,9 @@ impl Encode for DescribedDelegationToken {
 /// Part of [`DescribedDelegationToken`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribedRenewer {
-    /// The kind of a principal, such as `User`.
+    /// The principal's type, such as `User`.
     pub principal_type: Str,
-    /// The name of a principal.
+    /// The principal's name.
     pub principal_name: Str,
 }
 

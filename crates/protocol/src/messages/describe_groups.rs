@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeGroups.
+/// The DescribeGroups request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeGroupsRequest {
-    /// The ids of the groups wanted.
+    /// The ids of the requested groups.
     pub groups: Vec<Str>,
-    /// True if the operations allowed are wanted. From version 3 on.
+    /// True to return the allowed operations. Since version 3.
     pub include_authorized_operations: bool,
 }
 
@@ -54,10 +54,10 @@ impl Encode for DescribeGroupsRequest {
     }
 }
 
-/// The answer to [`DescribeGroupsRequest`].
+/// The response to [`DescribeGroupsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeGroupsResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// The groups.
     pub groups: Vec<DescribedGroup>,
@@ -105,19 +105,19 @@ impl Encode for DescribeGroupsResponse {
 pub struct DescribedGroup {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. From version 6 on.
+    /// A human-readable description of the error; null on success. Since version 6.
     pub error_message: Option<Str>,
     /// The group's id.
     pub group_id: Str,
-    /// The group's state by name.
+    /// The name of the group's state.
     pub group_state: Str,
-    /// What kind of group: consumers are "consumer".
+    /// The kind of group: "consumer" for consumers.
     pub protocol_type: Str,
     /// The protocol that the group agreed on.
     pub protocol_data: Str,
     /// The members.
     pub members: Vec<DescribedGroupMember>,
-    /// A bit for each ACL operation allowed; -2147483648 if not asked for. From version 3 on.
+    /// A bitmask of the allowed ACL operations; -2147483648 if not requested. Since version 3.
     pub authorized_operations: i32,
 }
 
@@ -188,17 +188,17 @@ impl Encode for DescribedGroup {
 /// Part of [`DescribedGroup`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribedGroupMember {
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 4 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 4.
     pub group_instance_id: Option<Str>,
-    /// The name that the client gave itself.
+    /// The client-supplied client id.
     pub client_id: Str,
-    /// The address that the member came from.
+    /// The address that the member connected from.
     pub client_host: Str,
-    /// What the member subscribes to, in the form of its protocol.
+    /// The member's subscription, encoded by the group's protocol.
     pub member_metadata: Bytes,
-    /// The member's assignment, in the form of its protocol.
+    /// The member's assignment, encoded by the group's protocol.
     pub member_assignment: Bytes,
 }
 

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeLogDirs.
+/// The DescribeLogDirs request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeLogDirsRequest {
-    /// The topics wanted; null for all.
+    /// The requested topics; null for all.
     pub topics: Option<Vec<DescribableLogDirTopic>>,
 }
 
@@ -83,14 +83,14 @@ impl Encode for DescribableLogDirTopic {
     }
 }
 
-/// The answer to [`DescribeLogDirsRequest`].
+/// The response to [`DescribeLogDirsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeLogDirsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An error code, 0 for none. From version 3 on.
+    /// An error code, 0 for none. Since version 3.
     pub error_code: i16,
-    /// The answers.
+    /// The results.
     pub results: Vec<DescribeLogDirsResult>,
 }
 
@@ -138,11 +138,11 @@ pub struct DescribeLogDirsResult {
     pub log_dir: Str,
     /// The topics.
     pub topics: Vec<DescribeLogDirsTopic>,
-    /// The size of the file system in bytes, -1 if unknown. From version 4 on.
+    /// The size of the file system in bytes, -1 if unknown. Since version 4.
     pub total_bytes: i64,
-    /// What is free on the file system in bytes, -1 if unknown. From version 4 on.
+    /// The free space on the file system in bytes, -1 if unknown. Since version 4.
     pub usable_bytes: i64,
-    /// True if no new partition may be put there. From version 5 on.
+    /// True if no new partitions may be placed there. Since version 5.
     pub is_cordoned: bool,
 }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeProducers.
+/// The DescribeProducers request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeProducersRequest {
     /// The topics.
@@ -77,7 +77,7 @@ impl Encode for TopicRequest {
     }
 }
 
-/// The answer to [`DescribeProducersRequest`].
+/// The response to [`DescribeProducersRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeProducersResponse {
     /// How long the client should wait because of a quota, in milliseconds.
@@ -158,9 +158,9 @@ pub struct PartitionResponse {
     pub partition_index: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// The producers that the partition remembers.
+    /// The producers for which the partition holds state.
     pub active_producers: Vec<ProducerState>,
 }
 

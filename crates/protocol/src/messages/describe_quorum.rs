@@ -8,7 +8,7 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeQuorum.
+/// The DescribeQuorum request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeQuorumRequest {
     /// The topics.
@@ -101,16 +101,16 @@ impl Encode for PartitionData {
     }
 }
 
-/// The answer to [`DescribeQuorumRequest`].
+/// The response to [`DescribeQuorumRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeQuorumResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. From version 2 on.
+    /// A human-readable description of the error; null on success. Since version 2.
     pub error_message: Option<Str>,
     /// The topics.
     pub topics: Vec<TopicDataResponse>,
-    /// The voters' addresses. From version 2 on.
+    /// The voters' addresses. Since version 2.
     pub nodes: Vec<Node>,
 }
 
@@ -212,7 +212,7 @@ pub struct PartitionDataResponse {
     pub partition_index: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. From version 2 on.
+    /// A human-readable description of the error; null on success. Since version 2.
     pub error_message: Option<Str>,
     /// The leader's broker id, -1 if there is none.
     pub leader_id: i32,
@@ -222,7 +222,7 @@ pub struct PartitionDataResponse {
     pub high_watermark: i64,
     /// The voters.
     pub current_voters: Vec<ReplicaState>,
-    /// Replicas that follow without a vote.
+    /// The non-voting replicas.
     pub observers: Vec<ReplicaState>,
 }
 
@@ -360,15 +360,15 @@ impl Encode for Listener {
 /// Part of [`PartitionDataResponse`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicaState {
-    /// The broker id of the replica that asks, -1 for a consumer.
+    /// The broker id of the requesting replica, -1 for a consumer.
     pub replica_id: i32,
-    /// The id of the directory of the replica that asks (KIP-853). From version 2 on.
+    /// The directory id of the requesting replica (KIP-853). Since version 2.
     pub replica_directory_id: Uuid,
     /// The offset after the replica's last record.
     pub log_end_offset: i64,
-    /// When the replica last fetched, in milliseconds since the epoch; -1 if unknown. From version 1 on.
+    /// When the replica last fetched, in milliseconds since the epoch; -1 if unknown. Since version 1.
     pub last_fetch_timestamp: i64,
-    /// When the replica last had everything, in milliseconds since the epoch; -1 if unknown. From version 1 on.
+    /// When the replica was last fully caught up, in milliseconds since the epoch; -1 if unknown. Since version 1.
     pub last_caught_up_timestamp: i64,
 }
 

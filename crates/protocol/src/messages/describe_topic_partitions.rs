@@ -8,14 +8,14 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeTopicPartitions.
+/// The DescribeTopicPartitions request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeTopicPartitionsRequest {
     /// The topics.
     pub topics: Vec<TopicRequest>,
-    /// The most partitions to answer with.
+    /// The limit on the number of partitions in the response.
     pub response_partition_limit: i32,
-    /// Where to begin; null for the start.
+    /// The position to resume from; null to start at the beginning.
     pub cursor: Option<Cursor>,
 }
 
@@ -122,14 +122,14 @@ impl Encode for Cursor {
     }
 }
 
-/// The answer to [`DescribeTopicPartitionsRequest`].
+/// The response to [`DescribeTopicPartitionsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeTopicPartitionsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    /// Where the next request should begin; null at the end.
+    /// The position at which the next request should resume; null at the end.
     pub next_cursor: Option<Cursor>,
 }
 
@@ -185,11 +185,11 @@ pub struct DescribeTopicPartitionsResponseTopic {
     pub name: Option<Str>,
     /// The topic's id (KIP-516), zero if unknown.
     pub topic_id: Uuid,
-    /// True for a topic that the broker keeps for itself.
+    /// True for a topic that the broker uses internally.
     pub is_internal: bool,
     /// The partitions.
     pub partitions: Vec<DescribeTopicPartitionsResponsePartition>,
-    /// A bit for each ACL operation allowed on the topic; -2147483648 if not asked for.
+    /// A bitmask of the ACL operations allowed on the topic; -2147483648 if not requested.
     pub topic_authorized_operations: i32,
 }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeTransactions.
+/// The DescribeTransactions request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeTransactionsRequest {
     /// The transactional ids.
@@ -45,12 +45,12 @@ impl Encode for DescribeTransactionsRequest {
     }
 }
 
-/// The answer to [`DescribeTransactionsRequest`].
+/// The response to [`DescribeTransactionsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DescribeTransactionsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// How the transactional ids stand.
+    /// The state of each transactional id.
     pub transaction_states: Vec<DescribedTransaction>,
 }
 
@@ -95,7 +95,7 @@ pub struct DescribedTransaction {
     pub error_code: i16,
     /// The producer's transactional id; null if it is only idempotent.
     pub transactional_id: Str,
-    /// Where the transaction is.
+    /// The transaction's state.
     pub transaction_state: Str,
     /// How long a transaction may stay open, in milliseconds.
     pub transaction_timeout_ms: i32,

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of DescribeUserScramCredentials.
+/// The DescribeUserScramCredentials request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeUserScramCredentialsRequest {
-    /// The users wanted; null for all.
+    /// The requested users; null for all.
     pub users: Option<Vec<ScramUserName>>,
 }
 
@@ -72,16 +72,16 @@ impl Encode for ScramUserName {
     }
 }
 
-/// The answer to [`DescribeUserScramCredentialsRequest`].
+/// The response to [`DescribeUserScramCredentialsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeUserScramCredentialsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// An answer for each user.
+    /// One result per user.
     pub results: Vec<ScramUser>,
 }
 
@@ -134,9 +134,9 @@ pub struct ScramUser {
     pub user: Str,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// How the user can authenticate.
+    /// The user's SCRAM credentials.
     pub credential_infos: Vec<ScramCredential>,
 }
 
@@ -185,7 +185,7 @@ impl Encode for ScramUser {
 pub struct ScramCredential {
     /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
     pub mechanism: i8,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
 }
 

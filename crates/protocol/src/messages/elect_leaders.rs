@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ElectLeaders.
+/// The ElectLeaders request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ElectLeadersRequest {
-    /// Which election: 0 the preferred leader, 1 an unclean one. From version 1 on.
+    /// The kind of election: 0 preferred leader, 1 unclean. Since version 1.
     pub election_type: i8,
     /// The partitions; null for all.
     pub topic_partitions: Option<Vec<TopicPartitions>>,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -92,12 +92,12 @@ impl Encode for TopicPartitions {
     }
 }
 
-/// The answer to [`ElectLeadersRequest`].
+/// The response to [`ElectLeadersRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ElectLeadersResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An error code, 0 for none. From version 1 on.
+    /// An error code, 0 for none. Since version 1.
     pub error_code: i16,
     /// The elections' results.
     pub replica_election_results: Vec<ReplicaElectionResult>,
@@ -146,7 +146,7 @@ impl Encode for ElectLeadersResponse {
 pub struct ReplicaElectionResult {
     /// The topic's name.
     pub topic: Str,
-    /// An answer for each partition.
+    /// One result per partition.
     pub partition_result: Vec<PartitionResult>,
 }
 
@@ -183,7 +183,7 @@ pub struct PartitionResult {
     pub partition_id: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

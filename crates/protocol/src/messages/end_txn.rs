@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of EndTxn.
+/// The EndTxn request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EndTxnRequest {
     /// The producer's transactional id; null if it is only idempotent.
@@ -49,16 +49,16 @@ impl Encode for EndTxnRequest {
     }
 }
 
-/// The answer to [`EndTxnRequest`].
+/// The response to [`EndTxnRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct EndTxnResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The producer's id, -1 if it has none. From version 5 on.
+    /// The producer's id, -1 if it has none. Since version 5.
     pub producer_id: i64,
-    /// The producer's epoch, -1 if it has none. From version 5 on.
+    /// The producer's epoch, -1 if it has none. Since version 5.
     pub producer_epoch: i16,
 }
 

@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Versioned, Writer};
 
-/// A request of ExpireDelegationToken.
+/// The ExpireDelegationToken request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExpireDelegationTokenRequest {
-    /// The secret of the delegation token, with which it signs in as if it were a password.
+    /// The delegation token's secret, which serves as the password when authenticating.
     pub hmac: Bytes,
-    /// When the token is to end, from now on; below 0 at once.
+    /// The time from now until the token expires; negative to expire it immediately.
     pub expiry_time_period_ms: i64,
 }
 
@@ -43,12 +43,12 @@ impl Encode for ExpireDelegationTokenRequest {
     }
 }
 
-/// The answer to [`ExpireDelegationTokenRequest`].
+/// The response to [`ExpireDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExpireDelegationTokenResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// When the token ends if nobody renews it, in milliseconds since 1970.
+    /// When the token expires unless it is renewed, in milliseconds since the epoch.
     pub expiry_timestamp_ms: i64,
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,

@@ -8,32 +8,32 @@ use chronik_base::{Chunk, Uuid};
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of Fetch.
+/// The Fetch request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchRequest {
-    /// The cluster's id. From version 12 on.
+    /// The cluster's id. Since version 12.
     pub cluster_id: Option<Str>,
-    /// The broker id of the replica that asks, -1 for a consumer. Versions 4 to 14.
+    /// The broker id of the requesting replica, -1 for a consumer. Versions 4 to 14.
     pub replica_id: i32,
-    /// Who asks, if it is a replica. From version 15 on.
+    /// The identity of the sender, if it is a replica. Since version 15.
     pub replica_state: ReplicaState,
-    /// How long to wait for the least amount, in milliseconds.
+    /// How long to wait for `min_bytes` to accumulate, in milliseconds.
     pub max_wait_ms: i32,
-    /// The least bytes of records worth an answer before the wait ends.
+    /// The number of record bytes at which the broker responds without waiting further.
     pub min_bytes: i32,
-    /// The most bytes of records to answer with; the first batch comes whole even if it is larger.
+    /// The size limit for the returned records, in bytes; the first batch is returned whole even if it is larger.
     pub max_bytes: i32,
     /// Which records are visible: 0 all, 1 only those of committed transactions.
     pub isolation_level: i8,
-    /// The fetch session's id, 0 for none (KIP-227). From version 7 on.
+    /// The fetch session's id, 0 for none (KIP-227). Since version 7.
     pub session_id: i32,
-    /// The fetch session's epoch: 0 asks for a new one, -1 ends it or asks without one (KIP-227). From version 7 on.
+    /// The fetch session's epoch: 0 creates a session, -1 closes it or fetches without one (KIP-227). Since version 7.
     pub session_epoch: i32,
     /// The topics.
     pub topics: Vec<FetchTopic>,
-    /// Partitions to take out of the fetch session (KIP-227). From version 7 on.
+    /// Partitions to remove from the fetch session (KIP-227). Since version 7.
     pub forgotten_topics_data: Vec<ForgottenTopic>,
-    /// The client's rack. From version 11 on.
+    /// The client's rack. Since version 11.
     pub rack_id: Str,
 }
 
@@ -144,9 +144,9 @@ impl Encode for FetchRequest {
 /// Part of [`FetchRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicaState {
-    /// The broker id of the replica that asks, -1 for a consumer.
+    /// The broker id of the requesting replica, -1 for a consumer.
     pub replica_id: i32,
-    /// The broker epoch of the replica that asks, -1 if unknown (KIP-903).
+    /// The broker epoch of the requesting replica, -1 if unknown (KIP-903).
     pub replica_epoch: i64,
 }
 
@@ -182,7 +182,7 @@ impl Encode for ReplicaState {
 pub struct FetchTopic {
     /// The topic's name. Versions 4 to 12.
     pub topic: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 13 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 13.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<FetchPartition>,
@@ -224,19 +224,19 @@ impl Encode for FetchTopic {
 pub struct FetchPartition {
     /// The partition's index.
     pub partition: i32,
-    /// The leader epoch that the client knows, to fence it; -1 for no check (KIP-320). From version 9 on.
+    /// The leader epoch known to the client, used for fencing; -1 to skip the check (KIP-320). Since version 9.
     pub current_leader_epoch: i32,
     /// The offset to read from.
     pub fetch_offset: i64,
-    /// The epoch of the last record that the follower has, -1 if none. From version 12 on.
+    /// The epoch of the last record that the follower has, -1 if none. Since version 12.
     pub last_fetched_epoch: i32,
-    /// The first offset that is still there, -1 if unknown. From version 5 on.
+    /// The first offset still in the log, -1 if unknown. Since version 5.
     pub log_start_offset: i64,
-    /// The most bytes of records to answer for this partition.
+    /// The size limit for this partition's returned records, in bytes.
     pub partition_max_bytes: i32,
-    /// The id of the directory of the replica that asks (KIP-853). From version 17 on.
+    /// The directory id of the requesting replica (KIP-853). Since version 17.
     pub replica_directory_id: Uuid,
-    /// The offset after the last committed record. From version 18 on.
+    /// The offset after the last committed record. Since version 18.
     pub high_watermark: i64,
 }
 
@@ -324,7 +324,7 @@ impl Encode for FetchPartition {
 pub struct ForgottenTopic {
     /// The topic's name. Versions 7 to 12.
     pub topic: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 13 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 13.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<i32>,
@@ -365,18 +365,18 @@ impl Encode for ForgottenTopic {
     }
 }
 
-/// The answer to [`FetchRequest`].
+/// The response to [`FetchRequest`].
 #[derive(Clone, Debug, Default)]
 pub struct FetchResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// An error code, 0 for none. From version 7 on.
+    /// An error code, 0 for none. Since version 7.
     pub error_code: i16,
-    /// The fetch session's id, 0 for none (KIP-227). From version 7 on.
+    /// The fetch session's id, 0 for none (KIP-227). Since version 7.
     pub session_id: i32,
-    /// The answers.
+    /// The responses.
     pub responses: Vec<FetchableTopicResponse>,
-    /// Addresses of the leaders named in this answer (KIP-951). From version 16 on.
+    /// The addresses of the leaders named in this response (KIP-951). Since version 16.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -444,7 +444,7 @@ impl Encode for FetchResponse {
 pub struct FetchableTopicResponse {
     /// The topic's name. Versions 4 to 12.
     pub topic: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 13 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 13.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<PartitionData>,
@@ -495,21 +495,21 @@ pub struct PartitionData {
     pub error_code: i16,
     /// The offset after the last committed record.
     pub high_watermark: i64,
-    /// The offset before which every transaction is decided; -1 if unknown.
+    /// The offset below which every transaction is committed or aborted; -1 if unknown.
     pub last_stable_offset: i64,
-    /// The first offset that is still there, -1 if unknown. From version 5 on.
+    /// The first offset still in the log, -1 if unknown. Since version 5.
     pub log_start_offset: i64,
-    /// Where the follower's log parts from the leader's (KIP-595). From version 12 on.
+    /// The point at which the follower's log diverges from the leader's (KIP-595). Since version 12.
     pub diverging_epoch: EpochEndOffset,
-    /// Who leads the partition now, for a client that asked the wrong broker (KIP-951). From version 12 on.
+    /// The partition's current leader, for a client that sent its request to the wrong broker (KIP-951). Since version 12.
     pub current_leader: LeaderIdAndEpoch,
-    /// The snapshot to fetch instead (KIP-630). From version 12 on.
+    /// The snapshot to fetch instead (KIP-630). Since version 12.
     pub snapshot_id: SnapshotId,
-    /// Transactions that were aborted in the range of these records; null if the isolation level does not ask for them.
+    /// The aborted transactions that overlap these records; null if the isolation level does not need them.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
-    /// A replica nearer to the client to read from, -1 for none (KIP-392). From version 11 on.
+    /// A replica closer to the client to read from, -1 for none (KIP-392). Since version 11.
     pub preferred_read_replica: i32,
-    /// Batches of records as they lie in the log.
+    /// Record batches, in the same format as in the log.
     pub records: Option<Vec<Chunk>>,
 }
 

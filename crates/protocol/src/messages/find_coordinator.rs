@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of FindCoordinator.
+/// The FindCoordinator request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FindCoordinatorRequest {
     /// The group's id, or the transactional id. Versions 0 to 3.
     pub key: Str,
-    /// What the key is: 0 a group, 1 a transactional id, 2 a share group's partition. From version 1 on.
+    /// The kind of key: 0 a group, 1 a transactional id, 2 a share group's partition. Since version 1.
     pub key_type: i8,
-    /// The groups (or transactional ids) whose coordinators are wanted. From version 4 on.
+    /// The group ids (or transactional ids) whose coordinators are requested. Since version 4.
     pub coordinator_keys: Vec<Str>,
 }
 
@@ -60,14 +60,14 @@ impl Encode for FindCoordinatorRequest {
     }
 }
 
-/// The answer to [`FindCoordinatorRequest`].
+/// The response to [`FindCoordinatorRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct FindCoordinatorResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none. Versions 0 to 3.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did. Versions 1 to 3.
+    /// A human-readable description of the error; null on success. Versions 1 to 3.
     pub error_message: Option<Str>,
     /// The broker's id. Versions 0 to 3.
     pub node_id: i32,
@@ -75,7 +75,7 @@ pub struct FindCoordinatorResponse {
     pub host: Str,
     /// The port. Versions 0 to 3.
     pub port: i32,
-    /// One coordinator for each key. From version 4 on.
+    /// One coordinator for each key. Since version 4.
     pub coordinators: Vec<Coordinator>,
 }
 
@@ -159,7 +159,7 @@ impl Encode for FindCoordinatorResponse {
 /// Part of [`FindCoordinatorResponse`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Coordinator {
-    /// The group's id (or transactional id) that it belongs to.
+    /// The group id (or transactional id) that this entry refers to.
     pub key: Str,
     /// The broker's id.
     pub node_id: i32,
@@ -169,7 +169,7 @@ pub struct Coordinator {
     pub port: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of Heartbeat.
+/// The Heartbeat request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HeartbeatRequest {
     /// The group's id.
     pub group_id: Str,
     /// The group's generation, -1 if the member has none.
     pub generation_id: i32,
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 3 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 3.
     pub group_instance_id: Option<Str>,
 }
 
@@ -55,10 +55,10 @@ impl Encode for HeartbeatRequest {
     }
 }
 
-/// The answer to [`HeartbeatRequest`].
+/// The response to [`HeartbeatRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HeartbeatResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,

@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of IncrementalAlterConfigs.
+/// The IncrementalAlterConfigs request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IncrementalAlterConfigsRequest {
     /// The resources.
     pub resources: Vec<AlterConfigsResource>,
-    /// True to only check the request.
+    /// True to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -49,9 +49,9 @@ impl Encode for IncrementalAlterConfigsRequest {
 /// Part of [`IncrementalAlterConfigsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterConfigsResource {
-    /// What the resource is: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
+    /// The kind of resource: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
     /// The settings.
     pub configs: Vec<AlterableConfig>,
@@ -90,7 +90,7 @@ impl Encode for AlterConfigsResource {
 pub struct AlterableConfig {
     /// The name.
     pub name: Str,
-    /// What to do: 0 set, 1 delete, 2 append to a list, 3 take out of a list.
+    /// The operation: 0 set, 1 delete, 2 append to a list, 3 remove from a list.
     pub config_operation: i8,
     /// The value, null for none.
     pub value: Option<Str>,
@@ -125,12 +125,12 @@ impl Encode for AlterableConfig {
     }
 }
 
-/// The answer to [`IncrementalAlterConfigsRequest`].
+/// The response to [`IncrementalAlterConfigsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IncrementalAlterConfigsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The answers.
+    /// The responses.
     pub responses: Vec<AlterConfigsResourceResponse>,
 }
 
@@ -170,11 +170,11 @@ impl Encode for IncrementalAlterConfigsResponse {
 pub struct AlterConfigsResourceResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// What the resource is: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
+    /// The kind of resource: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group.
     pub resource_type: i8,
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
 }
 

@@ -6,20 +6,20 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of InitProducerId.
+/// The InitProducerId request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdRequest {
     /// The producer's transactional id; null if it is only idempotent.
     pub transactional_id: Option<Str>,
     /// How long a transaction may stay open, in milliseconds.
     pub transaction_timeout_ms: i32,
-    /// The producer's id, -1 if it has none. From version 3 on.
+    /// The producer's id, -1 if it has none. Since version 3.
     pub producer_id: i64,
-    /// The producer's epoch, -1 if it has none. From version 3 on.
+    /// The producer's epoch, -1 if it has none. Since version 3.
     pub producer_epoch: i16,
-    /// True if the producer takes part in two-phase commit (KIP-939). From version 6 on.
+    /// True if the producer takes part in two-phase commit (KIP-939). Since version 6.
     pub enable_2pc: bool,
-    /// True if a prepared transaction is to be kept (KIP-939). From version 6 on.
+    /// True if a prepared transaction is to be kept (KIP-939). Since version 6.
     pub keep_prepared_txn: bool,
 }
 
@@ -78,7 +78,7 @@ impl Encode for InitProducerIdRequest {
     }
 }
 
-/// The answer to [`InitProducerIdRequest`].
+/// The response to [`InitProducerIdRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdResponse {
     /// How long the client should wait because of a quota, in milliseconds.
@@ -89,9 +89,9 @@ pub struct InitProducerIdResponse {
     pub producer_id: i64,
     /// The producer's epoch, -1 if it has none.
     pub producer_epoch: i16,
-    /// The id of the producer that has an open transaction, -1 if none (KIP-939). From version 6 on.
+    /// The id of the producer that has an open transaction, -1 if none (KIP-939). Since version 6.
     pub ongoing_txn_producer_id: i64,
-    /// The epoch of the producer that has an open transaction, -1 if none (KIP-939). From version 6 on.
+    /// The epoch of the producer that has an open transaction, -1 if none (KIP-939). Since version 6.
     pub ongoing_txn_producer_epoch: i16,
 }
 

@@ -8,24 +8,24 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of JoinGroup.
+/// The JoinGroup request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupRequest {
     /// The group's id.
     pub group_id: Str,
-    /// How long a member may be silent before it is taken for dead, in milliseconds.
+    /// How long a member may go without a heartbeat before it is removed, in milliseconds.
     pub session_timeout_ms: i32,
-    /// How long a member may take to rejoin, in milliseconds; -1 for the session's timeout. From version 1 on.
+    /// How long a member may take to rejoin, in milliseconds; -1 to use the session timeout. Since version 1.
     pub rebalance_timeout_ms: i32,
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 5 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 5.
     pub group_instance_id: Option<Str>,
-    /// What kind of group: consumers are "consumer".
+    /// The kind of group: "consumer" for consumers.
     pub protocol_type: Str,
-    /// The protocols that the member speaks, the best first.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// Why, in words of the client (KIP-800). From version 8 on.
+    /// A client-supplied reason (KIP-800). Since version 8.
     pub reason: Option<Str>,
 }
 
@@ -106,7 +106,7 @@ impl Encode for JoinGroupRequest {
 pub struct JoinGroupRequestProtocol {
     /// The protocol's name: for consumers, the assignor's.
     pub name: Str,
-    /// Metadata: of a member in the form of its protocol, of an offset a text of the client's choice.
+    /// For a member, metadata encoded by the group's protocol; for an offset, a client-defined string.
     pub metadata: Bytes,
 }
 
@@ -131,24 +131,24 @@ impl Encode for JoinGroupRequestProtocol {
     }
 }
 
-/// The answer to [`JoinGroupRequest`].
+/// The response to [`JoinGroupRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 2 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 2.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
     /// The group's generation, -1 if the member has none.
     pub generation_id: i32,
-    /// What kind of group: consumers are "consumer". From version 7 on.
+    /// The kind of group: "consumer" for consumers. Since version 7.
     pub protocol_type: Option<Str>,
     /// The protocol that the group agreed on.
     pub protocol_name: Option<Str>,
-    /// The id of the member that is to assign.
+    /// The id of the member that must compute the assignment.
     pub leader: Str,
-    /// True if the leader need not assign (KIP-814). From version 9 on.
+    /// True if the leader need not compute an assignment (KIP-814). Since version 9.
     pub skip_assignment: bool,
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
     /// The members and their metadata, for the leader only.
     pub members: Vec<JoinGroupResponseMember>,
@@ -236,11 +236,11 @@ impl Encode for JoinGroupResponse {
 /// Part of [`JoinGroupResponse`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JoinGroupResponseMember {
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 5 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 5.
     pub group_instance_id: Option<Str>,
-    /// Metadata: of a member in the form of its protocol, of an offset a text of the client's choice.
+    /// For a member, metadata encoded by the group's protocol; for an offset, a client-defined string.
     pub metadata: Bytes,
 }
 

@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of LeaveGroup.
+/// The LeaveGroup request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LeaveGroupRequest {
     /// The group's id.
     pub group_id: Str,
     /// The member that leaves. Versions 0 to 2.
     pub member_id: Str,
-    /// The members. From version 3 on.
+    /// The members. Since version 3.
     pub members: Vec<MemberIdentity>,
 }
 
@@ -63,11 +63,11 @@ impl Encode for LeaveGroupRequest {
 /// Part of [`LeaveGroupRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberIdentity {
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345).
+    /// The member's self-assigned instance id, for static membership (KIP-345).
     pub group_instance_id: Option<Str>,
-    /// Why, in words of the client (KIP-800). From version 5 on.
+    /// A client-supplied reason (KIP-800). Since version 5.
     pub reason: Option<Str>,
 }
 
@@ -96,14 +96,14 @@ impl Encode for MemberIdentity {
     }
 }
 
-/// The answer to [`LeaveGroupRequest`].
+/// The response to [`LeaveGroupRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LeaveGroupResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The members. From version 3 on.
+    /// The members. Since version 3.
     pub members: Vec<MemberResponse>,
 }
 
@@ -149,9 +149,9 @@ impl Encode for LeaveGroupResponse {
 /// Part of [`LeaveGroupResponse`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberResponse {
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345).
+    /// The member's self-assigned instance id, for static membership (KIP-345).
     pub group_instance_id: Option<Str>,
     /// An error code, 0 for none.
     pub error_code: i16,

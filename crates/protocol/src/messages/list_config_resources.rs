@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ListConfigResources.
+/// The ListConfigResources request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListConfigResourcesRequest {
-    /// Kinds of resources wanted; none for all. From version 1 on.
+    /// The requested kinds of resources; empty for all. Since version 1.
     pub resource_types: Vec<i8>,
 }
 
@@ -48,14 +48,14 @@ impl Encode for ListConfigResourcesRequest {
     }
 }
 
-/// The answer to [`ListConfigResourcesRequest`].
+/// The response to [`ListConfigResourcesRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListConfigResourcesResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What has settings.
+    /// The resources that have settings.
     pub config_resources: Vec<ConfigResource>,
 }
 
@@ -95,9 +95,9 @@ impl Encode for ListConfigResourcesResponse {
 /// Part of [`ListConfigResourcesResponse`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigResource {
-    /// The resource's name: a topic, a broker's id.
+    /// The resource's name, such as a topic name or a broker id.
     pub resource_name: Str,
-    /// What the resource is: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group. From version 1 on.
+    /// The kind of resource: 2 a topic, 4 a broker, 8 a broker's loggers, 16 client metrics, 32 a group. Since version 1.
     pub resource_type: i8,
 }
 

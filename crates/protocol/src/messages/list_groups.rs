@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ListGroups.
+/// The ListGroups request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListGroupsRequest {
-    /// The states wanted by name; empty for all (KIP-518). From version 4 on.
+    /// The names of the requested states; empty for all (KIP-518). Since version 4.
     pub states_filter: Vec<Str>,
-    /// The types wanted by name; empty for all (KIP-848). From version 5 on.
+    /// The names of the requested types; empty for all (KIP-848). Since version 5.
     pub types_filter: Vec<Str>,
 }
 
@@ -63,10 +63,10 @@ impl Encode for ListGroupsRequest {
     }
 }
 
-/// The answer to [`ListGroupsRequest`].
+/// The response to [`ListGroupsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListGroupsResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
@@ -112,11 +112,11 @@ impl Encode for ListGroupsResponse {
 pub struct ListedGroup {
     /// The group's id.
     pub group_id: Str,
-    /// What kind of group: consumers are "consumer".
+    /// The kind of group: "consumer" for consumers.
     pub protocol_type: Str,
-    /// The group's state by name. From version 4 on.
+    /// The name of the group's state. Since version 4.
     pub group_state: Str,
-    /// The group's type by name (KIP-848). From version 5 on.
+    /// The name of the group's type (KIP-848). Since version 5.
     pub group_type: Str,
 }
 

@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ListOffsets.
+/// The ListOffsets request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListOffsetsRequest {
-    /// The broker id of the replica that asks, -1 for a consumer.
+    /// The broker id of the requesting replica, -1 for a consumer.
     pub replica_id: i32,
-    /// Which records are visible: 0 all, 1 only those of committed transactions. From version 2 on.
+    /// Which records are visible: 0 all, 1 only those of committed transactions. Since version 2.
     pub isolation_level: i8,
     /// The topics.
     pub topics: Vec<ListOffsetsTopic>,
-    /// How long to wait for it to be done, in milliseconds. From version 10 on.
+    /// How long to wait for the operation to complete, in milliseconds. Since version 10.
     pub timeout_ms: i32,
 }
 
@@ -97,7 +97,7 @@ impl Encode for ListOffsetsTopic {
 pub struct ListOffsetsPartition {
     /// The partition's index.
     pub partition_index: i32,
-    /// The leader epoch that the client knows, to fence it; -1 for no check (KIP-320). From version 4 on.
+    /// The leader epoch known to the client, used for fencing; -1 to skip the check (KIP-320). Since version 4.
     pub current_leader_epoch: i32,
     /// A time in milliseconds since the epoch; or -1 the end, -2 the start, -3 the record with the largest timestamp, -4 and -5 the local and remote ends of tiered logs.
     pub timestamp: i64,
@@ -138,10 +138,10 @@ impl Encode for ListOffsetsPartition {
     }
 }
 
-/// The answer to [`ListOffsetsRequest`].
+/// The response to [`ListOffsetsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListOffsetsResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 2 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 2.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<ListOffsetsTopicResponse>,
@@ -226,7 +226,7 @@ pub struct ListOffsetsPartitionResponse {
     pub timestamp: i64,
     /// The offset found, -1 for none.
     pub offset: i64,
-    /// The leader epoch, -1 if unknown. From version 4 on.
+    /// The leader epoch, -1 if unknown. Since version 4.
     pub leader_epoch: i32,
 }
 

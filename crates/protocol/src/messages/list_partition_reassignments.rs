@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ListPartitionReassignments.
+/// The ListPartitionReassignments request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListPartitionReassignmentsRequest {
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
-    /// The topics wanted; null for all.
+    /// The requested topics; null for all.
     pub topics: Option<Vec<ListPartitionReassignmentsTopics>>,
 }
 
@@ -90,14 +90,14 @@ impl Encode for ListPartitionReassignmentsTopics {
     }
 }
 
-/// The answer to [`ListPartitionReassignmentsRequest`].
+/// The response to [`ListPartitionReassignmentsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListPartitionReassignmentsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
     /// The topics.
     pub topics: Vec<OngoingTopicReassignment>,

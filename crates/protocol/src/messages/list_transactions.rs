@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of ListTransactions.
+/// The ListTransactions request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListTransactionsRequest {
-    /// Only transactions in these states; all if empty.
+    /// Selects transactions in these states; all if empty.
     pub state_filters: Vec<Str>,
-    /// Only transactions of these producers; all if empty.
+    /// Selects the transactions of these producers; all if empty.
     pub producer_id_filters: Vec<i64>,
-    /// Only transactions that began longer ago than this, in milliseconds; -1 for all. From version 1 on.
+    /// Selects transactions that have been running for longer than this, in milliseconds; -1 for all. Since version 1.
     pub duration_filter: i64,
-    /// Only transactional ids that match this regular expression; null for all. From version 2 on.
+    /// Selects transactional ids that match this regular expression; null for all. Since version 2.
     pub transactional_id_pattern: Option<Str>,
 }
 
@@ -85,16 +85,16 @@ impl Encode for ListTransactionsRequest {
     }
 }
 
-/// The answer to [`ListTransactionsRequest`].
+/// The response to [`ListTransactionsRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListTransactionsResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// States of the request that do not exist.
+    /// The states named in the request that do not exist.
     pub unknown_state_filters: Vec<Str>,
-    /// How the transactional ids stand.
+    /// The state of each transactional id.
     pub transaction_states: Vec<ListedTransaction>,
 }
 
@@ -151,7 +151,7 @@ pub struct ListedTransaction {
     pub transactional_id: Str,
     /// The producer's id, -1 if it has none.
     pub producer_id: i64,
-    /// Where the transaction is.
+    /// The transaction's state.
     pub transaction_state: Str,
 }
 

@@ -8,16 +8,16 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of Metadata.
+/// The Metadata request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataRequest {
-    /// The topics wanted; null for all (in version 0, where it cannot be null, an empty list).
+    /// The requested topics; null for all (in version 0, where it cannot be null, an empty list).
     pub topics: Option<Vec<MetadataRequestTopic>>,
-    /// True if topics that do not exist may be created, where the broker does so. From version 4 on.
+    /// True to create missing topics, if the broker has auto-creation enabled. Since version 4.
     pub allow_auto_topic_creation: bool,
-    /// True if the operations allowed on the cluster are wanted. Versions 8 to 10.
+    /// True to return the operations allowed on the cluster. Versions 8 to 10.
     pub include_cluster_authorized_operations: bool,
-    /// True if the operations allowed on each topic are wanted. From version 8 on.
+    /// True to return the operations allowed on each topic. Since version 8.
     pub include_topic_authorized_operations: bool,
 }
 
@@ -101,9 +101,9 @@ impl Encode for MetadataRequest {
 /// Part of [`MetadataRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataRequestTopic {
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
-    /// The topic's name; null if it is asked for by its id.
+    /// The topic's name; null if the topic is requested by its id.
     pub name: Option<Str>,
 }
 
@@ -144,22 +144,22 @@ impl Encode for MetadataRequestTopic {
     }
 }
 
-/// The answer to [`MetadataRequest`].
+/// The response to [`MetadataRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 3 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 3.
     pub throttle_time_ms: i32,
-    /// The brokers that are alive.
+    /// The live brokers.
     pub brokers: Vec<MetadataResponseBroker>,
-    /// The cluster's id. From version 2 on.
+    /// The cluster's id. Since version 2.
     pub cluster_id: Option<Str>,
-    /// The broker to send administration to; -1 if unknown. From version 1 on.
+    /// The broker that admin requests should be sent to; -1 if unknown. Since version 1.
     pub controller_id: i32,
     /// The topics.
     pub topics: Vec<MetadataResponseTopic>,
-    /// A bit for each ACL operation allowed on the cluster; -2147483648 if not asked for. Versions 8 to 10.
+    /// A bitmask of the ACL operations allowed on the cluster; -2147483648 if not requested. Versions 8 to 10.
     pub cluster_authorized_operations: i32,
-    /// An error code, 0 for none. From version 13 on.
+    /// An error code, 0 for none. Since version 13.
     pub error_code: i16,
 }
 
@@ -250,7 +250,7 @@ pub struct MetadataResponseBroker {
     pub host: Str,
     /// The port.
     pub port: i32,
-    /// The broker's rack, null if it has none. From version 1 on.
+    /// The broker's rack, null if it has none. Since version 1.
     pub rack: Option<Str>,
 }
 
@@ -292,13 +292,13 @@ pub struct MetadataResponseTopic {
     pub error_code: i16,
     /// The topic's name; null if its id is not known.
     pub name: Option<Str>,
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
-    /// True for a topic that the broker keeps for itself. From version 1 on.
+    /// True for a topic that the broker uses internally. Since version 1.
     pub is_internal: bool,
     /// The partitions.
     pub partitions: Vec<MetadataResponsePartition>,
-    /// A bit for each ACL operation allowed on the topic; -2147483648 if not asked for. From version 8 on.
+    /// A bitmask of the ACL operations allowed on the topic; -2147483648 if not requested. Since version 8.
     pub topic_authorized_operations: i32,
 }
 
@@ -376,13 +376,13 @@ pub struct MetadataResponsePartition {
     pub partition_index: i32,
     /// The leader's broker id, -1 if there is none.
     pub leader_id: i32,
-    /// The leader epoch, -1 if unknown. From version 7 on.
+    /// The leader epoch, -1 if unknown. Since version 7.
     pub leader_epoch: i32,
     /// Ids of the replicas, the preferred leader first.
     pub replica_nodes: Vec<i32>,
     /// Ids of the in-sync replicas.
     pub isr_nodes: Vec<i32>,
-    /// Ids of the replicas that are offline. From version 5 on.
+    /// Ids of the replicas that are offline. Since version 5.
     pub offline_replicas: Vec<i32>,
 }
 

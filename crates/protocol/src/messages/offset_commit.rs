@@ -8,16 +8,16 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of OffsetCommit.
+/// The OffsetCommit request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitRequest {
     /// The group's id.
     pub group_id: Str,
     /// The group's generation, or the member's epoch; -1 for a client outside the group.
     pub generation_id_or_member_epoch: i32,
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 7 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 7.
     pub group_instance_id: Option<Str>,
     /// How long to keep the offsets in milliseconds; -1 for the broker's setting. Versions 2 to 4.
     pub retention_time_ms: i64,
@@ -94,7 +94,7 @@ impl Encode for OffsetCommitRequest {
 pub struct OffsetCommitRequestTopic {
     /// The name. Versions 2 to 9.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<OffsetCommitRequestPartition>,
@@ -143,9 +143,9 @@ pub struct OffsetCommitRequestPartition {
     pub partition_index: i32,
     /// The offset of the next record to read, -1 if there is none.
     pub committed_offset: i64,
-    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). From version 6 on.
+    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). Since version 6.
     pub committed_leader_epoch: i32,
-    /// A text of the client's choice, kept beside the offset.
+    /// A client-defined string that is stored with the offset.
     pub committed_metadata: Option<Str>,
 }
 
@@ -192,10 +192,10 @@ impl Encode for OffsetCommitRequestPartition {
     }
 }
 
-/// The answer to [`OffsetCommitRequest`].
+/// The response to [`OffsetCommitRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetCommitResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 3 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 3.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<OffsetCommitResponseTopic>,
@@ -239,7 +239,7 @@ impl Encode for OffsetCommitResponse {
 pub struct OffsetCommitResponseTopic {
     /// The name. Versions 2 to 9.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<OffsetCommitResponsePartition>,

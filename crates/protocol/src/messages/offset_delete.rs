@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of OffsetDelete.
+/// The OffsetDelete request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetDeleteRequest {
     /// The group's id.
@@ -97,7 +97,7 @@ impl Encode for OffsetDeleteRequestPartition {
     }
 }
 
-/// The answer to [`OffsetDeleteRequest`].
+/// The response to [`OffsetDeleteRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetDeleteResponse {
     /// An error code, 0 for none.

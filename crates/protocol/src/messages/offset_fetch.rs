@@ -8,16 +8,16 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of OffsetFetch.
+/// The OffsetFetch request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchRequest {
     /// The group's id. Versions 1 to 7.
     pub group_id: Str,
-    /// The topics wanted; null for all that the group has committed. Versions 1 to 7.
+    /// The requested topics; null for all that the group has committed. Versions 1 to 7.
     pub topics: Option<Vec<OffsetFetchRequestTopic>>,
-    /// The groups. From version 8 on.
+    /// The groups. Since version 8.
     pub groups: Vec<OffsetFetchRequestGroup>,
-    /// True to be refused while a transaction may still change the offsets (KIP-447). From version 7 on.
+    /// True to get an error while an open transaction may still change the offsets (KIP-447). Since version 7.
     pub require_stable: bool,
 }
 
@@ -138,9 +138,9 @@ impl Encode for OffsetFetchRequestTopic {
 pub struct OffsetFetchRequestGroup {
     /// The group's id.
     pub group_id: Str,
-    /// The member's id, empty for one that joins for the first time. From version 9 on.
+    /// The member's id, empty on its first join. Since version 9.
     pub member_id: Option<Str>,
-    /// The member's epoch (KIP-848), -1 if it has none. From version 9 on.
+    /// The member's epoch (KIP-848), -1 if it has none. Since version 9.
     pub member_epoch: i32,
     /// The topics.
     pub topics: Option<Vec<OffsetFetchRequestTopics>>,
@@ -193,7 +193,7 @@ impl Encode for OffsetFetchRequestGroup {
 pub struct OffsetFetchRequestTopics {
     /// The name. Versions 8 to 9.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
     /// The partitions' indexes.
     pub partition_indexes: Vec<i32>,
@@ -235,16 +235,16 @@ impl Encode for OffsetFetchRequestTopics {
     }
 }
 
-/// The answer to [`OffsetFetchRequest`].
+/// The response to [`OffsetFetchRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetFetchResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 3 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 3.
     pub throttle_time_ms: i32,
     /// The topics. Versions 1 to 7.
     pub topics: Vec<OffsetFetchResponseTopic>,
     /// An error code, 0 for none. Versions 2 to 7.
     pub error_code: i16,
-    /// The groups. From version 8 on.
+    /// The groups. Since version 8.
     pub groups: Vec<OffsetFetchResponseGroup>,
 }
 
@@ -346,9 +346,9 @@ pub struct OffsetFetchResponsePartition {
     pub partition_index: i32,
     /// The offset of the next record to read, -1 if there is none.
     pub committed_offset: i64,
-    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). From version 5 on.
+    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). Since version 5.
     pub committed_leader_epoch: i32,
-    /// Metadata: of a member in the form of its protocol, of an offset a text of the client's choice.
+    /// For a member, metadata encoded by the group's protocol; for an offset, a client-defined string.
     pub metadata: Option<Str>,
     /// An error code, 0 for none.
     pub error_code: i16,
@@ -443,7 +443,7 @@ impl Encode for OffsetFetchResponseGroup {
 pub struct OffsetFetchResponseTopics {
     /// The name. Versions 8 to 9.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 10 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 10.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<OffsetFetchResponsePartitions>,
@@ -494,7 +494,7 @@ pub struct OffsetFetchResponsePartitions {
     pub committed_offset: i64,
     /// The leader epoch of the record before the offset, -1 if unknown (KIP-320).
     pub committed_leader_epoch: i32,
-    /// Metadata: of a member in the form of its protocol, of an offset a text of the client's choice.
+    /// For a member, metadata encoded by the group's protocol; for an offset, a client-defined string.
     pub metadata: Option<Str>,
     /// An error code, 0 for none.
     pub error_code: i16,

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of OffsetForLeaderEpoch.
+/// The OffsetForLeaderEpoch request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderEpochRequest {
-    /// The broker id of the replica that asks, -1 for a consumer. From version 3 on.
+    /// The broker id of the requesting replica, -1 for a consumer. Since version 3.
     pub replica_id: i32,
     /// The topics.
     pub topics: Vec<OffsetForLeaderTopic>,
@@ -94,9 +94,9 @@ impl Encode for OffsetForLeaderTopic {
 pub struct OffsetForLeaderPartition {
     /// The partition's index.
     pub partition: i32,
-    /// The leader epoch that the client knows, to fence it; -1 for no check (KIP-320).
+    /// The leader epoch known to the client, used for fencing; -1 to skip the check (KIP-320).
     pub current_leader_epoch: i32,
-    /// The epoch whose end is wanted.
+    /// The epoch whose end offset is requested.
     pub leader_epoch: i32,
 }
 
@@ -129,7 +129,7 @@ impl Encode for OffsetForLeaderPartition {
     }
 }
 
-/// The answer to [`OffsetForLeaderEpochRequest`].
+/// The response to [`OffsetForLeaderEpochRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetForLeaderEpochResponse {
     /// How long the client should wait because of a quota, in milliseconds.

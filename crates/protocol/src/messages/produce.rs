@@ -9,14 +9,14 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of Produce.
+/// The Produce request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceRequest {
     /// The producer's transactional id; null if it is only idempotent.
     pub transactional_id: Option<Str>,
-    /// Acknowledgements to wait for: 0 none (and no answer), 1 the leader's, -1 those of all in-sync replicas.
+    /// The acknowledgements to wait for: 0 none (no response is sent), 1 the leader, -1 all in-sync replicas.
     pub acks: i16,
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
     /// The topics.
     pub topic_data: Vec<TopicProduceData>,
@@ -61,7 +61,7 @@ impl Encode for ProduceRequest {
 pub struct TopicProduceData {
     /// The name. Versions 3 to 12.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 13 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 13.
     pub topic_id: Uuid,
     /// The partitions.
     pub partition_data: Vec<PartitionProduceData>,
@@ -104,7 +104,7 @@ impl Encode for TopicProduceData {
 pub struct PartitionProduceData {
     /// The partition's index.
     pub index: i32,
-    /// Batches of records as they lie in the log.
+    /// Record batches, in the same format as in the log.
     pub records: Option<Bytes>,
 }
 
@@ -129,14 +129,14 @@ impl Encode for PartitionProduceData {
     }
 }
 
-/// The answer to [`ProduceRequest`].
+/// The response to [`ProduceRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceResponse {
-    /// The answers.
+    /// The responses.
     pub responses: Vec<TopicProduceResponse>,
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
-    /// Addresses of the leaders named in this answer (KIP-951). From version 10 on.
+    /// The addresses of the leaders named in this response (KIP-951). Since version 10.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -198,9 +198,9 @@ impl Encode for ProduceResponse {
 pub struct TopicProduceResponse {
     /// The name. Versions 3 to 12.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 13 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 13.
     pub topic_id: Uuid,
-    /// An answer for each partition.
+    /// One response per partition.
     pub partition_responses: Vec<PartitionProduceResponse>,
 }
 
@@ -243,17 +243,17 @@ pub struct PartitionProduceResponse {
     pub index: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The offset given to the first record, -1 on an error.
+    /// The offset assigned to the first record, -1 on error.
     pub base_offset: i64,
-    /// The timestamp given by the broker in milliseconds since the epoch; -1 if the records keep the producer's.
+    /// The broker-assigned timestamp, in milliseconds since the epoch; -1 if the records keep the producer's timestamps.
     pub log_append_time_ms: i64,
-    /// The first offset that is still there, -1 if unknown. From version 5 on.
+    /// The first offset still in the log, -1 if unknown. Since version 5.
     pub log_start_offset: i64,
-    /// The records that made the batch be refused (KIP-467). From version 8 on.
+    /// The records that caused the batch to be rejected (KIP-467). Since version 8.
     pub record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// What went wrong in words; null if nothing did. From version 8 on.
+    /// A human-readable description of the error; null on success. Since version 8.
     pub error_message: Option<Str>,
-    /// Who leads the partition now, for a client that asked the wrong broker (KIP-951). From version 10 on.
+    /// The partition's current leader, for a client that sent its request to the wrong broker (KIP-951). Since version 10.
     pub current_leader: LeaderIdAndEpoch,
 }
 
@@ -342,9 +342,9 @@ impl Encode for PartitionProduceResponse {
 /// Part of [`PartitionProduceResponse`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchIndexAndErrorMessage {
-    /// The index of the batch (with the newest format: of the record) in the request.
+    /// The index of the batch in the request (of the record, in the newest format).
     pub batch_index: i32,
-    /// What was wrong with it.
+    /// The reason it was rejected.
     pub batch_index_error_message: Option<Str>,
 }
 

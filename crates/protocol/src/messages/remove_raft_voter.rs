@@ -8,10 +8,10 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of RemoveRaftVoter.
+/// The RemoveRaftVoter request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoveRaftVoterRequest {
-    /// The id that the cluster must have; null for no check.
+    /// The expected cluster id; null to skip the check.
     pub cluster_id: Option<Str>,
     /// The voter's node id.
     pub voter_id: i32,
@@ -53,14 +53,14 @@ impl Encode for RemoveRaftVoterRequest {
     }
 }
 
-/// The answer to [`RemoveRaftVoterRequest`].
+/// The response to [`RemoveRaftVoterRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoveRaftVoterResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

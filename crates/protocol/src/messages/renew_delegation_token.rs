@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Versioned, Writer};
 
-/// A request of RenewDelegationToken.
+/// The RenewDelegationToken request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RenewDelegationTokenRequest {
-    /// The secret of the delegation token, with which it signs in as if it were a password.
+    /// The delegation token's secret, which serves as the password when authenticating.
     pub hmac: Bytes,
-    /// How long the token is to last from now on; below 1 for as long as the broker allows.
+    /// The time from now until the token expires; below 1 for the longest that the broker allows.
     pub renew_period_ms: i64,
 }
 
@@ -43,12 +43,12 @@ impl Encode for RenewDelegationTokenRequest {
     }
 }
 
-/// The answer to [`RenewDelegationTokenRequest`].
+/// The response to [`RenewDelegationTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RenewDelegationTokenResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// When the token ends if nobody renews it, in milliseconds since 1970.
+    /// When the token expires unless it is renewed, in milliseconds since the epoch.
     pub expiry_timestamp_ms: i64,
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,

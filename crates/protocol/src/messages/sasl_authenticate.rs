@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of SaslAuthenticate.
+/// The SaslAuthenticate request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SaslAuthenticateRequest {
-    /// What the mechanism says next, opaque here.
+    /// The next message of the SASL exchange, opaque to the codec.
     pub auth_bytes: Bytes,
 }
 
@@ -37,16 +37,16 @@ impl Encode for SaslAuthenticateRequest {
     }
 }
 
-/// The answer to [`SaslAuthenticateRequest`].
+/// The response to [`SaslAuthenticateRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct SaslAuthenticateResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// What the mechanism says next, opaque here.
+    /// The next message of the SASL exchange, opaque to the codec.
     pub auth_bytes: Bytes,
-    /// How long the session may go on before the client must authenticate again, in milliseconds; 0 for ever. From version 1 on.
+    /// The time until the client must reauthenticate, in milliseconds; 0 for no limit. Since version 1.
     pub session_lifetime_ms: i64,
 }
 

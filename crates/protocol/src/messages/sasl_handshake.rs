@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of SaslHandshake.
+/// The SaslHandshake request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SaslHandshakeRequest {
     /// The SASL mechanism's name.
@@ -33,12 +33,12 @@ impl Encode for SaslHandshakeRequest {
     }
 }
 
-/// The answer to [`SaslHandshakeRequest`].
+/// The response to [`SaslHandshakeRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SaslHandshakeResponse {
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// The SASL mechanisms that are served.
+    /// The SASL mechanisms that the broker offers.
     pub mechanisms: Vec<Str>,
 }
 

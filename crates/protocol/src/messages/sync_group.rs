@@ -8,20 +8,20 @@ use bytes::Bytes;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of SyncGroup.
+/// The SyncGroup request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncGroupRequest {
     /// The group's id.
     pub group_id: Str,
     /// The group's generation, -1 if the member has none.
     pub generation_id: i32,
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 3 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 3.
     pub group_instance_id: Option<Str>,
-    /// What kind of group: consumers are "consumer". From version 5 on.
+    /// The kind of group: "consumer" for consumers. Since version 5.
     pub protocol_type: Option<Str>,
-    /// The protocol that the group agreed on. From version 5 on.
+    /// The protocol that the group agreed on. Since version 5.
     pub protocol_name: Option<Str>,
     /// Each member's assignment, from the leader only.
     pub assignments: Vec<SyncGroupRequestAssignment>,
@@ -87,9 +87,9 @@ impl Encode for SyncGroupRequest {
 /// Part of [`SyncGroupRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncGroupRequestAssignment {
-    /// The member's id, empty for one that joins for the first time.
+    /// The member's id, empty on its first join.
     pub member_id: Str,
-    /// The member's assignment, in the form of its protocol.
+    /// The member's assignment, encoded by the group's protocol.
     pub assignment: Bytes,
 }
 
@@ -114,18 +114,18 @@ impl Encode for SyncGroupRequestAssignment {
     }
 }
 
-/// The answer to [`SyncGroupRequest`].
+/// The response to [`SyncGroupRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncGroupResponse {
-    /// How long the client should wait because of a quota, in milliseconds. From version 1 on.
+    /// How long the client should wait because of a quota, in milliseconds. Since version 1.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What kind of group: consumers are "consumer". From version 5 on.
+    /// The kind of group: "consumer" for consumers. Since version 5.
     pub protocol_type: Option<Str>,
-    /// The protocol that the group agreed on. From version 5 on.
+    /// The protocol that the group agreed on. Since version 5.
     pub protocol_name: Option<Str>,
-    /// The member's assignment, in the form of its protocol.
+    /// The member's assignment, encoded by the group's protocol.
     pub assignment: Bytes,
 }
 

@@ -8,7 +8,7 @@ use chronik_base::Uuid;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of TxnOffsetCommit.
+/// The TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommitRequest {
     /// The producer's transactional id; null if it is only idempotent.
@@ -19,11 +19,11 @@ pub struct TxnOffsetCommitRequest {
     pub producer_id: i64,
     /// The producer's epoch, -1 if it has none.
     pub producer_epoch: i16,
-    /// The group's generation, or the member's epoch; -1 for a client outside the group. From version 3 on.
+    /// The group's generation, or the member's epoch; -1 for a client outside the group. Since version 3.
     pub generation_id_or_member_epoch: i32,
-    /// The member's id, empty for one that joins for the first time. From version 3 on.
+    /// The member's id, empty on its first join. Since version 3.
     pub member_id: Str,
-    /// The member's name of its own choice, for static membership (KIP-345). From version 3 on.
+    /// The member's self-assigned instance id, for static membership (KIP-345). Since version 3.
     pub group_instance_id: Option<Str>,
     /// The topics.
     pub topics: Vec<TxnOffsetCommitRequestTopic>,
@@ -106,7 +106,7 @@ impl Encode for TxnOffsetCommitRequest {
 pub struct TxnOffsetCommitRequestTopic {
     /// The name. Versions 0 to 5.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 6 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 6.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
@@ -155,9 +155,9 @@ pub struct TxnOffsetCommitRequestPartition {
     pub partition_index: i32,
     /// The offset of the next record to read, -1 if there is none.
     pub committed_offset: i64,
-    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). From version 2 on.
+    /// The leader epoch of the record before the offset, -1 if unknown (KIP-320). Since version 2.
     pub committed_leader_epoch: i32,
-    /// A text of the client's choice, kept beside the offset.
+    /// A client-defined string that is stored with the offset.
     pub committed_metadata: Option<Str>,
 }
 
@@ -204,7 +204,7 @@ impl Encode for TxnOffsetCommitRequestPartition {
     }
 }
 
-/// The answer to [`TxnOffsetCommitRequest`].
+/// The response to [`TxnOffsetCommitRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TxnOffsetCommitResponse {
     /// How long the client should wait because of a quota, in milliseconds.
@@ -249,7 +249,7 @@ impl Encode for TxnOffsetCommitResponse {
 pub struct TxnOffsetCommitResponseTopic {
     /// The name. Versions 0 to 5.
     pub name: Str,
-    /// The topic's id (KIP-516), zero if unknown. From version 6 on.
+    /// The topic's id (KIP-516), zero if unknown. Since version 6.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,

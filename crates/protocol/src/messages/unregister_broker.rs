@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of UnregisterBroker.
+/// The UnregisterBroker request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UnregisterBrokerRequest {
     /// The broker's id.
@@ -35,14 +35,14 @@ impl Encode for UnregisterBrokerRequest {
     }
 }
 
-/// The answer to [`UnregisterBrokerRequest`].
+/// The response to [`UnregisterBrokerRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnregisterBrokerResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

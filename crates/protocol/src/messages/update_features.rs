@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of UpdateFeatures.
+/// The UpdateFeatures request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateFeaturesRequest {
-    /// How long to wait for it to be done, in milliseconds.
+    /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
     /// The features to change.
     pub feature_updates: Vec<FeatureUpdate>,
-    /// True to only check the request. From version 1 on.
+    /// True to validate the request without applying it. Since version 1.
     pub validate_only: bool,
 }
 
@@ -63,11 +63,11 @@ impl Encode for UpdateFeaturesRequest {
 pub struct FeatureUpdate {
     /// The name of the feature.
     pub feature: Str,
-    /// The level that the feature is to have; below 1 it is switched off.
+    /// The feature's target level; below 1 disables the feature.
     pub max_version_level: i16,
-    /// True if the level may become lower. Version 0 only.
+    /// True if the level may be lowered. Version 0 only.
     pub allow_downgrade: bool,
-    /// 1 raises the level only, 2 lowers it if nothing is lost, 3 lowers it in any case. From version 1 on.
+    /// 1 only raises the level, 2 lowers it if no data is lost, 3 lowers it regardless. Since version 1.
     pub upgrade_type: i8,
 }
 
@@ -106,16 +106,16 @@ impl Encode for FeatureUpdate {
     }
 }
 
-/// The answer to [`UpdateFeaturesRequest`].
+/// The response to [`UpdateFeaturesRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateFeaturesResponse {
     /// How long the client should wait because of a quota, in milliseconds.
     pub throttle_time_ms: i32,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
-    /// An answer for each feature. Versions 0 to 1.
+    /// One result per feature. Versions 0 to 1.
     pub results: Vec<UpdatedFeature>,
 }
 
@@ -173,7 +173,7 @@ pub struct UpdatedFeature {
     pub feature: Str,
     /// An error code, 0 for none.
     pub error_code: i16,
-    /// What went wrong in words; null if nothing did.
+    /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
 }
 

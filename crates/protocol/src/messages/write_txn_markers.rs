@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned, Writer};
 
-/// A request of WriteTxnMarkers.
+/// The WriteTxnMarkers request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WriteTxnMarkersRequest {
     /// The markers that end transactions.
@@ -55,7 +55,7 @@ pub struct WritableTxnMarker {
     pub topics: Vec<WritableTxnMarkerTopic>,
     /// The epoch of the transaction coordinator that wrote last, -1 if none.
     pub coordinator_epoch: i32,
-    /// The version of the transaction protocol: 2 if the producer's epoch changes with each transaction. From version 2 on.
+    /// The version of the transaction protocol: 2 if the producer's epoch changes with each transaction. Since version 2.
     pub transaction_version: i8,
 }
 
@@ -134,7 +134,7 @@ impl Encode for WritableTxnMarkerTopic {
     }
 }
 
-/// The answer to [`WriteTxnMarkersRequest`].
+/// The response to [`WriteTxnMarkersRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WriteTxnMarkersResponse {
     /// The markers that end transactions.
