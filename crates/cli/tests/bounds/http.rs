@@ -93,7 +93,7 @@ impl Api {
             .collect()
     }
 
-    /// A value that gets a request past validation. `element` makes it differ from its neighbours.
+    /// Returns a value that passes validation. `element` makes it differ from the other elements.
     fn usual(&self, schema: &Value, name: &str, element: Option<usize>) -> Value {
         let schema = self.resolve(schema);
         if let Some(fixed) = schema["enum"].get(0).or(schema.get("const")) {
@@ -102,7 +102,7 @@ impl Api {
         match (type_of(schema), name) {
             ("object", _) => {
                 let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
-                // Optional in the document, and needed all the same.
+                // Optional in the document, but required by the handlers.
                 let needed = ["resource_type", "resource_name", "pattern_type", "principal", "host"];
                 let is_needed = |name: &str| {
                     required.contains(&json!(name))

@@ -1,4 +1,4 @@
-//! What a request may cost.
+//! Cost limits for a request.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub fn elements(scale: usize) -> usize {
     longest * scale / 100
 }
 
-/// What is wrong with the cost of a request of `elements`, given that of one a tenth as large.
+/// Returns the limit that a request of `elements` exceeds, given the cost of one a tenth as large.
 fn problem(cost: &Cost, elements: usize, smaller: Option<&Cost>) -> Option<&'static str> {
     let linear = BYTES_PER_BYTE * cost.request_bytes + BYTES_PER_ELEMENT * elements;
     let cpu_max = match smaller {

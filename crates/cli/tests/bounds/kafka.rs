@@ -156,7 +156,7 @@ impl Builder<'_> {
             }
             Type::Array(kind) => {
                 w.length(self.is_flexible(), Some(1));
-                // The entity is what tells the entries of AlterClientQuotas apart.
+                // The entity distinguishes the entries of AlterClientQuotas.
                 let element = self.element.filter(|_| field.name == "entity");
                 Self { element, ..self }.write_usual(w, field, kind);
             }

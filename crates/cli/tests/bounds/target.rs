@@ -1,4 +1,4 @@
-//! The node under test, and what one request costs it.
+//! The node under test, and the measurement of a request's cost.
 
 use std::fs;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 use crate::connection::{Connection, PASSWORD};
 
-/// The user who sends the large requests. It is no superuser, so ACLs decide on everything.
+/// The user that sends the large requests. It is not a superuser, so ACLs apply to all of them.
 pub const USER: &str = "user";
 /// The name of a topic and a group that exist. ACLs allow every name that starts with it.
 pub const ALLOWED: &str = "a";
@@ -32,12 +32,12 @@ pub const DENIED: &str = "d";
 pub const LIST_SETTING: &str = "leader.replication.throttled.replicas";
 
 const ALL_OPERATIONS: i8 = 2;
-const NEIGHBOUR_TOPIC: &str = "neighbour";
+const NEIGHBOUR_TOPIC: &str = "concurrent";
 const MEMORY_CAP: u64 = 1 << 30;
 /// The unit of CPU times in `/proc` (`USER_HZ`).
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// What the node did for one request.
+/// The resources that the node used for one request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
     pub request_bytes: usize,
@@ -51,7 +51,7 @@ pub struct Cost {
 
 pub struct Target {
     node: Node,
-    /// The administrator's connection, which is also the neighbouring producer's.
+    /// The administrator's connection, also used by the concurrent producer.
     pub admin: Connection,
     /// The id of the topic [`ALLOWED`].
     pub topic_id: Uuid,
@@ -175,8 +175,8 @@ impl Target {
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "{response:?}");
     }
 
-    /// Measures one request. `send` writes it and returns what waits for the response. In between, the
-    /// neighbour produces a record: exactly one, so that its share of the CPU time is constant.
+    /// Measures one request. `send` writes it and returns a closure that waits for the response. In between, another
+    /// client produces exactly one record, so that its share of the CPU time is constant.
     pub fn measure<R: FnOnce() -> Option<usize>>(
         &mut self,
         request_bytes: usize,
@@ -210,7 +210,7 @@ impl Target {
 
     fn peak_memory(&self) -> usize {
         let status = fs::read_to_string(self.proc("status")).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node has ended");
+        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node has exited");
         kib.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
     }
 }

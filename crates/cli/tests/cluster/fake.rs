@@ -1,5 +1,5 @@
-//! A cluster of a few lines: Kafka's protocol and HTTP on one port, as a node has them. One listener plays
-//! every broker. What it is told to move takes a few looks to move.
+//! A minimal fake cluster that serves the Kafka protocol and HTTP on one port, like a node. One listener acts as every
+//! broker. A reassignment completes after a few polls.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -38,16 +38,16 @@ use chronik_protocol::messages::unregister_broker::{UnregisterBrokerRequest, Unr
 use chronik_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, Str, Writer, response_frame};
 use chronik_status::{BrokerStatus, ClusterStatus, LagReport, PromoteRequest, PromoteResponse};
 
-/// A partition: where it is, and where it is going.
+/// A partition's current and target replicas.
 #[derive(Clone, Default)]
 pub struct Partition {
     pub replicas: Vec<i32>,
     pub target: Option<Vec<i32>>,
-    /// How often it still has to be looked at until it has moved.
+    /// The number of polls until the reassignment completes.
     pub looks: u32,
 }
 
-/// The cluster's state, and what it was asked to do.
+/// The cluster's state, and the changes that it has received.
 #[derive(Default)]
 pub struct State {
     pub port: u16,
@@ -67,7 +67,7 @@ pub struct State {
 pub struct Fake(pub Arc<Mutex<State>>);
 
 impl Fake {
-    /// Starts it.
+    /// Starts the fake on a free port.
     pub fn start(mut state: State) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         state.port = listener.local_addr().unwrap().port();
@@ -82,7 +82,7 @@ impl Fake {
         fake
     }
 
-    /// Runs the binary against it.
+    /// Runs the binary against the fake.
     pub fn run(&self, args: &[&str]) -> Output {
         let server = format!("127.0.0.1:{}", self.0.lock().unwrap().port);
         chronik(env!("CARGO_BIN_EXE_chronik"))
@@ -93,7 +93,7 @@ impl Fake {
             .unwrap()
     }
 
-    /// Runs the binary, which must succeed, and returns what it printed.
+    /// Runs the binary, which must succeed, and returns its standard output.
     pub fn ok(&self, args: &[&str]) -> String {
         let output = self.run(args);
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -107,12 +107,12 @@ impl Fake {
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// What was changed since the last call.
+    /// Returns the changes since the last call.
     pub fn done(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().unwrap().done)
     }
 
-    /// Where a partition's replicas are.
+    /// Returns a partition's replicas.
     pub fn replicas(&self, topic: &str, partition: i32) -> Vec<i32> {
         self.0.lock().unwrap().partitions[&(topic.to_owned(), partition)].replicas.clone()
     }
@@ -125,7 +125,7 @@ impl Fake {
             }
             let mut frame = vec![0; u32::from_be_bytes(first) as usize];
             stream.read_exact(&mut frame).unwrap();
-            for chunk in answer(Bytes::from(frame), &mut self.0.lock().unwrap()) {
+            for chunk in respond(Bytes::from(frame), &mut self.0.lock().unwrap()) {
                 let Chunk::Bytes(bytes) = chunk else { unreachable!() };
                 stream.write_all(&bytes).unwrap();
             }
@@ -179,7 +179,7 @@ fn status(state: &State) -> ClusterStatus {
     .with_problems()
 }
 
-fn answer(frame: Bytes, state: &mut State) -> Vec<Chunk> {
+fn respond(frame: Bytes, state: &mut State) -> Vec<Chunk> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader).unwrap();
     let (key, version) = (header.key().unwrap(), header.api_version);
@@ -402,7 +402,7 @@ fn elect(state: &mut State, request: &ElectLeadersRequest) -> ElectLeadersRespon
     ElectLeadersResponse { replica_election_results: vec![result], ..Default::default() }
 }
 
-/// The directory of a node, made of its id.
+/// Returns a node's directory id, derived from its node id.
 pub fn directory(id: i32) -> Uuid {
     Uuid([id as u8; 16])
 }

@@ -1,4 +1,4 @@
-//! The commands that administer a cluster, against a cluster of a few lines that does what it is told.
+//! The cluster administration commands, against a fake cluster.
 
 #![allow(clippy::unwrap_used, reason = "the helpers are tests too")]
 
@@ -8,7 +8,7 @@ use chronik_status::{FollowerLag, FollowerTotal, LagReport, PartitionLag};
 use fake::{Fake, Partition, State, directory};
 use serde_json::Value;
 
-/// Three nodes with all of four partitions' two replicas on the first two, and an empty fourth node.
+/// Starts a cluster with four partitions of two replicas on nodes 1 to 3, and an empty fourth node.
 fn cluster() -> Fake {
     let placed = [[1, 2], [2, 1], [1, 3], [3, 2]];
     let partitions = placed
@@ -130,7 +130,7 @@ fn a_topic_moves_where_it_is_told_and_is_watched() {
             "reassignment started; `chronik topic reassign --watch` shows its progress"
         ]
     );
-    // What moves is where it is going, not where it was.
+    // Only the partition whose replicas change is reassigned.
     assert_eq!(fake.done(), ["move orders-0 to Some([4, 1])"]);
     fake.0.lock().unwrap().lag = LagReport {
         node_id: 1,

@@ -1,4 +1,4 @@
-//! The administration commands, against a node of our own.
+//! The administration commands, against a real node.
 
 use chronik_client::{Client, ClientOptions, To};
 use chronik_protocol::Str;
@@ -152,6 +152,6 @@ async fn transactions_are_listed_and_aborted() {
     let aborted = node.admin(&["transaction", "abort", "payments"]);
     assert_eq!(stdout(&aborted), "aborted the transaction of payments\n", "{}", stderr(&aborted));
     assert_eq!(open().as_array().unwrap().len(), 0);
-    let missing = node.admin(&["transaction", "describe", "nobody"]);
+    let missing = node.admin(&["transaction", "describe", "missing"]);
     assert!(stderr(&missing).contains("chronik transaction list"), "{}", stderr(&missing));
 }

@@ -272,9 +272,9 @@ fn elect_preferred(advice: Advice) {
 }
 
 const SCRUB_OFTEN: &str = "--log-scrubber-interval-ms=500";
-/// Damage here takes a log offline when it is read.
+/// Corrupting this byte takes a log offline when it is read.
 const MAGIC_BYTE: usize = 16;
-/// Damage here is found by the scrubber.
+/// The scrubber detects corruption of this byte.
 const FIRST_VALUE: usize = 69;
 
 /// Flips a bit in the only segment of a stopped node. Returns the file and its backup.

@@ -1,4 +1,4 @@
-//! The record of changes of a cluster: in one topic, whichever node was asked, and in the log.
+//! The audit log: all nodes write to one topic, and to their own logs.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::cluster::three_nodes_with;
 use crate::common::{Node, stderr, stdout};
 
-/// Waits until it is recorded that these topics were created, and gives their records.
+/// Waits until the creation of these topics is audited, and returns the audit records.
 fn wait_for_topics(node: &Node, names: &[&str]) -> Vec<Value> {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
@@ -24,7 +24,7 @@ fn wait_for_topics(node: &Node, names: &[&str]) -> Vec<Value> {
     }
 }
 
-/// Has a node make a topic because it is written to. Other requests for topics go to the metadata leader.
+/// Auto-creates a topic on a node by producing to it. Other topic requests go to the metadata leader.
 fn create_by_writing(node: &Node, topic: &str) {
     let written = node.admin_with_input(&["produce", topic], "hello\n");
     assert!(written.status.success(), "{}", stderr(&written));
@@ -47,9 +47,9 @@ fn changes_are_in_one_topic_whichever_node_is_asked() {
     let mut by: Vec<i64> =
         wait_for_topics(&nodes[0], &names).iter().filter_map(|record| record["node"].as_i64()).collect();
     by.sort_unstable();
-    assert_eq!(by, [1, 2, 3], "each of the nodes was asked once");
+    assert_eq!(by, [1, 2, 3], "each node handled one request");
 
-    // A change that nobody leads the topic for is recorded as soon as somebody does.
+    // A change made while the audit topic has no leader is recorded once it has one.
     let described = stdout(&nodes[0].admin(&["topic", "describe", "changes", "--json"]));
     let described: Value = serde_json::from_str(&described).unwrap();
     assert_eq!(described[0]["partitions"][0]["replicas"].as_array().map(Vec::len), Some(3), "{described}");
@@ -88,7 +88,7 @@ fn lines_of_the_log_are_objects_of_json_where_that_is_asked_for() {
     assert_eq!(who, ["chronik_broker::audit", "User:ANONYMOUS", "127.0.0.1"]);
     let what = ["operation", "resource_type", "resource", "outcome"].map(field);
     assert_eq!(what, ["Create", "Topic", "orders", "done"]);
-    // A request over HTTP that changes something, here without saying what.
+    // A mutating HTTP request, here without a body.
     node.http("POST", "/v1/cluster/promote");
     let line: Value = serde_json::from_str(&node.expect_log("/v1/cluster/promote")).unwrap();
     assert_eq!((&line["outcome"], &line["operation"]), (&"failed".into(), &"Alter".into()));

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::cluster::{ok, three_nodes_with, wait_for_status};
 use crate::common::{Node, chronik, stderr};
 
-/// Three voters, and perhaps further nodes without a vote.
+/// Three voters, and optionally observers.
 struct Cluster {
     nodes: Vec<Node>,
     _directory: TempDir,
@@ -43,7 +43,7 @@ impl Cluster {
         cluster
     }
 
-    /// The first node that runs.
+    /// Returns the first running node.
     fn node(&self) -> &Node {
         &self.nodes[0]
     }
@@ -96,7 +96,7 @@ impl Cluster {
         ok(self.node(), &["consume", topic]).lines().count()
     }
 
-    /// Polls `chronik cluster balance --json` until there is a plan that is as wanted.
+    /// Polls `chronik cluster balance --json` until there is a plan that satisfies `is_expected`.
     fn wait_for(&self, what: &str, is_as_wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {

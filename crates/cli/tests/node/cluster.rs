@@ -1,5 +1,4 @@
-//! A raft cluster of real nodes, administered from the command line: what is said of a node that dies, and
-//! how it is taken out.
+//! A Raft cluster of real nodes, administered with the CLI: how a failed node is reported and decommissioned.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::common::{Node, chronik, run, stderr, stdout};
 
-/// Asks for the status until `is_as_wanted`.
+/// Polls the status until it satisfies `is_expected`.
 pub fn wait_for_status(node: &Node, what: &str, is_as_wanted: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
@@ -39,18 +38,18 @@ pub fn ok(node: &Node, args: &[&str]) -> String {
     stdout(&output)
 }
 
-/// A raft cluster of three, with their data in `directory`.
+/// Starts a Raft cluster of three nodes, with their data in `directory`.
 fn three_nodes(directory: &TempDir) -> Vec<Node> {
     three_nodes_with(directory, |_| Vec::new())
 }
 
-/// The same, with further arguments for each.
+/// Like [`three_nodes`], with extra arguments for each node.
 pub fn three_nodes_with(directory: &TempDir, further: impl Fn(u16) -> Vec<String>) -> Vec<Node> {
     let first = free_ports(3).unwrap();
     (0..3).map(|at| start_of_three(directory, first, at, &further(at))).collect()
 }
 
-/// Starts one of three nodes, which are at neighbouring ports from `first` on.
+/// Starts one of three nodes, which use consecutive ports from `first`.
 pub fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[String]) -> Node {
     let peers: Vec<String> = (0..3).map(|at| format!("{}@127.0.0.1:{}", at + 1, first + at)).collect();
     let mut command = chronik();
@@ -63,7 +62,7 @@ pub fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[Strin
     Node::start_command(&mut command)
 }
 
-/// Consumers are there as soon as a node is, and the topic keeps the replicas that it is made with.
+/// Consumers connect as soon as one node is up, and the topic keeps its initial replication factor.
 #[test]
 fn the_offsets_topic_waits_for_the_last_voter() {
     let directory = TempDir::new().unwrap();
@@ -84,7 +83,7 @@ fn the_offsets_topic_waits_for_the_last_voter() {
         std::thread::sleep(Duration::from_secs(1));
         nodes.push(start_of_three(&directory, first, 2, &[]));
     });
-    // The first one may have given up.
+    // The first attempt may have timed out.
     run(&describe);
     let described = ok(&nodes[0], &["topic", "describe", "__consumer_offsets", "--json"]);
     let described: Value = serde_json::from_str(&described).unwrap();
@@ -112,18 +111,18 @@ fn nodes_that_make_the_offsets_topic_at_once_agree() {
     }
 }
 
-/// Whether all three nodes are in, and nothing is wrong.
+/// Returns whether all three nodes are registered and there are no problems.
 pub fn is_well(status: &Value) -> bool {
     let all_in = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3);
     all_in && status["problems"].as_array().is_some_and(Vec::is_empty)
 }
 
-/// Clients send changes of settings to whichever node they like.
+/// Clients may send configuration changes to any node.
 #[tokio::test]
 async fn a_new_topic_can_be_altered_at_every_node() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
     let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
@@ -151,13 +150,13 @@ async fn a_new_topic_can_be_altered_at_every_node() {
     }
 }
 
-/// As for settings: what one node took in is to go at the next one.
+/// An ACL created through one node must be deletable through another immediately.
 #[tokio::test]
 async fn a_new_access_control_list_can_be_deleted_at_every_node() {
     let directory = TempDir::new().unwrap();
     let acl = ["--authorizer-class-name", "acl", "--super-users", "User:ANONYMOUS"];
     let nodes = three_nodes_with(&directory, |_| acl.map(str::to_owned).into());
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
     let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
@@ -194,9 +193,9 @@ async fn a_new_access_control_list_can_be_deleted_at_every_node() {
 fn a_node_dies_and_is_taken_out() {
     let directory = TempDir::new().unwrap();
     let mut nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
     ok(&nodes[0], &["topic", "create", "orders", "--partitions", "6", "--replication-factor", "2"]);
-    wait_for_status(&nodes[0], "nothing wrong with a topic", is_well);
+    wait_for_status(&nodes[0], "a healthy cluster with a topic", is_well);
 
     drop(nodes.pop());
     let status = wait_for_status(&nodes[0], "node 3 is down", |status| {
@@ -230,12 +229,12 @@ fn a_node_dies_and_is_taken_out() {
     assert!(lag["followers"].as_array().unwrap().iter().all(|follower| follower["id"] != 3), "{lag}");
 }
 
-/// The settings of the node go on listing it as a voter.
+/// The node's `peers` setting still lists it as a voter.
 #[test]
 fn a_voter_that_runs_is_removed_and_emptied() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    let status = wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    let status = wait_for_status(&nodes[0], "three healthy nodes", is_well);
     let leader = status["metadata"]["leader"].as_i64().unwrap();
     let (stays, removed) = (&nodes[leader as usize - 1], leader % 3 + 1);
     let epoch = |status: &Value| {
@@ -243,10 +242,10 @@ fn a_voter_that_runs_is_removed_and_emptied() {
         brokers.find(|broker| broker["id"] == removed && broker["fenced"] == false)?["epoch"].as_i64()
     };
     let before = epoch(&status);
-    // Only the node itself has its part of the records.
+    // With one replica, the node has the only copy of its partitions.
     ok(stays, &["topic", "create", "orders", "--partitions", "6", "--replication-factor", "1"]);
     ok(stays, &["cluster", "remove-voter", &removed.to_string()]);
-    wait_for_status(stays, "the node has started anew, and is let in", |status| epoch(status) > before);
+    wait_for_status(stays, "the node has restarted and registered", |status| epoch(status) > before);
     ok(stays, &["cluster", "drain", &removed.to_string()]);
     let described: Value =
         serde_json::from_str(&ok(stays, &["topic", "describe", "orders", "--json"])).unwrap();
@@ -255,18 +254,18 @@ fn a_voter_that_runs_is_removed_and_emptied() {
     }
 }
 
-/// As when its machines get other addresses. The nodes know the old ones of each other.
+/// All addresses change at once, and the stored metadata still has the old ones.
 #[test]
 fn a_cluster_moves_as_a_whole() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
     ok(&nodes[0], &["topic", "create", "orders", "--partitions", "6"]);
     drop(nodes);
     let nodes = three_nodes(&directory);
     let is_there = |broker: &Value| nodes.iter().any(|node| broker["address"] == node.bootstrap.as_str());
     wait_for_status(&nodes[0], "all three are at their new addresses", |status| {
-        // Leaderships go back to the first replicas only after some minutes.
+        // Preferred leaders are elected only after some minutes.
         let is_notice = |problem: &Value| problem["severity"] == "notice";
         status["problems"].as_array().is_some_and(|problems| problems.iter().all(is_notice))
             && status["brokers"].as_array().is_some_and(|all| all.len() == 3 && all.iter().all(is_there))
@@ -274,12 +273,12 @@ fn a_cluster_moves_as_a_whole() {
     ok(&nodes[2], &["topic", "describe", "orders"]);
 }
 
-/// Its stored metadata name no live leaders, and librdkafka would cache that for minutes.
+/// The node's stored metadata has no live leaders, and librdkafka would cache that for minutes.
 #[tokio::test]
 async fn a_restarted_node_holds_metadata_back_while_it_waits_for_its_cluster() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let nodes: Vec<_> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
     ok(&nodes[0], &["topic", "create", "orders"]);
     drop(nodes);
     let started = Instant::now();

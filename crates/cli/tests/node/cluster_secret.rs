@@ -1,4 +1,4 @@
-//! Real nodes that prove to each other that they know the cluster's secret.
+//! Inter-broker authentication with a cluster secret, between real nodes.
 
 use std::fs;
 
@@ -33,7 +33,7 @@ fn a_node_with_another_secret_stays_outside_until_its_file_is_right() {
     }
 
     fs::write(file(2), "shared\n").unwrap();
-    wait_for_status(&nodes[2], "three nodes and nothing wrong", |status| {
+    wait_for_status(&nodes[2], "three healthy nodes", |status| {
         brokers(status) == Some(3) && status["problems"].as_array().is_some_and(Vec::is_empty)
     });
 }
@@ -68,8 +68,8 @@ fn where_security_is_required_a_node_of_several_needs_a_secret() {
     assert!(output.status.code() == Some(2) && said.contains("set cluster.secret.file"), "{said}");
 }
 
-/// The procedure of `docs/security.md`. The nodes start out as those of a release that had ACLs and no
-/// inter-broker authentication: they neither send nor demand a proof.
+/// Follows `docs/guides/inter-broker-authentication.md`. The nodes start like those of a release that had ACLs and no
+/// inter-broker authentication: they neither offer nor require it.
 #[test]
 fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() {
     let directory = TempDir::new().unwrap();

@@ -1,4 +1,4 @@
-//! A broker as a process, for tests.
+//! Test helpers that run a broker as a process.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,22 +14,22 @@ pub fn chronik() -> Command {
     chronik_node_launcher::chronik(env!("CARGO_BIN_EXE_chronik"))
 }
 
-/// Runs the binary to its end.
+/// Runs the binary until it exits.
 pub fn run(args: &[&str]) -> Output {
     chronik().args(args).stdin(Stdio::null()).output().unwrap()
 }
 
-/// What a run wrote on standard error.
+/// Returns a process's standard error as text.
 pub fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// What a run wrote on standard output.
+/// Returns a process's standard output as text.
 pub fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// An answer over HTTP.
+/// An HTTP response.
 pub struct Answer {
     pub status: u16,
     pub head: String,
@@ -44,17 +44,17 @@ impl Answer {
         values.next().unwrap_or_default()
     }
 
-    /// Its body; null if it is no JSON.
+    /// Returns the body as JSON, or null if it is not valid JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
 }
 
-/// A node that serves.
+/// A running node.
 pub struct Node {
     node: chronik_node_launcher::Node,
     pub bootstrap: String,
-    /// Where an ephemeral node keeps its data; it is killed at the end of a test and can't remove them.
+    /// Holds an ephemeral node's data, which the node cannot remove because it is killed at the end of a test.
     _temp_dir: TempDir,
 }
 
@@ -71,7 +71,7 @@ impl Node {
         Node { bootstrap: node.address().to_owned(), node, _temp_dir: temp_dir }
     }
 
-    /// Waits for a log line that has `text` in it.
+    /// Waits for a log line that contains `text`.
     pub fn expect_log(&mut self, text: &str) -> String {
         self.node.wait_for_log(text).unwrap()
     }
@@ -89,14 +89,14 @@ impl Node {
         self.node.pid().unwrap()
     }
 
-    /// Memory that the process has, in KiB.
+    /// Returns the process's resident memory, in KiB.
     pub fn resident_kib(&self) -> u64 {
         let memory = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let resident = memory.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse().unwrap()
     }
 
-    /// Files and sockets that the process has open.
+    /// Returns the number of open file descriptors.
     pub fn descriptors(&self) -> usize {
         std::fs::read_dir(format!("/proc/{}/fd", self.pid())).unwrap().count()
     }
@@ -105,7 +105,7 @@ impl Node {
         self.node.signal(signal).unwrap();
     }
 
-    /// Waits for the end; returns the exit code.
+    /// Waits for the process to exit, and returns the exit code.
     pub fn wait(&mut self) -> Option<i32> {
         self.node.wait().unwrap().code()
     }
@@ -116,7 +116,7 @@ impl Node {
         stream
     }
 
-    /// Sends a request of HTTP and returns the whole answer.
+    /// Sends an HTTP request and returns the raw response.
     pub fn http(&self, method: &str, path: &str) -> String {
         let mut stream = self.connect();
         write!(stream, "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
@@ -125,7 +125,7 @@ impl Node {
         answer
     }
 
-    /// The same with headers, each with its line end, and a body.
+    /// Sends an HTTP request with a body and extra headers, each of which must end with CRLF.
     pub fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Answer {
         let mut stream = self.connect();
         let (host, length) = (&self.bootstrap, body.len());
@@ -146,7 +146,7 @@ impl Node {
         run(&[args, &["--bootstrap-server", &self.bootstrap]].concat())
     }
 
-    /// The same with something on standard input.
+    /// Like [`Node::admin`], with `input` on standard input.
     pub fn admin_with_input(&self, args: &[&str], input: impl AsRef<[u8]>) -> Output {
         let mut child = chronik()
             .args(args)
@@ -183,7 +183,7 @@ pub fn receive_frame(stream: &mut TcpStream) -> Vec<u8> {
     body
 }
 
-/// True if the other side closed the connection (or resets it).
+/// Returns whether the peer closed or reset the connection.
 pub fn is_closed(stream: &mut TcpStream) -> bool {
     let mut bytes = Vec::new();
     match stream.read_to_end(&mut bytes) {
@@ -192,7 +192,7 @@ pub fn is_closed(stream: &mut TcpStream) -> bool {
     }
 }
 
-/// Where a node keeps its data, as text.
+/// Returns the path of a data directory inside `dir`.
 pub fn data_dir(dir: &tempfile::TempDir) -> String {
     PathBuf::from(dir.path()).join("data").to_str().unwrap().to_owned()
 }

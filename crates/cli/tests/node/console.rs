@@ -1,4 +1,4 @@
-//! Pages for browsers, as a browser without scripts uses them.
+//! The web console, as used by a browser without JavaScript.
 
 use crate::cluster::{three_nodes_with, wait_for_status};
 use crate::common::{Answer, Node, stderr, stdout};
@@ -36,7 +36,7 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
         again.body
     );
 
-    // What a record says stays text.
+    // Record contents are HTML-escaped.
     let value = "value=%3Cscript%3Ealert(1)%3C%2Fscript%3E&key=k%261&headers=a%3Db";
     assert_eq!(post(&node, "/console/topics/orders/records", "", value).status, 303);
     let records = get(&node, "/console/topics/orders/records").body;
@@ -72,7 +72,7 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     }
 }
 
-/// The address of the link on a page that has this text in it.
+/// Returns the target of the link that contains `text`.
 fn link(page: &str, text: &str) -> String {
     let (before, _) = page.split_once(text).unwrap_or_else(|| panic!("no {text:?} in {page}"));
     let (_, link) = before.rsplit_once("href=\"").unwrap();
@@ -137,7 +137,7 @@ fn replicas_are_moved_after_a_look_at_what_would_move() {
         "{preview}"
     );
     assert_eq!(post(node, "/console/moves", "", move_it).status, 303);
-    wait_for_status(node, "nothing moves", |status| status["totals"]["reassigning"] == 0);
+    wait_for_status(node, "no reassignments", |status| status["totals"]["reassigning"] == 0);
     assert!(
         get(node, &format!("/console/moves?{move_it}")).body.contains("No partitions need to be reassigned")
     );
@@ -263,14 +263,14 @@ fn an_administrator_manages_users_and_rules() {
 
     let status = |session: &str| send(&node, "GET", "/console/access", session, "").status;
     assert_eq!(change("/console/access/users", "name=bob&password=another"), 303);
-    assert_eq!(status(&bob), 303, "a session ends with the password that it began with");
+    assert_eq!(status(&bob), 303, "a password change ends the session");
     let bob = sign_in("bob", "another");
     assert_eq!(status(&bob), 200);
 
     let one = "principal=User%3Abob&permission=3&operation=Read&kind=2&pattern=4&resource=orders&host=*";
     assert_eq!(change("/console/access/rules/delete", one), 303);
     assert_eq!(change("/console/access/users/delete", "name=bob"), 303);
-    assert_eq!(status(&bob), 303, "and with the user");
+    assert_eq!(status(&bob), 303, "deleting the user ends the session");
     let page = send(&node, "GET", "/console/access", &admin, "").body;
     assert!(!page.contains("User:bob") && page.contains("There are no ACLs"), "{page}");
     assert!(
@@ -304,7 +304,7 @@ fn schemas_are_shown_and_values_decoded_by_them() {
     assert!(subject.contains("<ins>+ ") && subject.contains("&quot;note&quot;"), "{subject}");
     assert_eq!(get(&node, "/console/schemas/none").status, 404);
 
-    // Amounts of 21 and 22 in Avro, behind the id of their schema.
+    // Amounts of 21 and 22 in Avro, prefixed with their schema id.
     let of = |amount: u8| [&[0][..], &id.to_be_bytes(), &[2 * amount]].concat();
     assert!(node.admin(&["topic", "create", "orders"]).status.success());
     let line = [&of(21)[..], b"|", &of(22), b"\n"].concat();
@@ -335,7 +335,7 @@ fn a_schema_is_registered_after_a_look_at_what_does_not_fit() {
         looked.contains("would be version 1 of orders-value") && looked.contains(">Register<"),
         "{looked}"
     );
-    assert!(node.http("GET", "/subjects").ends_with("\r\n\r\n[]"), "it was only looked at");
+    assert!(node.http("GET", "/subjects").ends_with("\r\n\r\n[]"), "a check registers nothing");
     let made = post(&node, "/console/new-schema", "", &form(amount));
     assert_eq!(
         (made.status, made.header("location")),

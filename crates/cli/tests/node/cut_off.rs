@@ -1,4 +1,4 @@
-//! A group's coordinator that hears of no other node. By now another one may have its group.
+//! A coordinator or leader that is isolated from all other nodes, and may already have been replaced.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use crate::cluster::{three_nodes_with, wait_for_status};
 
 const GROUP: &str = "readers";
-/// The last version of requests about offsets in which topics have names.
+/// The last version of the offset requests that identifies topics by name.
 const BY_NAME: i16 = 9;
 
 async fn commit(client: &Client, offset: i64) {
@@ -45,14 +45,14 @@ async fn commit(client: &Client, offset: i64) {
         if matches!(codes, Ok(0)) {
             return;
         }
-        assert!(Instant::now() < deadline, "the offset is not taken: {codes:?}");
+        assert!(Instant::now() < deadline, "the commit is rejected: {codes:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// The offset that the coordinator tells, with `read_committed` or without.
+/// Fetches the committed offset from the coordinator. `require_stable` is set by `read_committed` consumers.
 async fn offset(client: &Client, coordinator: i32, require_stable: bool) -> Result<i64, ErrorCode> {
-    // Without a list of topics: all that the group has.
+    // No topic list means all of the group's topics.
     let group = OffsetFetchRequestGroup {
         group_id: Str::from(GROUP),
         topics: None,
@@ -90,8 +90,8 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
         if told == Ok(5) {
             break (own, coordinator, client);
         }
-        // A busy machine's nodes may change their roles.
-        assert!(Instant::now() < deadline, "the offset is not told: {told:?}");
+        // Leadership may change on a busy machine.
+        assert!(Instant::now() < deadline, "the offset is not returned: {told:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     for (_, other) in nodes.iter().enumerate().filter(|(at, _)| *at != own) {
@@ -99,10 +99,10 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
     }
     let stopped_at = Instant::now();
     while offset(&client, coordinator, true).await != Err(ErrorCode::NotCoordinator) {
-        assert!(stopped_at.elapsed() < Duration::from_secs(60), "it still tells offsets");
+        assert!(stopped_at.elapsed() < Duration::from_secs(60), "the coordinator still returns offsets");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(offset(&client, coordinator, false).await, Ok(5), "others don't mind an old one");
+    assert_eq!(offset(&client, coordinator, false).await, Ok(5), "other consumers accept a stale offset");
     // A member that commits nothing learns of the new coordinator only by its heartbeats.
     let heartbeat = HeartbeatRequest { group_id: Str::from(GROUP), ..HeartbeatRequest::default() };
     let to = To::Broker(coordinator);
@@ -111,23 +111,26 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    // It sends clients away, also those that know no other node yet.
+    // The node redirects clients, including those that know no other node yet.
     let request = FindCoordinatorRequest {
         coordinator_keys: vec![Str::from(GROUP)],
         ..FindCoordinatorRequest::default()
     };
     loop {
-        // Each answer that sends it away ends a connection.
+        // The node closes the connection after each such response.
         let client = Client::connect(connect(own)).await.unwrap();
         let found = client.send(To::Any, &request).await.unwrap().coordinators;
         if found[0].error_code == ErrorCode::CoordinatorNotAvailable.code() {
             break;
         }
-        assert!(stopped_at.elapsed() < Duration::from_secs(60), "it still names itself");
+        assert!(
+            stopped_at.elapsed() < Duration::from_secs(60),
+            "the node still reports itself as the coordinator"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let metadata = Client::connect(connect(own)).await.unwrap().metadata(Some(&[]), false).await.unwrap();
-    assert_ne!(metadata.controller_id, coordinator, "it can't have anything changed");
+    assert_ne!(metadata.controller_id, coordinator, "an isolated node cannot be the controller");
 
     let leader = |metadata: &MetadataResponse, at: usize| metadata.topics[0].partitions[at].leader_id;
     let client = Client::connect(connect(own)).await.unwrap();
@@ -136,13 +139,13 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
     let index = metadata.topics[0].partitions[led].partition_index;
     assert_eq!(write(&client, coordinator, index).await, ErrorCode::NotLeaderOrFollower);
     let metadata = client.metadata(Some(&["orders"]), false).await.unwrap();
-    assert_eq!(leader(&metadata, led), -1, "the producer would come back for ever");
+    assert_eq!(leader(&metadata, led), -1, "the producer would retry forever");
     let reader = Client::connect(connect(own)).await.unwrap();
     let metadata = reader.metadata(Some(&["orders"]), false).await.unwrap();
-    assert_eq!(leader(&metadata, led), coordinator, "what is there can be read");
+    assert_eq!(leader(&metadata, led), coordinator, "existing records stay readable");
 }
 
-/// What becomes of a record that every replica is to have.
+/// Produces a record with `acks=all`, and returns the error code.
 async fn write(client: &Client, node: i32, index: i32) -> ErrorCode {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(1, None, Some(b"x"), &[]).unwrap();
@@ -154,19 +157,19 @@ async fn write(client: &Client, node: i32, index: i32) -> ErrorCode {
     };
     let request =
         ProduceRequest { acks: -1, timeout_ms: 20_000, topic_data: vec![topic], ..ProduceRequest::default() };
-    // Later versions name topics by their ids.
+    // Later versions identify topics by id.
     let answer = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
     ErrorCode::from_code(answer.responses[0].partition_responses[0].error_code).unwrap()
 }
 
-/// What a leader says of an offset that it doesn't have.
+/// Fetches beyond the log end offset, and returns the error code.
 async fn beyond(client: &Client, node: i32) -> ErrorCode {
     let partition = FetchPartition { partition: 0, fetch_offset: 1_000, ..FetchPartition::default() };
     let topic =
         FetchTopic { topic: Str::from("orders"), partitions: vec![partition], ..FetchTopic::default() };
     let request =
         FetchRequest { max_wait_ms: 100, max_bytes: 1 << 20, topics: vec![topic], ..FetchRequest::default() };
-    // Later versions name topics by their ids.
+    // Later versions identify topics by id.
     let answer = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
     ErrorCode::from_code(answer.responses[0].partitions[0].error_code).unwrap()
 }
@@ -192,16 +195,16 @@ async fn no_consumer_begins_anew_because_of_a_leader_that_may_be_replaced() {
                 break (leader, client);
             }
         }
-        // A busy machine's nodes may change their roles.
-        assert!(Instant::now() < deadline, "a leader in office does not say that it lacks an offset");
+        // Leadership may change on a busy machine.
+        assert!(Instant::now() < deadline, "the current leader does not return OFFSET_OUT_OF_RANGE");
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     for (_, other) in (1..).zip(&nodes).filter(|(id, _)| *id != leader) {
         other.signal(Signal::STOP);
     }
-    // Until then nobody can have been elected in its place: the others have promised it.
+    // Until the lease that the other nodes granted expires, no new leader can be elected.
     tokio::time::sleep(Duration::from_millis(700)).await;
-    // Before it takes itself for cut off, and after.
+    // Both before and after the node detects that it is isolated.
     for _ in 0..3 {
         assert_eq!(beyond(&client, leader).await, ErrorCode::NotLeaderOrFollower);
     }

@@ -1,4 +1,4 @@
-//! Somebody between two nodes records what they send to each other.
+//! Inter-broker encryption, checked with a proxy that records the traffic between two nodes.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,10 +15,10 @@ use crate::common::{Node, chronik, run, stderr, stdout};
 
 const MARK: &str = "only for those who may read this topic";
 
-/// All bytes that went by.
+/// All bytes that passed through the proxy.
 type Record = Arc<Mutex<Vec<u8>>>;
 
-/// Passes connections to `from` on to `to`.
+/// Forwards connections from port `from` to port `to`, and records their bytes.
 fn record(from: u16, to: u16, record: &Record) {
     let listener = TcpListener::bind(("127.0.0.1", from)).unwrap();
     let record = record.clone();
@@ -46,8 +46,8 @@ fn pass(mut from: TcpStream, mut to: TcpStream, record: &Record) {
     let _ = from.shutdown(Shutdown::Both);
 }
 
-/// Two nodes replicate a record. Gives whether somebody between them could read it. `proof` are the settings by
-/// which they know each other. The data are in `directory`.
+/// Replicates a record between two nodes, and returns whether the proxy saw it in plaintext. `proof` holds the
+/// inter-broker authentication flags, and `directory` the data.
 fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> bool {
     let first = free_ports(4).unwrap();
     let recorded = Record::default();
@@ -75,11 +75,11 @@ fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> 
 
     let created = nodes[0].admin(&["topic", "create", "private", "--replication-factor", "2"]);
     assert!(created.status.success(), "{}", stderr(&created));
-    // It is acknowledged by both nodes.
+    // Both nodes acknowledge the record.
     let produced = nodes[0].admin_with_input(&["produce", "private"], MARK);
     assert!(produced.status.success(), "{}", stderr(&produced));
     let recorded = recorded.lock().unwrap();
-    assert!(recorded.windows(4).any(|bytes| bytes == b"\xC7CHK"), "they talk through the recorder");
+    assert!(recorded.windows(4).any(|bytes| bytes == b"\xC7CHK"), "the traffic passes through the proxy");
     recorded.windows(MARK.len()).any(|bytes| bytes == MARK.as_bytes())
 }
 
@@ -91,7 +91,7 @@ fn nobody_between_two_nodes_reads_what_they_replicate() {
     let proof = ["--cluster-secret-file", &secret];
     assert!(!is_read_on_the_way(&directory, &proof, "preferred"));
     let is_read = is_read_on_the_way(&directory, &proof, "off");
-    assert!(is_read, "what is not encrypted is seen, or this test shows nothing");
+    assert!(is_read, "plaintext must be visible, or this test checks nothing");
 }
 
 #[test]

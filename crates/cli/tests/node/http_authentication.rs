@@ -110,7 +110,7 @@ fn no_command_sends_the_password_of_a_scram_user() {
     assert!(sent.contains("authorization: SCRAM-SHA-256 sid=") && sent.contains("POST /subjects/"));
     assert!(!sent.contains("Basic") && !sent.contains(PASSWORD));
 
-    // A recorded proof is worthless.
+    // A recorded proof cannot be replayed.
     let proof = sent.lines().find(|line| line.starts_with("authorization: SCRAM-SHA-512 sid=")).unwrap();
     assert_eq!(node.send("GET", "/v1/cluster/status", &format!("{proof}\r\n"), "").status, 401);
 }

@@ -1,5 +1,5 @@
-//! Nodes that come together while they start: each keeps the id that it was asked to have, and none of them
-//! ends. A leader that was replaced while it was away comes to follow.
+//! Nodes that form a cluster at startup: each keeps its configured id, and none exits. A leader that was replaced while
+//! it was down rejoins as a follower.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::cluster::wait_for_status;
 use crate::common::{Node, chronik, stderr};
 
-/// `chronik standalone` at a port of this machine, with its data in `directory`.
+/// Builds a `chronik standalone` command for a local port, with its data in `directory`.
 fn standalone(directory: &TempDir, port: u16, args: &[&str]) -> Command {
     let mut command = chronik();
     command.arg("standalone").args(args).args(["--listen", &format!("127.0.0.1:{port}")]);
@@ -38,14 +38,14 @@ fn followers_keep_the_ids_that_they_were_started_with() {
         let wanted: Vec<(i64, String)> = nodes.iter().map(|(id, port)| (*id, port.to_string())).collect();
         move |status: &Value| alive(status) == wanted
     };
-    // The one that comes first is not the first that is named.
+    // The nodes start in a different order than they are listed in.
     let mut third = Node::start_command(&mut standalone(&directory, three, &["--node-id", "3"]));
     wait_for_status(&leader, "node 3 follows", wanted(&[(1, one), (3, three)]));
     let mut second = Node::start_command(&mut standalone(&directory, two, &["--node-id", "2"]));
     wait_for_status(&leader, "node 2 follows", wanted(&[(1, one), (2, two), (3, three)]));
-    // One that wants what another has is told of, and goes on by itself.
+    // A node with a duplicate id is reported, and keeps running on its own.
     let mut doubled = Node::start_command(&mut standalone(&directory, four, &["--node-id", "1"]));
-    let status = wait_for_status(&leader, "node 1 is there twice", |status| {
+    let status = wait_for_status(&leader, "the duplicate node id", |status| {
         status.to_string().contains("node id 1 is in use")
     });
     assert_eq!(alive(&status).len(), 3);
@@ -63,7 +63,7 @@ fn a_follower_that_starts_anew_keeps_its_port_and_its_data() {
         standalone(&directory, first, &[]).env("CHRONIK_REPLICATION_FOLLOWERS", &follower.bootstrap),
     );
     let port = follower.bootstrap.rsplit(':').next().unwrap().to_owned();
-    wait_for_status(&leader, "the follower is there", |status| {
+    wait_for_status(&leader, "the follower is registered", |status| {
         alive(status) == [(1, first.to_string()), (2, port.clone())]
     });
     assert!(follower.is_running());
@@ -79,14 +79,14 @@ fn is_whole(status: &Value) -> bool {
         && (total("offline"), total("under_replicated")) == (Some(0), Some(0))
 }
 
-/// A leader that was killed, as it is to be started again, and its follower, which was made the voter.
+/// Kills a leader and promotes its follower. Returns the command that restarts the old leader, and the follower.
 fn replaced(directory: &TempDir) -> (Command, Node) {
     let first = free_ports(2).unwrap();
     let follower = Node::start_command(&mut standalone(directory, first + 1, &[]));
     let mut command = standalone(directory, first, &[]);
     command.env("CHRONIK_REPLICATION_FOLLOWERS", &follower.bootstrap);
     let mut leader = Node::start_command(&mut command);
-    wait_for_status(&leader, "the follower is there", |status| alive(status).len() == 2);
+    wait_for_status(&leader, "the follower is registered", |status| alive(status).len() == 2);
     let topic = ["topic", "create", "orders", "--partitions", "4", "--replication-factor", "2"];
     let created = leader.admin(&topic);
     assert!(created.status.success(), "{}", stderr(&created));
@@ -95,7 +95,7 @@ fn replaced(directory: &TempDir) -> (Command, Node) {
     assert_eq!(leader.wait(), None);
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
-        // It refuses until it has seen that its leader is gone.
+        // The follower rejects the promotion until it has detected that its leader is down.
         let promoted = follower.admin(&["cluster", "promote", "--voters-are-gone"]);
         if promoted.status.success() {
             return (command, follower);
@@ -110,7 +110,7 @@ fn a_leader_that_was_replaced_gets_in_sync_when_it_comes_back() {
     let directory = TempDir::new().unwrap();
     let (mut command, follower) = replaced(&directory);
     let _former = Node::start_command(&mut command);
-    wait_for_status(&follower, "both have everything", is_whole);
+    wait_for_status(&follower, "both nodes are in sync", is_whole);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn so_does_one_that_took_its_successor_for_dead() {
     let (mut command, follower) = replaced(&directory);
     follower.signal(Signal::STOP);
     let former = Node::start_command(&mut command);
-    wait_for_status(&former, "nobody leads", |status| status["totals"]["offline"].as_u64() > Some(0));
+    wait_for_status(&former, "offline partitions", |status| status["totals"]["offline"].as_u64() > Some(0));
     follower.signal(Signal::CONT);
-    wait_for_status(&follower, "both have everything", is_whole);
+    wait_for_status(&follower, "both nodes are in sync", is_whole);
 }

@@ -1,4 +1,4 @@
-//! Nodes with an inner and an outer network: each client is told the addresses of its own.
+//! Nodes with an internal and an external listener: each client gets the addresses of the listener that it used.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,8 +18,8 @@ use crate::start_and_stop::fails;
 
 const NODES: u16 = 3;
 
-/// A raft cluster whose nodes have an inner listener at the first ports, and an outer one at the next.
-/// Clients of the outer one are told `localhost`.
+/// Starts a Raft cluster with the inner listeners at the first ports, and the outer ones at the next. The outer
+/// listeners advertise `localhost`.
 fn cluster(directory: &TempDir, first: u16) -> Vec<Node> {
     let peers: Vec<String> = (0..NODES).map(|at| format!("{}@127.0.0.1:{}", at + 1, first + at)).collect();
     let start = |at: u16| {
@@ -41,7 +41,7 @@ async fn client(address: &str) -> Client {
         .unwrap()
 }
 
-/// Every address that a node tells a client that came to `address`.
+/// Returns every address that the node advertises to a client of `address`.
 async fn told(address: &str) -> BTreeSet<String> {
     let client = client(address).await;
     let metadata: MetadataResponse = client.metadata(None, false).await.unwrap();
@@ -65,7 +65,7 @@ fn clients_are_told_the_addresses_of_the_network_that_they_came_by() {
     let directory = TempDir::new().unwrap();
     let first = free_ports(2 * NODES).unwrap();
     let nodes = cluster(&directory, first);
-    wait_for_status(&nodes[0], "three nodes and nothing wrong", |status: &Value| {
+    wait_for_status(&nodes[0], "three healthy nodes", |status: &Value| {
         let all_in = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3);
         all_in && status["problems"].as_array().is_some_and(Vec::is_empty)
     });
@@ -116,7 +116,7 @@ fn each_listener_has_its_own_rules() {
     let tls = ["--ca", &ca];
     let user = ["--ca", &ca, "--user", "admin", "--user-password-file", &password];
     let asks = |address: &str, who: &[&str]| {
-        // The first speaks Kafka's protocol, the second HTTP.
+        // The first command uses the Kafka protocol, the second HTTP.
         [["topic", "list"], ["cluster", "status"]]
             .map(|args| run(&[&args, who, &["--bootstrap-server", address]].concat()).status.success())
     };
@@ -142,7 +142,7 @@ fn each_listener_has_its_own_rules() {
     node.expect_log("listener OUTER requires authentication");
 }
 
-/// As in Kafka, the rules are for those whom the certificate names.
+/// As in Kafka, principal mapping rules apply only to clients that authenticate with their certificate.
 #[test]
 fn who_signs_in_may_have_a_certificate_that_fits_no_rule() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The binary, as its users see it: each test starts nodes as processes of their own.
+//! End-to-end tests of the binary. Each test starts its own node processes.
 
 #![allow(clippy::unwrap_used, reason = "the helpers are tests too")]
 

@@ -1,4 +1,4 @@
-//! `chronik log`, on what a node left behind.
+//! `chronik log`, on the data directory of a stopped node.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -64,7 +64,7 @@ fn what_a_killed_node_left_is_seen_and_not_touched() {
     let dumped = log(&["dump", "--topic", "orders", "--records", "--from", "999", "--json"], &data);
     let record: Value = serde_json::from_slice(&dumped.stdout).unwrap();
     assert_eq!((record["key"].as_str(), record["value"].as_str()), (Some("key499"), Some("zstd value 499")));
-    assert!(snapshot(&data) == before, "looking at the log changed it");
+    assert!(snapshot(&data) == before, "inspecting the log changed it");
 
     let mut node = Node::start(&["--data-dir", &data]);
     node.signal(Signal::TERM);

@@ -149,7 +149,7 @@ fn http_bodies_and_responses_are_charged() {
     let mut unread: Vec<_> = (0..4).map(|_| node.connect()).collect();
     let read = "GET /v1/topics/t/partitions/0/records?offset=0 HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for stream in &mut unread {
-        // More than the sockets' buffers take.
+        // More than the socket buffers hold.
         stream.write_all(read.repeat(3).as_bytes()).unwrap();
         stream.read_exact(&mut [0; 12]).unwrap();
     }

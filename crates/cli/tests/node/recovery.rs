@@ -1,4 +1,4 @@
-//! Follows `docs/guides/disaster-recovery.md`, and checks what the offline commands refuse.
+//! Follows `docs/guides/disaster-recovery.md`, and checks the safeguards of the offline commands.
 
 use std::path::Path;
 use std::process::Command;
@@ -224,7 +224,7 @@ fn the_offline_commands_refuse_what_they_must_not_change() {
     std::fs::write(directory.join("format"), &format).unwrap();
     assert_eq!(contents(&directory), before);
 
-    // A change raises an earlier format, as a start does.
+    // A change upgrades an earlier format, as startup does.
     std::fs::write(directory.join("format"), "1\n").unwrap();
     let id = "-T1uWl0PTtGwVfD1FhcSxA";
     assert!(

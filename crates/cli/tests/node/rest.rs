@@ -93,7 +93,7 @@ async fn requests_with_idempotency_keys_share_a_producer() {
     }
     assert_eq!(write(3), 7, "it is not written again");
     let (after, _) = client.producer_id().await.unwrap();
-    assert_eq!(after - before, 2, "theirs, and the one that was asked for just now");
+    assert_eq!(after - before, 2, "one shared producer id, and the one just requested");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Version 2 of Confluent's REST proxy, as its programs use it.
+//! The Confluent REST Proxy API, mainly version 2.
 
 use crate::common::Node;
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ fn two_consumers_share_a_topic() {
         send(&node, "POST", "/consumers/readers", OTHER, &json!({ "name": "one" })).1["error_code"],
         40902
     );
-    // The second one makes the first one share: until then, the first one has everything.
+    // The first consumer owns all partitions until the second one triggers a rebalance.
     let assigned = |path: &str| {
         let places = send(&node, "GET", &format!("{path}/assignments"), OTHER, &Value::Null).1;
         places["partitions"].as_array().unwrap().len()
@@ -84,7 +84,7 @@ fn two_consumers_share_a_topic() {
             scope.spawn(|| read(&other));
         });
     }
-    // Version 3 shows the same, wherever its links lead.
+    // Version 3 shows the same assignment through its links.
     let follow = |link: &Value| {
         let path = link.as_str().unwrap().strip_prefix(&format!("http://{}", node.bootstrap)).unwrap();
         node.send("GET", path, "", "").json()
@@ -241,7 +241,7 @@ fn version_3_shows_and_changes_the_settings_of_nodes() {
     assert_eq!(shown(&of_node).1, "1000000");
     assert_eq!(ask("GET", &format!("{cluster}/brokers/7/configs"), Value::Null).0, 404);
 
-    // Nothing moves on one node.
+    // A single node has no reassignments.
     assert_eq!(ask("POST", &format!("{cluster}/topics"), json!({ "topic_name": "orders" })).0, 201);
     for topic in ["-", "orders"] {
         let moving = ask("GET", &format!("{cluster}/topics/{topic}/partitions/-/reassignment"), Value::Null);
@@ -353,7 +353,7 @@ fn version_3_has_resources_with_links() {
     let lags = get(&format!("{cluster}/consumer-groups/billing/lags")).1;
     let (status, lag) = get(lags["data"][1]["metadata"]["self"].as_str().unwrap());
     assert_eq!((status, &lag["lag"]), (200, &json!(2)), "{lag}");
-    // What is wrong with some is said of them, and the others are written.
+    // Invalid records fail individually, and the others are written.
     let body = r#"{"value":{"type":"BINARY","data":"?"}} {"partition_id":7} {"partition_id":"x"} {"partition_id":0}"#;
     let answer = node.send("POST", &path, "Content-Type: application/json\r\n", body);
     let answers = serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>().map(Result::unwrap);

@@ -1,9 +1,9 @@
-//! Version 3 of Confluent's REST proxy, as its programs and those of Confluent's brokers use it.
+//! Version 3 of the Confluent REST Proxy API, which Confluent's brokers also serve.
 
 use crate::common::Node;
 use serde_json::{Value, json};
 
-/// A node, and where its cluster is.
+/// A node, and the URL path of its cluster.
 struct Cluster {
     node: Node,
     path: String,
@@ -17,7 +17,7 @@ impl Cluster {
         Self { node, path }
     }
 
-    /// Asks for something below the cluster.
+    /// Sends a request to a path relative to the cluster.
     fn ask(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let path = format!("{}{path}", self.path);
         let answer = self.node.send(method, &path, "Content-Type: application/json\r\n", body);
@@ -51,7 +51,7 @@ fn each_record_of_a_batch_is_answered_by_its_name() {
     let failures: Vec<_> = failures.iter().map(|one| (&one["id"], &one["error_code"])).collect();
     assert_eq!(failures, [(&json!("bad"), &json!(422)), (&json!("lost"), &json!(400))], "{written}");
 
-    // What is wrong with the topic is wrong with each record.
+    // A topic error applies to every record.
     let batch = r#"{"entries": [{"id": "a"}, {"id": "b", "value": {"type": "BINARY", "data": "?"}}]}"#;
     let (status, written) = cluster.ask("POST", "/topics/a%24b/records:batch", batch);
     let codes = [0, 1].map(|at| written["failures"][at]["error_code"].clone());
@@ -102,7 +102,7 @@ fn what_is_only_checked_is_not_done() {
 fn a_topic_is_placed_where_it_is_wanted_and_says_what_may_be_done_with_it() {
     let cluster = Cluster::start(&[]);
     let create = |replicas: Value| {
-        // The count gives way.
+        // The assignments override the partition count.
         let new = json!({ "topic_name": "orders", "partitions_count": 9, "replicas_assignments": replicas });
         cluster.ask("POST", "/topics", &new.to_string())
     };

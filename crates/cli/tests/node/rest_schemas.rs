@@ -1,4 +1,4 @@
-//! Records that are written and read by schemas over HTTP.
+//! Producing and consuming records with schemas over HTTP.
 
 use crate::common::Node;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ fn send(node: &Node, method: &str, path: &str, kind: &str, body: &Value) -> (u16
     (answer.status, answer.json())
 }
 
-/// What a new consumer of version 2 reads of a topic: each key and value.
+/// Reads a topic's keys and values with a new version 2 consumer.
 fn read(node: &Node, topic: &str, format: &str) -> Vec<(Value, Value)> {
     let new = json!({ "format": format, "auto.offset.reset": "earliest" });
     let made = send(node, "POST", &format!("/consumers/{topic}-{format}"), OTHER, &new).1;
@@ -32,7 +32,7 @@ fn read(node: &Node, topic: &str, format: &str) -> Vec<(Value, Value)> {
 #[test]
 fn version_2_writes_by_schemas_and_reads_what_was_written() {
     let mut node = Node::start(&["--ephemeral", "--log-level", "info"]);
-    // Avro's own JSON names the types of unions, and has a day as a number.
+    // Avro's JSON encoding tags unions with their type, and encodes a date as a number.
     let order = json!({ "to": { "string": "Oslo" }, "on": 1 });
     let body =
         json!({ "key_schema": "\"int\"", "value_schema": ORDER, "records": [{ "key": 7, "value": order }] });
@@ -99,7 +99,7 @@ fn version_3_writes_by_schemas_however_they_are_named() {
     let plain = (json!("BINARY"), Value::Null, Value::Null, Value::Null);
     let order = json!({ "to": null, "on": 0 });
 
-    // Where there is no schema, data without a type are in Base64.
+    // Without a schema, untyped data is Base64.
     assert_eq!(written(json!({ "data": "AQ==" })), plain);
     let new = json!({ "type": "AVRO", "schema": ORDER, "data": order });
     assert_eq!(written(new), by("AVRO", "orders-value", 1));
@@ -113,7 +113,8 @@ fn version_3_writes_by_schemas_however_they_are_named() {
         data.as_object_mut().unwrap().extend(named.as_object().unwrap().clone());
         assert_eq!(written(data), by("AVRO", "orders-value", 1), "{named}");
     }
-    // Programs that write by themselves go on: these bytes name the schema, and those are no order.
+    // Clients that serialize their own records still work: the first value has the schema id, and the second is not an
+    // order.
     assert_eq!(
         (written(json!({ "data": "AAAAAAEAAA==" })), written(json!({ "data": "AQ==" }))),
         (plain.clone(), plain)
@@ -151,7 +152,7 @@ fn our_own_route_writes_by_the_topics_schemas() {
             json!({ "key_schema": 1, "value_schema": schema, "records": [{ "key": 7, "value": value }] });
         send(&node, "POST", "/v1/topics/orders/records", PLAIN, &body)
     };
-    // As people write it.
+    // Plain JSON, not Avro's JSON encoding.
     let (status, written) = write(json!("latest"), json!({ "to": "Oslo", "on": "1970-01-02" }));
     assert_eq!((status, &written["records"][0]["offset"]), (200, &json!(0)), "{written}");
     assert_eq!(read(&node, "orders", "avro"), [(json!(7), json!({ "to": { "string": "Oslo" }, "on": 1 }))]);

@@ -195,7 +195,7 @@ pub fn use_coordinators(fleet: &Fleet, value: &str, offset: i64) {
     });
 }
 
-/// Ends the cluster, and asserts that all nodes have the same batches in every partition, except in `single` topics.
+/// Kills the cluster, and asserts that all nodes have the same batches in every partition, except in `single` topics.
 pub fn assert_identical_replicas(fleet: &mut Fleet, single: &[&str]) {
     let ids: Vec<u16> = fleet.nodes.keys().copied().collect();
     wait_for_nodes(fleet, usize::from(fleet.voters));

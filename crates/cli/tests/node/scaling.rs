@@ -163,7 +163,7 @@ fn both_wait(fleet: &Fleet, reason: &str) {
     }
 }
 
-/// A client that is told `UNKNOWN_TOPIC_OR_PARTITION` stays with the node, and drops its records.
+/// A client that receives `UNKNOWN_TOPIC_OR_PARTITION` stays with the node, and drops its records.
 fn assert_sends_clients_away(fleet: &Fleet, id: u16) {
     let mut stream = fleet.nodes[&id].connect();
     // Metadata version 0 for `orders`. Its response has no brokers, one topic and no partitions.

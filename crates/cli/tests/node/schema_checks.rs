@@ -1,4 +1,4 @@
-//! Topics that take only records with schemas.
+//! Broker-side schema validation.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -44,7 +44,7 @@ fn a_topic_takes_only_records_whose_schema_is_its_own() {
     }
     assert_eq!(write("any", json!({ "key_base64": framed(other), "value": "text" })).0, 200);
     assert_eq!(write("any", json!({ "key_base64": framed(77) })).0, 400);
-    // It goes on as soon as the schema is there, and without the setting everything is taken.
+    // A new schema is accepted immediately, and without the setting every record is accepted.
     let late = register("orders-value", 3);
     assert_eq!(write("orders", json!({ "value_base64": framed(late) })).0, 200);
     let off = json!({ "settings": { "schema.validation.value": null } });

@@ -1,4 +1,4 @@
-//! `chronik produce` and `chronik consume` with keys and values that are written by schemas.
+//! `chronik produce` and `chronik consume` with schema-encoded keys and values.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ fn produce(node: &Node, args: &[&str], lines: &str) {
     assert!(done.status.success(), "{args:?}: {}", stderr(&done));
 }
 
-/// What `chronik consume` prints, without a warning.
+/// Runs `chronik consume`, which must print no warning, and returns its output.
 fn consume(node: &Node, args: &[&str]) -> String {
     let done = node.admin(&[&["consume"], args].concat());
     assert!(done.status.success() && stderr(&done).is_empty(), "{args:?}: {}", stderr(&done));
@@ -102,7 +102,7 @@ fn keys_are_written_by_schemas_and_files_refer_to_registered_ones() {
     assert_eq!(consume(&node, &["orders", "--schema", "--key-separator", "|"]), line);
     let subjects = node.http("GET", "/subjects");
     assert!(subjects.contains("\"orders-key\"") && subjects.contains("\"orders-value\""), "{subjects}");
-    // One key for all, and values as they are.
+    // One key for all records, and unencoded values.
     let key = ["--key", "{\"at\":{\"city\":\"Bonn\"}}", "--key-schema-subject", "orders-key"];
     produce(&node, &[&["plain"], &key[..]].concat(), "text\n");
     let shown = consume(&node, &["plain", "--schema=key", "--key-separator", "|"]);
@@ -222,7 +222,7 @@ fn the_registry_is_asked_as_the_cluster_is_or_is_another_one() {
     produce(&secured, &[&["words"], &by_file[..], &admin].concat(), "\"one\"\n");
     assert_eq!(consume(&secured, &[&["words", "--schema"], &admin[..]].concat()), "\"one\"\n");
 
-    // Another cluster's registry takes a user of its own. The cluster's is not told to it.
+    // Another cluster's registry needs its own credentials. The cluster's credentials are not sent to it.
     let open = Node::start(&["--ephemeral"]);
     let url = format!("http://{}/registry/", secured.bootstrap);
     let elsewhere = ["--schema-registry", &url];

@@ -1,4 +1,4 @@
-//! The registry of schemas on real nodes, asked over HTTP as Confluent's clients do.
+//! The schema registry on real nodes, used over HTTP as Confluent's clients use it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use crate::common::{Node, chronik, stderr, stdout};
 
 const TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-/// Asks a node, and gives the status and the JSON of the answer.
+/// Sends a request, and returns the status and the JSON body of the response.
 pub(crate) fn ask_as(
     node: &Node,
     user: Option<&str>,
@@ -65,7 +65,7 @@ fn schemas_are_registered_found_and_deleted() {
     let node = Node::start(&["--ephemeral"]);
     assert_eq!(get(&node, "/subjects"), (200, json!([])));
     let topics = stdout(&node.admin(&["topic", "list"]));
-    assert!(!topics.contains("_schemas"), "reading makes no topic: {topics}");
+    assert!(!topics.contains("_schemas"), "a read creates no topic: {topics}");
 
     let (status, first) = register(&node, "orders-value", avro(&["a"]));
     assert_eq!((status, &first["id"], &first["version"]), (200, &json!(1), &json!(1)), "{first}");
@@ -99,14 +99,14 @@ fn schemas_are_registered_found_and_deleted() {
     assert_eq!(get(&node, "/schemas/ids/3").0, 200, "records with a deleted schema are still read");
     assert_eq!(ask(&node, "DELETE", gone, None), (200, json!([1, 2, 3])));
     assert_eq!(get(&node, "/schemas/ids/3").0, 404);
-    assert_eq!(register(&node, "orders-value", avro(&["d"])).1["id"], 4, "ids are never given again");
+    assert_eq!(register(&node, "orders-value", avro(&["d"])).1["id"], 4, "ids are never reused");
     assert_eq!(get(&node, "/subjects").1, json!(["orders-value", "returns-value"]));
 
     let note = json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message Note {}"});
     let (_, shown) = ask(&node, "POST", "/subjects/notes-value/versions?format=serialized", Some(note));
     let descriptor = STANDARD.decode(shown["schema"].as_str().unwrap()).unwrap();
     assert!(String::from_utf8_lossy(&descriptor).contains("Note"), "{shown}");
-    // Serializers ask for this first, and go by the topic's name then.
+    // Serializers request this first, and then fall back to the topic name.
     let path = "/associations/resources/-/notes?resourceType=topic&associationType=value";
     for path in [path, "/associations/resources/notes", "/associations/subjects/notes-value"] {
         assert_eq!(get(&node, path), (200, json!([])), "{path}");
@@ -117,7 +117,7 @@ fn schemas_are_registered_found_and_deleted() {
 fn a_slash_at_the_end_of_a_path_changes_nothing() {
     let node = Node::start(&["--ephemeral"]);
     register(&node, "orders-value", avro(&["a"]));
-    // As the Java client asks whether a schema fits all versions.
+    // The path that the Java client uses to check compatibility with all versions.
     let path = "/compatibility/subjects/orders-value/versions/?normalize=false&verbose=true";
     let (status, fit) = ask(&node, "POST", path, Some(avro(&["a", "b"])));
     assert_eq!((status, &fit["is_compatible"]), (200, &json!(false)), "{fit}");
@@ -151,7 +151,7 @@ fn the_topic_is_in_confluents_format_and_survives_a_restart() {
     assert!(written.contains(value), "{written}");
     node.signal(chronik_node_launcher::Signal::TERM);
     node.wait();
-    // What another registry wrote counts as well.
+    // Records written by another registry are loaded too.
     let node = Node::start(&data);
     let key = r#"{"keytype":"SCHEMA","subject":"mirrored","version":4,"magic":1}"#;
     let value = r#"{"subject":"mirrored","version":4,"id":100,"schema":"\"long\"","deleted":false}"#;
@@ -184,7 +184,7 @@ fn any_node_of_a_cluster_registers_and_no_id_is_given_twice() {
                 (0..10).map(one).collect::<Vec<_>>()
             })
         };
-        // The last one may not fit what others registered under the same subject.
+        // A schema may be incompatible with those that other threads registered under the same subject.
         assert_eq!(ask(&nodes[0], "PUT", "/config", Some(json!({"compatibility": "none"}))).0, 200);
         let running: Vec<_> = (0..3).map(register).collect();
         running.into_iter().flat_map(|one| one.join().unwrap()).collect()
@@ -221,7 +221,7 @@ fn in_a_secured_cluster_a_subject_belongs_to_its_topic() {
     assert_eq!((status, &denied["error_code"]), (403, &json!(40301)), "{denied}");
     assert_eq!(alice("GET", "/schemas/ids/1", None).0, 403);
     assert_eq!(alice("POST", "/subjects/orders-value/versions", Some(avro(&["a"]))).1["id"], 1);
-    // The same schema belongs to one of hers now.
+    // The same schema is now also registered under one of Alice's subjects.
     assert_eq!(alice("GET", "/schemas/ids/1", None).0, 200);
     assert_eq!(alice("GET", "/subjects", None).1, json!(["orders-value"]));
     assert_eq!(admin("GET", "/subjects", None).1, json!(["orders-value", "other-value"]));
@@ -229,7 +229,7 @@ fn in_a_secured_cluster_a_subject_belongs_to_its_topic() {
     assert_eq!(alice("PUT", "/config", Some(json!({"compatibility": "NONE"}))).0, 403);
     assert_eq!(admin("PUT", "/config", Some(json!({"compatibility": "NONE"}))).0, 200);
 
-    // By its guid, a schema is seen in each context that has it under a subject of hers.
+    // A lookup by GUID sees each context in which the schema is under one of Alice's subjects.
     assert_eq!(admin("POST", "/subjects/other-value/versions", Some(avro(&["b"]))).0, 200);
     let (_, latest) = admin("GET", "/subjects/other-value/versions/latest", None);
     let by_guid = format!("/schemas/guids/{}", latest["guid"].as_str().unwrap());

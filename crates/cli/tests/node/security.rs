@@ -1,4 +1,4 @@
-//! A node where clients must sign in, with the commands of `docs/security.md`.
+//! A node that requires authentication, with the commands of `docs/guides/security.md`.
 
 use std::fs;
 use std::io::Write;

@@ -1,5 +1,5 @@
-//! Settings as people have them: in variables, in files of other programs, and with addresses of other
-//! brokers.
+//! Settings from environment variables, from files written by other programs, and with addresses in other brokers'
+//! formats.
 
 use std::process::Output;
 
@@ -72,7 +72,7 @@ fn variables_that_say_nothing_are_left_out_and_unknown_ones_are_shown() {
     assert!(text.contains("CHRONIK_SERVICE_HOST"), "{text}");
     let misspelt = config(&[("CHRONIK_NUM_PARTITONS", "3")], &[]);
     assert!(!misspelt.status.success() && stderr(&misspelt).contains("did you mean CHRONIK_NUM_PARTITIONS?"));
-    // What does nothing is shown where it is set, and has no flag.
+    // A setting without effect is shown only if it is set, and has no flag.
     let inert = config(&[("CHRONIK_NUM_IO_THREADS", "4")], &[]);
     assert_eq!(value(&inert, "num.io.threads"), "4");
     assert!(stderr(&inert).contains("num.io.threads (environment) has no effect:"));
@@ -107,7 +107,7 @@ fn a_file_of_kafkas_leads_to_the_names_here() {
     assert_eq!(value(&shown, "node.id"), "0");
     assert_eq!(value(&shown, "data.dir"), "/tmp/kafka-logs");
     assert_eq!(value(&config(&[], &["--broker-id", "5"]), "node.id"), "5");
-    // TOML has the names of here.
+    // TOML files use Chronik's names.
     let file = dir.path().join("chronik.toml");
     std::fs::write(&file, "broker.id=3\n").unwrap();
     fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml:1", "use node.id = 3"]);

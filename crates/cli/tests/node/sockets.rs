@@ -1,4 +1,4 @@
-//! What arrives on the port: HTTP, TLS, nonsense, silence, too much; and that neighbours don't notice.
+//! Input on the listener port: HTTP, TLS, garbage, idle connections and overload. Other clients must be unaffected.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ fn absurd_frames_close_their_connection_only() {
     receive_frame(&mut stream);
     stream.write_all(&i32::MAX.to_be_bytes()).unwrap();
     assert!(is_closed(&mut stream));
-    // A frame cut short at every byte.
+    // A frame truncated at every length.
     let mut whole = vec![0, 0, 0, 14];
     whole.extend_from_slice(&api_versions_request());
     for cut in 1..whole.len() {
@@ -101,7 +101,7 @@ fn too_many_connections_are_closed_at_once() {
         if stream.read_exact(&mut [0; 4]).is_ok() {
             break;
         }
-        assert!(Instant::now() < deadline, "places are not given back");
+        assert!(Instant::now() < deadline, "connection slots are not released");
     }
 }
 
@@ -138,7 +138,7 @@ fn a_client_that_takes_no_answers_stalls_nobody_else() {
             Err(_) => std::thread::sleep(Duration::from_millis(10)),
         }
     }
-    assert!(sent < 64 << 20, "{sent} bytes of requests were taken");
+    assert!(sent < 64 << 20, "{sent} bytes of requests were accepted");
     still_serves(&node);
     let resident = node.resident_kib();
     assert!(resident < 100 << 10, "{resident} KiB");
@@ -174,7 +174,7 @@ fn connections_leave_descriptors_to_the_log() {
         receive_frame(stream);
     }
     drop(streams.drain(..50));
-    // The node hears of that a moment later.
+    // The node notices the closed connections a moment later.
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     loop {
         let sent = node.admin_with_input(&["produce", "t"], "one\n");
@@ -189,7 +189,7 @@ fn connections_leave_descriptors_to_the_log() {
 fn ten_thousand_idle_connections_cost_little() {
     let node = Node::start(&["--ephemeral"]);
     let before = node.resident_kib();
-    // As many as this process may have, where that is less.
+    // Fewer if the file descriptor limit of this process is lower.
     let count = usize::try_from(
         rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(20_000),
     )

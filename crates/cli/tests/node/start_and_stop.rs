@@ -1,4 +1,4 @@
-//! How a node starts, why it doesn't, and how it ends.
+//! Startup, startup errors and shutdown.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};

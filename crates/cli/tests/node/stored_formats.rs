@@ -1,5 +1,5 @@
-//! Data directories of earlier formats (`fixtures/`), which every later build opens whole, also where a power
-//! cut took a small file.
+//! Data directories of earlier formats (`fixtures/`). Every later build must open them completely, even if a small file
+//! was lost in a power failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,12 +17,12 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures")
 }
 
-/// The formats that there are, and the kinds of nodes of each.
+/// Returns the fixture directory of each format and kind of node.
 fn stored() -> Vec<PathBuf> {
     let formats =
         (1..=chronik_base::DATA_FORMAT_VERSION).map(|format| fixtures().join(format!("format-{format}")));
     let nodes = formats.flat_map(|format| ["alone", "voter"].map(|node| format.join(node)));
-    // The format that is being worked on gets its data when it is released.
+    // The format under development gets its fixtures when it is released.
     nodes.filter(|node| node.exists()).collect()
 }
 
@@ -56,7 +56,7 @@ fn expected(node: &Path) -> BTreeSet<Record> {
     text.lines().map(record).collect()
 }
 
-/// What lines of JSON say; of each key of a compacted topic the latest, as compaction may go on.
+/// Parses JSON lines. Keeps only the latest record per key of a compacted topic, because compaction may continue.
 fn records(lines: &str) -> BTreeSet<Record> {
     let mut latest = BTreeMap::new();
     for line in lines.lines() {
@@ -137,11 +137,11 @@ fn data_of_every_format_open_whole() {
     }
 }
 
-/// Small files that a start reads. None of them is what the records or the topics are in.
+/// Small files that are read at startup. None of them holds records or topics.
 const SMALL_FILES: [&str; 8] =
     ["format", "lock", "node.toml", "peers.txt", "quorum.toml", "checkpoint", "raft/committed", "raft/vote"];
 
-/// What a power cut leaves of a file that was being written.
+/// The states in which a power failure can leave a file that was being written.
 const LEFT: [&str; 4] = ["missing", "empty", "zeros", "an old one beside it"];
 
 fn take(data: &Path, name: &str, left: &str) {

@@ -1,5 +1,5 @@
-//! Clients that don't get as far as signing in: they stop in the middle of the handshake, send a byte now and
-//! then, or nothing, or come all at once. A neighbour who signed in before goes on being served.
+//! Clients that never authenticate: they stall in the handshake, trickle bytes, send nothing, or connect all at once.
+//! An authenticated client must be served throughout.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,7 +18,7 @@ use rustls::{ClientConnection, StreamOwned};
 use crate::common::is_closed;
 use crate::security::{ADMIN, Secured};
 
-/// No neighbour waits longer for an answer, however busy the machine is.
+/// The longest that the authenticated client may wait for a response, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn tls(secured: &Secured) -> ClientTls {
@@ -32,7 +32,7 @@ fn connection(secured: &Secured) -> ClientConnection {
     ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap()
 }
 
-/// Somebody who signed in, and asks all the time.
+/// An authenticated client that sends requests continuously.
 struct Neighbour {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<(usize, Duration)>,
@@ -63,12 +63,12 @@ impl Neighbour {
         Self { stop, thread }
     }
 
-    /// Checks that it was served all the time.
+    /// Asserts that the client was served throughout.
     fn was_served(self) {
         self.stop.store(true, Ordering::SeqCst);
         let (answers, longest) = self.thread.join().unwrap();
-        println!("{answers} answers, the longest wait took {longest:?}");
-        assert!(answers > 10 && longest < PATIENCE, "{answers} answers, the longest wait took {longest:?}");
+        println!("{answers} responses, the longest wait took {longest:?}");
+        assert!(answers > 10 && longest < PATIENCE, "{answers} responses, the longest wait took {longest:?}");
     }
 }
 
@@ -101,7 +101,7 @@ fn who_does_not_sign_in_in_time_is_dropped() {
     let half_way = (0..20).map(|_| {
         let mut stream = connect();
         stream.write_all(&hello).unwrap();
-        // The node has answered, and waits for the client's part.
+        // The node has responded, and waits for the client's part of the handshake.
         stream.read_exact(&mut [0; 100]).unwrap();
         stream
     });
@@ -122,7 +122,7 @@ fn who_does_not_sign_in_in_time_is_dropped() {
         assert!(is_closed(&mut stream));
     }
     let elapsed = started_at.elapsed();
-    // The node's clock for this is a coarse one.
+    // The node checks this timeout with a coarse clock.
     assert!(elapsed > Duration::from_secs(2) && elapsed < Duration::from_secs(20), "{elapsed:?}");
     let line = secured.node.expect_log("authentication timed out");
     assert!(line.contains("after 3000 ms (authentication.timeout.ms)"), "{line}");
@@ -135,13 +135,13 @@ fn a_node_that_stops_does_not_wait_for_a_handshake() {
     let mut secured = Secured::start(&[]);
     let mut stream = secured.node.connect();
     connection(&secured).write_tls(&mut stream).unwrap();
-    // The node has answered, and waits for the client's part.
+    // The node has responded, and waits for the client's part of the handshake.
     stream.read_exact(&mut [0; 100]).unwrap();
     let begun = Instant::now();
     secured.node.signal(Signal::TERM);
     assert_eq!(secured.node.wait(), Some(0));
     let took = begun.elapsed();
-    // It gives requests 5 s.
+    // Shutdown waits up to 5 s for in-flight requests.
     assert!(took < Duration::from_secs(4), "{took:?}");
 }
 
@@ -159,7 +159,8 @@ fn two_thousand_handshakes_at_once_disturb_nobody() {
     for stream in &mut streams {
         stream.write_all(&hello).unwrap();
     }
-    // What the node answers costs it all the work. The client's part would cost this process as much.
+    // The node has done all the expensive work once it responds. Completing the handshake would cost this process as
+    // much.
     for stream in &mut streams {
         stream.read_exact(&mut [0; 100]).unwrap();
     }

@@ -1,4 +1,4 @@
-//! What a node pays for transactional ids that do nothing.
+//! The cost of idle transactional ids.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ async fn connect(node: &Node) -> Client {
         .unwrap()
 }
 
-/// Begins with a transactional id, as soon as its coordinator can.
+/// Initializes a transactional id, and retries until its coordinator is ready.
 async fn begin(client: &Client, id: String) {
     let request = InitProducerIdRequest {
         transactional_id: Some(Str::from(id.clone())),
@@ -68,10 +68,10 @@ async fn ten_thousand_transactional_ids_cost_little() {
     begin_all(&node, IDS).await;
     let node = restart(node);
     let started_at = Instant::now();
-    // One of them for each of the coordinator's partitions, or almost.
+    // Roughly one id for each of the coordinator's partitions.
     begin_all(&node, CLIENTS).await;
     let took = started_at.elapsed();
     let each = (node.resident_kib().saturating_sub(before) << 10) / IDS as u64;
-    println!("{each} bytes for each of {IDS} transactional ids; they were there after {took:.1?}");
+    println!("{each} bytes for each of {IDS} transactional ids; loaded after {took:.1?}");
     assert!(each <= 2 << 10, "{each} bytes for each of {IDS} transactional ids");
 }

@@ -1,4 +1,4 @@
-//! What people type, and the files that they have.
+//! Handling of user input: arguments, typos and file encodings.
 
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ fn a_line_that_is_too_long_is_named_with_what_was_sent() {
     assert!(sent.status.success(), "{}", stderr(&sent));
     assert_eq!(serde_json::from_slice::<Value>(&sent.stdout).unwrap()["records"], 100);
 
-    // Nor may it be longer than a segment.
+    // A batch must not exceed the segment size either.
     ok(&node, &["topic", "create", "short", "--config", "segment.bytes=10000", "-p", "1"]);
     let sent = node.admin_with_input(&["produce", "short"], &fitting);
     assert!(sent.status.success(), "{}", stderr(&sent));
@@ -85,7 +85,7 @@ fn every_way_of_acknowledging_is_taken() {
         let sent = node.admin_with_input(&[&["produce", "orders"], acks].concat(), "a\n");
         assert!(sent.status.success(), "{acks:?}: {}", stderr(&sent));
     }
-    // Nobody says when the record of acks=0 is there.
+    // With acks=0, no response confirms the write.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while ok(&node, &["consume", "orders"]).lines().count() < 5 {
         assert!(std::time::Instant::now() < deadline, "the record of acks=0 never came");

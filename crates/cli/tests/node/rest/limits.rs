@@ -1,4 +1,4 @@
-//! What one principal can take and see over HTTP, and where HTTP readers start.
+//! Per-principal limits and authorization over HTTP, and the start offsets of HTTP readers.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::TcpStream;
