@@ -32,7 +32,7 @@ pub const DENIED: &str = "d";
 pub const LIST_SETTING: &str = "leader.replication.throttled.replicas";
 
 const ALL_OPERATIONS: i8 = 2;
-const NEIGHBOUR_TOPIC: &str = "concurrent";
+const CONCURRENT_TOPIC: &str = "concurrent";
 const MEMORY_CAP: u64 = 1 << 30;
 /// The unit of CPU times in `/proc` (`USER_HZ`).
 pub const TICK: Duration = Duration::from_millis(10);
@@ -129,7 +129,7 @@ impl Target {
                 acl(kind, Pattern::LITERAL, "*", Permission::Allow),
                 acl(kind, Pattern::LITERAL, "literal", Permission::Allow),
                 acl(kind, Pattern::PREFIXED, ALLOWED, Permission::Allow),
-                acl(kind, Pattern::LITERAL, NEIGHBOUR_TOPIC, Permission::Deny),
+                acl(kind, Pattern::LITERAL, CONCURRENT_TOPIC, Permission::Deny),
                 acl(kind, Pattern::PREFIXED, DENIED, Permission::Deny),
             ]);
         }
@@ -141,7 +141,7 @@ impl Target {
     pub fn reset(&mut self) {
         let all = MetadataRequest { topics: None, ..Default::default() };
         let names = self.admin.call(12, &all).topics.into_iter().filter_map(|topic| topic.name);
-        let topic_names = names.filter(|name| !name.starts_with('_') && *name != NEIGHBOUR_TOPIC).collect();
+        let topic_names = names.filter(|name| !name.starts_with('_') && *name != CONCURRENT_TOPIC).collect();
         self.admin.call(5, &DeleteTopicsRequest { topic_names, ..Default::default() });
         let topic = |name: &str, configs| CreatableTopic {
             name: Str::from(name),
@@ -151,7 +151,7 @@ impl Target {
             ..Default::default()
         };
         let indexed = CreatableTopicConfig { name: "search.enabled".into(), value: Some("true".into()) };
-        let topics = vec![topic(ALLOWED, vec![indexed]), topic(NEIGHBOUR_TOPIC, Vec::new())];
+        let topics = vec![topic(ALLOWED, vec![indexed]), topic(CONCURRENT_TOPIC, Vec::new())];
         let created = self.admin.call(7, &CreateTopicsRequest { topics, ..Default::default() });
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
         self.topic_id = created.topics[0].topic_id;
@@ -186,7 +186,7 @@ impl Target {
         fs::write(self.proc("clear_refs"), "5").unwrap();
         let (cpu, resident) = (self.cpu(), self.peak_memory());
         let receive = send();
-        self.produce(NEIGHBOUR_TOPIC);
+        self.produce(CONCURRENT_TOPIC);
         let response_bytes = receive();
         self.node.check_running().unwrap();
         let memory = self.peak_memory().saturating_sub(resident);

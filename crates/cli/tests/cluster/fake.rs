@@ -44,7 +44,7 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     pub target: Option<Vec<i32>>,
     /// The number of polls until the reassignment completes.
-    pub looks: u32,
+    pub polls_left: u32,
 }
 
 /// The cluster's state, and the changes that it has received.
@@ -149,22 +149,22 @@ impl Fake {
         };
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let state = self.0.lock().unwrap();
-        let answer = match head.split(['?', ' ']).nth(1).unwrap() {
+        let response = match head.split(['?', ' ']).nth(1).unwrap() {
             "/v1/cluster/status" => serde_json::to_string(&status(&state)).unwrap(),
             "/v1/cluster/lag" => serde_json::to_string(&state.lag).unwrap(),
             "/v1/cluster/promote" => {
                 let request: PromoteRequest = serde_json::from_str(body).unwrap();
-                let answer = PromoteResponse {
+                let response = PromoteResponse {
                     node_id: 2,
                     done: request.voters_are_gone,
                     leads: 3,
                     ..Default::default()
                 };
-                serde_json::to_string(&answer).unwrap()
+                serde_json::to_string(&response).unwrap()
             }
             other => panic!("{other}"),
         };
-        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len()).unwrap();
+        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{response}", response.len()).unwrap();
     }
 }
 
@@ -330,7 +330,7 @@ fn alter(
                         .done
                         .push(format!("move {}-{} to {replicas:?}", topic.name, wanted.partition_index));
                     found.target.clone_from(replicas);
-                    found.looks = 2;
+                    found.polls_left = 2;
                     ErrorCode::None
                 }
             };
@@ -355,12 +355,12 @@ fn list(
             topics.iter().any(|topic| *topic.name == **name && topic.partition_indexes.contains(index))
         });
         let Some(target) = partition.target.clone().filter(|_| is_wanted) else { continue };
-        if partition.looks == 0 {
+        if partition.polls_left == 0 {
             partition.replicas = target;
             partition.target = None;
             continue;
         }
-        partition.looks -= 1;
+        partition.polls_left -= 1;
         let ongoing = OngoingPartitionReassignment {
             partition_index: *index,
             adding_replicas: target.iter().copied().filter(|id| !partition.replicas.contains(id)).collect(),

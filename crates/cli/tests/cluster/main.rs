@@ -35,7 +35,7 @@ fn lines(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn a_drain_waits_and_forgets_the_node() {
+fn a_drain_waits_and_unregisters_the_node() {
     let fake = cluster();
     fake.0.lock().unwrap().fenced = vec![1];
     fake.0.lock().unwrap().voters = vec![2, 3, 4];
@@ -99,7 +99,7 @@ fn a_dry_run_changes_nothing() {
 }
 
 #[test]
-fn a_drain_that_can_not_be_says_what_to_do() {
+fn an_impossible_drain_reports_the_remedy() {
     let fake = cluster();
     fake.0.lock().unwrap().fenced = vec![2, 3, 4];
     let error = fake.fails(&["cluster", "drain", "1"]);
@@ -120,7 +120,7 @@ fn a_rebalance_fills_an_empty_node_and_elects() {
 }
 
 #[test]
-fn a_topic_moves_where_it_is_told_and_is_watched() {
+fn a_topic_is_reassigned_and_watched() {
     let fake = cluster();
     let printed = fake.ok(&["topic", "reassign", "orders", "--replicas", "0=4,1", "2=1,3"]);
     assert_eq!(
@@ -155,9 +155,9 @@ fn a_topic_moves_where_it_is_told_and_is_watched() {
 }
 
 #[test]
-fn a_move_can_be_stopped() {
+fn a_reassignment_can_be_cancelled() {
     let fake = cluster();
-    fake.0.lock().unwrap().partitions.get_mut(&("orders".to_owned(), 1)).unwrap().looks = 1000;
+    fake.0.lock().unwrap().partitions.get_mut(&("orders".to_owned(), 1)).unwrap().polls_left = 1000;
     fake.ok(&["topic", "reassign", "orders", "--to-nodes", "3,4"]);
     assert_eq!(fake.done().len(), 4);
     assert_eq!(fake.ok(&["topic", "reassign", "orders", "--cancel"]), "4 moves cancelled\n");
@@ -167,7 +167,7 @@ fn a_move_can_be_stopped() {
 }
 
 #[test]
-fn what_the_cluster_refuses_is_an_error() {
+fn an_invalid_reassignment_is_an_error() {
     let fake = cluster();
     let error =
         fake.fails(&["topic", "reassign", "orders", "--to-nodes", "1,2,3,4", "--replication-factor", "5"]);
@@ -177,7 +177,7 @@ fn what_the_cluster_refuses_is_an_error() {
 }
 
 #[test]
-fn voters_come_and_go() {
+fn voters_are_added_and_removed() {
     let fake = cluster();
     let printed = fake.ok(&["cluster", "add-voter", "4@10.0.0.4:9092"]);
     assert_eq!(
@@ -199,7 +199,7 @@ fn voters_come_and_go() {
 }
 
 #[test]
-fn elections_by_hand() {
+fn manual_leader_elections() {
     let fake = cluster();
     assert_eq!(fake.ok(&["topic", "elect"]), "1 partition has a new leader\n");
     assert_eq!(fake.ok(&["topic", "elect", "orders", "--unclean"]), "1 partition has a new leader\n");
@@ -219,17 +219,17 @@ fn status_and_lag_over_http() {
     let lag: Value =
         serde_json::from_str(&fake.ok(&["cluster", "lag", "--topic", "orders", "--json"])).unwrap();
     assert_eq!(lag["followers"][0]["in_sync"], 4);
-    let refused = fake.run(&["cluster", "lag", "--topic", "a/b"]);
-    assert_eq!(refused.status.code(), Some(2));
-    let refused = String::from_utf8(refused.stderr).unwrap();
-    assert!(refused.contains("invalid value 'a/b'") && refused.contains("found '/'"), "{refused}");
+    let rejected = fake.run(&["cluster", "lag", "--topic", "a/b"]);
+    assert_eq!(rejected.status.code(), Some(2));
+    let rejected = String::from_utf8(rejected.stderr).unwrap();
+    assert!(rejected.contains("invalid value 'a/b'") && rejected.contains("found '/'"), "{rejected}");
     let would = fake.ok(&["cluster", "promote"]);
     assert!(would.contains("node 2 would continue") && would.contains("--voters-are-gone"), "{would}");
     assert!(fake.ok(&["cluster", "promote", "--voters-are-gone"]).contains("node 2 continues"));
 }
 
 #[test]
-fn nobody_there_is_said_plainly() {
+fn an_unreachable_cluster_is_reported() {
     let free = chronik_node_launcher::free_address().unwrap();
     let output = chronik_node_launcher::chronik(env!("CARGO_BIN_EXE_chronik"))
         .args(["cluster", "status", "--bootstrap-server", &free])

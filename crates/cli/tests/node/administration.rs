@@ -45,7 +45,7 @@ fn topics_are_created_altered_and_deleted() {
 }
 
 #[test]
-fn a_topic_is_emptied_and_goes_on() {
+fn an_emptied_topic_stays_usable() {
     let node = Node::start(&["--ephemeral"]);
     assert!(node.admin(&["topic", "create", "orders", "--partitions", "3"]).status.success());
     assert!(node.admin(&["topic", "create", "latest", "-c", "cleanup.policy=compact"]).status.success());
@@ -57,10 +57,10 @@ fn a_topic_is_emptied_and_goes_on() {
     write("latest", "a:1\n");
     let done = node.admin(&["topic", "empty", "orders", "latest", "order"]);
     assert_eq!((done.status.code(), &*stdout(&done)), (Some(1), "emptied orders\n"));
-    let refused = stderr(&done);
+    let rejected = stderr(&done);
     assert!(
-        refused.contains("cleanup.policy is compact only") && refused.contains("did you mean orders?"),
-        "{refused}"
+        rejected.contains("cleanup.policy is compact only") && rejected.contains("did you mean orders?"),
+        "{rejected}"
     );
     assert_eq!(stdout(&node.admin(&["consume", "orders"])), "");
     assert_eq!(stdout(&node.admin(&["consume", "latest"])), "1\n");
@@ -70,7 +70,7 @@ fn a_topic_is_emptied_and_goes_on() {
 }
 
 #[test]
-fn records_come_back_as_they_were_sent() {
+fn records_round_trip_with_every_codec() {
     let node = Node::start(&["--ephemeral"]);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let sent = node.admin_with_input(

@@ -36,7 +36,7 @@ fn create(node: &Node, topic: &str) {
 }
 
 #[test]
-fn changes_are_in_one_topic_whichever_node_is_asked() {
+fn all_nodes_audit_to_one_topic() {
     let directory = TempDir::new().unwrap();
     let further = |_| ["--audit-topic", "changes", "--log-level", "info"].map(str::to_owned).to_vec();
     let mut nodes = three_nodes_with(&directory, further);
@@ -78,7 +78,7 @@ fn changes_can_be_searched() {
 }
 
 #[test]
-fn lines_of_the_log_are_objects_of_json_where_that_is_asked_for() {
+fn audit_lines_are_json_with_the_json_log_format() {
     let filter = ["--log-format", "json", "--log-level", "info"];
     let mut node = Node::start(&[&["--ephemeral"][..], &filter].concat());
     create(&node, "orders");
@@ -96,7 +96,7 @@ fn lines_of_the_log_are_objects_of_json_where_that_is_asked_for() {
 }
 
 #[test]
-fn the_filter_of_the_log_knows_changes_by_their_own_name() {
+fn the_log_filter_can_disable_the_audit_target() {
     let mut node = Node::start(&["--ephemeral", "--log-level", "info,chronik_broker::audit=off"]);
     create(&node, "orders");
     node.signal(chronik_node_launcher::Signal::TERM);

@@ -97,12 +97,12 @@ impl Cluster {
     }
 
     /// Polls `chronik cluster balance --json` until there is a plan that satisfies `is_expected`.
-    fn wait_for(&self, what: &str, is_as_wanted: impl Fn(&Value) -> bool) -> Value {
+    fn wait_for(&self, what: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {
             let output = self.node().admin(&["cluster", "balance", "--json"]);
             let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            if report["plan_age_ms"].is_u64() && is_as_wanted(&report) {
+            if report["plan_age_ms"].is_u64() && is_expected(&report) {
                 return report;
             }
             assert!(Instant::now() < deadline, "never seen: {what}; last: {report:#}\n{}", stderr(&output));

@@ -17,13 +17,13 @@ use tempfile::TempDir;
 use crate::common::{Node, chronik, run, stderr, stdout};
 
 /// Polls the status until it satisfies `is_expected`.
-pub fn wait_for_status(node: &Node, what: &str, is_as_wanted: impl Fn(&Value) -> bool) -> Value {
+pub fn wait_for_status(node: &Node, what: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let output = node.admin(&["cluster", "status", "--json"]);
         let text = format!("{}{}", stdout(&output), stderr(&output));
         if let Ok(status) = serde_json::from_slice::<Value>(&output.stdout)
-            && is_as_wanted(&status)
+            && is_expected(&status)
         {
             return status;
         }
@@ -93,7 +93,7 @@ fn the_offsets_topic_waits_for_the_last_voter() {
 }
 
 #[test]
-fn nodes_that_make_the_offsets_topic_at_once_agree() {
+fn nodes_that_create_the_offsets_topic_concurrently_agree() {
     let directory = TempDir::new().unwrap();
     let mut nodes = three_nodes(&directory);
     wait_for_status(&nodes[0], "three nodes", |status| {
@@ -112,7 +112,7 @@ fn nodes_that_make_the_offsets_topic_at_once_agree() {
 }
 
 /// Returns whether all three nodes are registered and there are no problems.
-pub fn is_well(status: &Value) -> bool {
+pub fn is_healthy(status: &Value) -> bool {
     let all_in = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3);
     all_in && status["problems"].as_array().is_some_and(Vec::is_empty)
 }
@@ -122,7 +122,7 @@ pub fn is_well(status: &Value) -> bool {
 async fn a_new_topic_can_be_altered_at_every_node() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
@@ -152,11 +152,11 @@ async fn a_new_topic_can_be_altered_at_every_node() {
 
 /// An ACL created through one node must be deletable through another immediately.
 #[tokio::test]
-async fn a_new_access_control_list_can_be_deleted_at_every_node() {
+async fn a_new_acl_can_be_deleted_at_every_node() {
     let directory = TempDir::new().unwrap();
     let acl = ["--authorizer-class-name", "acl", "--super-users", "User:ANONYMOUS"];
     let nodes = three_nodes_with(&directory, |_| acl.map(str::to_owned).into());
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
     let client = Client::connect(options).await.unwrap();
     for number in 0..100 {
@@ -190,12 +190,12 @@ async fn a_new_access_control_list_can_be_deleted_at_every_node() {
 }
 
 #[test]
-fn a_node_dies_and_is_taken_out() {
+fn a_failed_node_is_reported_and_decommissioned() {
     let directory = TempDir::new().unwrap();
     let mut nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders", "--partitions", "6", "--replication-factor", "2"]);
-    wait_for_status(&nodes[0], "a healthy cluster with a topic", is_well);
+    wait_for_status(&nodes[0], "a healthy cluster with a topic", is_healthy);
 
     drop(nodes.pop());
     let status = wait_for_status(&nodes[0], "node 3 is down", |status| {
@@ -231,10 +231,10 @@ fn a_node_dies_and_is_taken_out() {
 
 /// The node's `peers` setting still lists it as a voter.
 #[test]
-fn a_voter_that_runs_is_removed_and_emptied() {
+fn a_running_voter_is_removed_and_drained() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    let status = wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    let status = wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     let leader = status["metadata"]["leader"].as_i64().unwrap();
     let (stays, removed) = (&nodes[leader as usize - 1], leader % 3 + 1);
     let epoch = |status: &Value| {
@@ -259,7 +259,7 @@ fn a_voter_that_runs_is_removed_and_emptied() {
 fn a_cluster_moves_as_a_whole() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes(&directory);
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders", "--partitions", "6"]);
     drop(nodes);
     let nodes = three_nodes(&directory);
@@ -275,10 +275,10 @@ fn a_cluster_moves_as_a_whole() {
 
 /// The node's stored metadata has no live leaders, and librdkafka would cache that for minutes.
 #[tokio::test]
-async fn a_restarted_node_holds_metadata_back_while_it_waits_for_its_cluster() {
+async fn a_restarted_node_delays_metadata_responses_while_it_waits_for_its_cluster() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let nodes: Vec<_> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders"]);
     drop(nodes);
     let started = Instant::now();

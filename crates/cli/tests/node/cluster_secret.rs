@@ -6,11 +6,11 @@ use chronik_node_launcher::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{is_well, ok, start_of_three, wait_for_status};
+use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
 use crate::common::{Node, chronik, run, stderr};
 
 #[test]
-fn a_node_with_another_secret_stays_outside_until_its_file_is_right() {
+fn a_node_with_the_wrong_secret_is_rejected_until_its_file_is_corrected() {
     let directory = TempDir::new().unwrap();
     let file = |at: u16| directory.path().join(format!("secret-{at}"));
     (0..3).for_each(|at| fs::write(file(at), "shared").unwrap());
@@ -39,7 +39,7 @@ fn a_node_with_another_secret_stays_outside_until_its_file_is_right() {
 }
 
 #[test]
-fn a_node_that_waits_to_join_takes_the_right_secret_when_it_comes() {
+fn a_joining_node_reloads_its_secret() {
     let directory = TempDir::new().unwrap();
     let [right, wrong] = ["right", "wrong"].map(|name| {
         let path = directory.path().join(name);
@@ -60,12 +60,12 @@ fn a_node_that_waits_to_join_takes_the_right_secret_when_it_comes() {
 }
 
 #[test]
-fn where_security_is_required_a_node_of_several_needs_a_secret() {
+fn a_secured_cluster_requires_a_secret() {
     let several = ["--replication-followers", "127.0.0.1:9093"];
     let output =
         run(&[&["standalone", "--listen", "127.0.0.1:0", "--security", "required"], &several[..]].concat());
-    let said = stderr(&output);
-    assert!(output.status.code() == Some(2) && said.contains("set cluster.secret.file"), "{said}");
+    let message = stderr(&output);
+    assert!(output.status.code() == Some(2) && message.contains("set cluster.secret.file"), "{message}");
 }
 
 /// Follows `docs/guides/inter-broker-authentication.md`. The nodes start like those of a release that had ACLs and no
@@ -77,7 +77,7 @@ fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() 
     fs::write(&secret, "shared").unwrap();
     let first = free_ports(3).unwrap();
     let mut nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "t"]);
     let acls = ["--authorizer-class-name", "acl", "--allow-everyone-if-no-acl-found=true"];
     let with_secret = [&acls[..], &["--cluster-secret-file", &secret]].concat();

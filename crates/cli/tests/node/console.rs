@@ -1,17 +1,17 @@
 //! The web console, as used by a browser without JavaScript.
 
 use crate::cluster::{three_nodes_with, wait_for_status};
-use crate::common::{Answer, Node, stderr, stdout};
+use crate::common::{HttpResponse, Node, stderr, stdout};
 
-fn send(node: &Node, method: &str, path: &str, headers: &str, body: &str) -> Answer {
+fn send(node: &Node, method: &str, path: &str, headers: &str, body: &str) -> HttpResponse {
     node.send(method, path, &format!("Accept: text/html\r\n{headers}"), body)
 }
 
-fn get(node: &Node, path: &str) -> Answer {
+fn get(node: &Node, path: &str) -> HttpResponse {
     send(node, "GET", path, "", "")
 }
 
-fn post(node: &Node, path: &str, headers: &str, form: &str) -> Answer {
+fn post(node: &Node, path: &str, headers: &str, form: &str) -> HttpResponse {
     let headers = format!("Content-Type: application/x-www-form-urlencoded\r\n{headers}");
     send(node, "POST", path, &headers, form)
 }
@@ -65,10 +65,10 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     assert_eq!(post(&node, "/console/topics/orders/delete", "", "name=orders").status, 303);
     assert_eq!(get(&node, "/console/topics/orders").status, 404);
     for page in ["/console", "/console/topics", "/console/nodes"] {
-        let answer = get(&node, page);
-        assert_eq!(answer.status, 200, "{page}");
-        assert!(answer.header("content-security-policy").starts_with("default-src 'none'"));
-        assert!(answer.body.len() < 150_000);
+        let response = get(&node, page);
+        assert_eq!(response.status, 200, "{page}");
+        assert!(response.header("content-security-policy").starts_with("default-src 'none'"));
+        assert!(response.body.len() < 150_000);
     }
 }
 
@@ -103,7 +103,7 @@ fn records_are_downloaded_and_sent_again() {
 }
 
 #[test]
-fn long_lists_come_in_parts() {
+fn long_lists_are_paginated() {
     let node = Node::start(&["--ephemeral"]);
     let names: Vec<String> = (0..201).map(|at| format!("topic-{at:03}")).collect();
     let create: Vec<&str> = ["topic", "create"].into_iter().chain(names.iter().map(String::as_str)).collect();
@@ -121,7 +121,7 @@ fn long_lists_come_in_parts() {
 }
 
 #[test]
-fn replicas_are_moved_after_a_look_at_what_would_move() {
+fn replicas_are_reassigned_after_a_preview() {
     let directory = tempfile::TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
     let node = &nodes[0];
@@ -149,10 +149,10 @@ fn replicas_are_moved_after_a_look_at_what_would_move() {
 }
 
 #[test]
-fn pages_of_other_sites_change_nothing() {
+fn cross_origin_and_disabled_writes_are_rejected() {
     let node = Node::start(&["--ephemeral"]);
-    let refused = post(&node, "/console/topics", "Origin: http://evil.example\r\n", "name=orders");
-    assert_eq!(refused.status, 403);
+    let rejected = post(&node, "/console/topics", "Origin: http://evil.example\r\n", "name=orders");
+    assert_eq!(rejected.status, 403);
     let own = format!("Origin: http://{}\r\n", node.bootstrap);
     assert_eq!(post(&node, "/console/topics", &own, "name=orders").status, 303);
     let node = Node::start(&["--ephemeral", "--http-writes", "off"]);
@@ -161,7 +161,7 @@ fn pages_of_other_sites_change_nothing() {
 }
 
 #[test]
-fn who_signs_in_sees_what_they_may() {
+fn a_user_sees_only_authorized_resources() {
     let folder = tempfile::tempdir().unwrap();
     let password = folder.path().join("password");
     std::fs::write(&password, "admin-secret").unwrap();
@@ -179,9 +179,9 @@ fn who_signs_in_sees_what_they_may() {
     administer(&["user", "create", "alice", "--password-file", alice.to_str().unwrap()]);
     administer(&["acl", "allow", "User:alice", "read", "--topic", "orders"]);
 
-    let asked = get(&node, "/console/topics?a=b");
+    let redirected = get(&node, "/console/topics?a=b");
     assert_eq!(
-        (asked.status, asked.header("location")),
+        (redirected.status, redirected.header("location")),
         (303, "/console/sign-in?next=%2Fconsole%2Ftopics%3Fa%3Db")
     );
     assert_eq!(get(&node, "/console/sign-in").status, 200);
@@ -217,18 +217,18 @@ fn who_signs_in_sees_what_they_may() {
 }
 
 #[test]
-fn an_administrator_manages_users_and_rules() {
+fn an_administrator_manages_users_acls_and_quotas() {
     let folder = tempfile::tempdir().unwrap();
     let password = folder.path().join("password");
     std::fs::write(&password, "admin-secret").unwrap();
     let flags =
         ["--ephemeral", "--security", "required", "--admin-password-file", password.to_str().unwrap()];
     let node = Node::start(&flags);
-    let sign_in = |user: &str, password: &str| {
+    let log_in = |user: &str, password: &str| {
         let entered = post(&node, "/console/sign-in", "", &format!("user={user}&password={password}"));
         format!("Cookie: {}\r\n", entered.header("set-cookie").split(';').next().unwrap())
     };
-    let admin = sign_in("admin", "admin-secret");
+    let admin = log_in("admin", "admin-secret");
     let change = |path: &str, form: &str| post(&node, path, &admin, form).status;
     assert_eq!(change("/console/access/users", "name=bob&password=bob-secret"), 303);
     let rule = "principal=User%3Abob&permission=allow&operation=Read&kind=topic&resource=orders*";
@@ -253,7 +253,7 @@ fn an_administrator_manages_users_and_rules() {
     let page = send(&node, "GET", "/console/access", &admin, "").body;
     assert!(!page.contains("User bob"), "{page}");
 
-    let bob = sign_in("bob", "bob-secret");
+    let bob = log_in("bob", "bob-secret");
     let theirs = send(&node, "GET", "/console/access", &bob, "").body;
     assert!(
         theirs.contains("You are not authorized to view users") && !theirs.contains("New ACL"),
@@ -264,7 +264,7 @@ fn an_administrator_manages_users_and_rules() {
     let status = |session: &str| send(&node, "GET", "/console/access", session, "").status;
     assert_eq!(change("/console/access/users", "name=bob&password=another"), 303);
     assert_eq!(status(&bob), 303, "a password change ends the session");
-    let bob = sign_in("bob", "another");
+    let bob = log_in("bob", "another");
     assert_eq!(status(&bob), 200);
 
     let one = "principal=User%3Abob&permission=3&operation=Read&kind=2&pattern=4&resource=orders&host=*";
@@ -283,15 +283,15 @@ fn schemas_are_shown_and_values_decoded_by_them() {
     let node = Node::start(&["--ephemeral"]);
     let register = |schema: &str| {
         let body = serde_json::json!({ "schema": schema }).to_string();
-        let answer = send(
+        let response = send(
             &node,
             "POST",
             "/subjects/orders-value/versions",
             "Content-Type: application/json\r\n",
             &body,
         );
-        assert_eq!(answer.status, 200, "{}", answer.body);
-        let id = serde_json::from_str::<serde_json::Value>(&answer.body).unwrap()["id"].as_u64().unwrap();
+        assert_eq!(response.status, 200, "{}", response.body);
+        let id = serde_json::from_str::<serde_json::Value>(&response.body).unwrap()["id"].as_u64().unwrap();
         u32::try_from(id).unwrap()
     };
     let field = r#"{"name":"amount","type":"long"}"#;
@@ -320,7 +320,7 @@ fn schemas_are_shown_and_values_decoded_by_them() {
 }
 
 #[test]
-fn a_schema_is_registered_after_a_look_at_what_does_not_fit() {
+fn a_schema_is_registered_after_a_compatibility_check() {
     let mut node = Node::start(&["--ephemeral", "--log-level", "info"]);
     assert!(get(&node, "/console/schemas").body.contains("New schema"));
     let form = |fields: &str| {

@@ -41,7 +41,7 @@ async fn commit(client: &Client, offset: i64) {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let sent = client.send_up_to(To::Group(GROUP), BY_NAME, |_| request.clone()).await;
-        let codes = sent.map(|answer| answer.topics[0].partitions[0].error_code);
+        let codes = sent.map(|response| response.topics[0].partitions[0].error_code);
         if matches!(codes, Ok(0)) {
             return;
         }
@@ -59,8 +59,8 @@ async fn offset(client: &Client, coordinator: i32, require_stable: bool) -> Resu
         ..OffsetFetchRequestGroup::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], require_stable, ..OffsetFetchRequest::default() };
-    let answer = client.send_up_to(To::Broker(coordinator), BY_NAME, |_| request).await.unwrap();
-    let group = &answer.groups[0];
+    let response = client.send_up_to(To::Broker(coordinator), BY_NAME, |_| request).await.unwrap();
+    let group = &response.groups[0];
     match ErrorCode::from_code(group.error_code).unwrap() {
         ErrorCode::None => Ok(group.topics[0].partitions[0].committed_offset),
         error => Err(error),
@@ -68,7 +68,7 @@ async fn offset(client: &Client, coordinator: i32, require_stable: bool) -> Resu
 }
 
 #[tokio::test]
-async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
+async fn read_committed_consumers_leave_an_isolated_coordinator() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
     wait_for_status(&nodes[0], "three nodes", |status| {
@@ -86,12 +86,12 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
         let coordinator = any.coordinator(GROUP).await.unwrap();
         let own = usize::try_from(coordinator - 1).unwrap();
         let client = Client::connect(connect(own)).await.unwrap();
-        let told = offset(&client, coordinator, true).await;
-        if told == Ok(5) {
+        let returned = offset(&client, coordinator, true).await;
+        if returned == Ok(5) {
             break (own, coordinator, client);
         }
         // Leadership may change on a busy machine.
-        assert!(Instant::now() < deadline, "the offset is not returned: {told:?}");
+        assert!(Instant::now() < deadline, "the offset is not returned: {returned:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     for (_, other) in nodes.iter().enumerate().filter(|(at, _)| *at != own) {
@@ -158,24 +158,24 @@ async fn write(client: &Client, node: i32, index: i32) -> ErrorCode {
     let request =
         ProduceRequest { acks: -1, timeout_ms: 20_000, topic_data: vec![topic], ..ProduceRequest::default() };
     // Later versions identify topics by id.
-    let answer = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
-    ErrorCode::from_code(answer.responses[0].partition_responses[0].error_code).unwrap()
+    let response = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
+    ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
 }
 
 /// Fetches beyond the log end offset, and returns the error code.
-async fn beyond(client: &Client, node: i32) -> ErrorCode {
+async fn fetch_beyond_end(client: &Client, node: i32) -> ErrorCode {
     let partition = FetchPartition { partition: 0, fetch_offset: 1_000, ..FetchPartition::default() };
     let topic =
         FetchTopic { topic: Str::from("orders"), partitions: vec![partition], ..FetchTopic::default() };
     let request =
         FetchRequest { max_wait_ms: 100, max_bytes: 1 << 20, topics: vec![topic], ..FetchRequest::default() };
     // Later versions identify topics by id.
-    let answer = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
-    ErrorCode::from_code(answer.responses[0].partitions[0].error_code).unwrap()
+    let response = client.send_up_to(To::Broker(node), 12, |_| request).await.unwrap();
+    ErrorCode::from_code(response.responses[0].partitions[0].error_code).unwrap()
 }
 
 #[tokio::test]
-async fn no_consumer_begins_anew_because_of_a_leader_that_may_be_replaced() {
+async fn an_isolated_leader_causes_no_offset_reset() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
     wait_for_status(&nodes[0], "three nodes", |status| {
@@ -191,7 +191,7 @@ async fn no_consumer_begins_anew_because_of_a_leader_that_may_be_replaced() {
         let leader = metadata.topics[0].partitions[0].leader_id;
         if let Ok(own) = usize::try_from(leader - 1) {
             let client = Client::connect(connect(own)).await.unwrap();
-            if beyond(&client, leader).await == ErrorCode::OffsetOutOfRange {
+            if fetch_beyond_end(&client, leader).await == ErrorCode::OffsetOutOfRange {
                 break (leader, client);
             }
         }
@@ -206,6 +206,6 @@ async fn no_consumer_begins_anew_because_of_a_leader_that_may_be_replaced() {
     tokio::time::sleep(Duration::from_millis(700)).await;
     // Both before and after the node detects that it is isolated.
     for _ in 0..3 {
-        assert_eq!(beyond(&client, leader).await, ErrorCode::NotLeaderOrFollower);
+        assert_eq!(fetch_beyond_end(&client, leader).await, ErrorCode::NotLeaderOrFollower);
     }
 }

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{is_well, ok, start_of_three, wait_for_status};
+use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
 use crate::common::{Node, data_dir, stdout};
 
 fn lines() -> String {
@@ -56,7 +56,7 @@ fn a_leader_with_a_damaged_log_hands_over_copies_it_and_leads_again() {
     let soon = ["--leader-imbalance-check-interval-seconds=1".to_owned()];
     let start = |at| start_of_three(&directory, first, at, &soon);
     let mut nodes: Vec<Node> = (0..3).map(start).collect();
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders", "-p", "1", "-r", "3"]);
     assert!(nodes[0].admin_with_input(&["produce", "orders"], lines()).status.success());
     let leader = |node: &Node| {
@@ -98,7 +98,7 @@ fn the_scrubber_repairs_a_follower_and_a_leader() {
     let first = free_ports(3).unwrap();
     let flags = ["--leader-imbalance-check-interval-seconds=1".to_owned(), SCRUB_OFTEN.to_owned()];
     let mut nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &flags)).collect();
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders", "-p", "1", "-r", "3"]);
     assert!(nodes[0].admin_with_input(&["produce", "orders"], lines()).status.success());
     let segment = |at: usize| {
@@ -111,7 +111,7 @@ fn the_scrubber_repairs_a_follower_and_a_leader() {
         node.signal(Signal::TERM);
         assert_eq!(node.wait(), Some(0));
         *node = start_of_three(&directory, first, at, &flags);
-        wait_for_status(node, "healthy after a restart", is_well);
+        wait_for_status(node, "healthy after a restart", is_healthy);
     }
     let intact = std::fs::read(segment(0).unwrap()).unwrap();
     for (at, node) in nodes.iter_mut().enumerate() {
@@ -119,7 +119,7 @@ fn the_scrubber_repairs_a_follower_and_a_leader() {
         std::os::unix::fs::FileExt::write_all_at(&file, &[intact[100] ^ 1], 100).unwrap();
         node.expect_log("scrubber found corrupt records");
         wait_until("repaired", || has_damaged(node, 0));
-        wait_for_status(node, "healthy after the repair", is_well);
+        wait_for_status(node, "healthy after the repair", is_healthy);
     }
     assert_eq!(consume(&nodes[0]), lines());
     for (at, node) in nodes.iter_mut().enumerate() {
@@ -136,7 +136,7 @@ fn two_replicas_that_are_damaged_at_different_offsets_repair_each_other() {
     let first = free_ports(3).unwrap();
     let start_all = |flags: &[String]| {
         let nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, flags)).collect();
-        wait_for_status(&nodes[0], "three healthy nodes", is_well);
+        wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
         nodes
     };
     let mut nodes = start_all(&[]);
@@ -175,7 +175,7 @@ fn two_replicas_that_are_damaged_at_different_offsets_repair_each_other() {
     });
     for node in &nodes {
         wait_until("no damage is reported", || has_damaged(node, 0));
-        wait_for_status(node, "healthy after the repair", is_well);
+        wait_for_status(node, "healthy after the repair", is_healthy);
     }
     for (topic, _) in topics {
         wait_until("all records", || {

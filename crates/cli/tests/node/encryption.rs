@@ -70,8 +70,8 @@ fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> 
         links.len() == 2 && links.iter().all(|link| link["encrypted"] == wanted)
     });
     let screen = stdout(&nodes[0].admin(&["cluster", "status"]));
-    let said = if encryption == "off" { "none encrypted" } else { "all encrypted" };
-    assert!(screen.contains(&format!("2 inter-broker connections, {said}")), "{screen}");
+    let message = if encryption == "off" { "none encrypted" } else { "all encrypted" };
+    assert!(screen.contains(&format!("2 inter-broker connections, {message}")), "{screen}");
 
     let created = nodes[0].admin(&["topic", "create", "private", "--replication-factor", "2"]);
     assert!(created.status.success(), "{}", stderr(&created));
@@ -84,7 +84,7 @@ fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> 
 }
 
 #[test]
-fn nobody_between_two_nodes_reads_what_they_replicate() {
+fn replication_traffic_is_encrypted() {
     let directory = TempDir::new().unwrap();
     let secret = directory.path().join("secret").display().to_string();
     fs::write(&secret, "shared").unwrap();
@@ -95,7 +95,7 @@ fn nobody_between_two_nodes_reads_what_they_replicate() {
 }
 
 #[test]
-fn nodes_know_each_other_by_their_certificates() {
+fn nodes_authenticate_with_certificates() {
     let directory = TempDir::new().unwrap();
     let certificates = directory.path().join("certs");
     let made = run(&["tls", "dev", "--out", certificates.to_str().unwrap()]);

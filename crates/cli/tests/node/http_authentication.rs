@@ -188,19 +188,19 @@ fn each_listener_accepts_only_its_own_mechanisms() {
     request(&node, &AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() });
     assert_eq!(status(&node, &basic("alice", "one")).0, 401);
 
-    let sign_in = |node: &Node| {
+    let log_in = |node: &Node| {
         let headers = format!(
             "Content-Type: application/x-www-form-urlencoded\r\nOrigin: http://{}\r\n",
             node.bootstrap
         );
         node.send("POST", "/console/sign-in", &headers, &format!("user=admin&password={PASSWORD}"))
     };
-    let cookie = sign_in(&node).header("set-cookie").split(';').next().unwrap().to_owned();
+    let cookie = log_in(&node).header("set-cookie").split(';').next().unwrap().to_owned();
     assert_eq!(status(&node, &format!("Cookie: {cookie}\r\n")).0, 200);
 
     node.bootstrap = format!("127.0.0.1:{}", first + 1);
     assert_eq!(status(&node, &basic("admin", PASSWORD)), disabled);
-    assert_eq!(sign_in(&node).status, 401);
+    assert_eq!(log_in(&node).status, 401);
     let session = cookie.split_once('=').unwrap().1;
     assert_eq!(status(&node, &format!("Cookie: chronik-session-{}={session}\r\n", first + 1)).0, 401);
 }

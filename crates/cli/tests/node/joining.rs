@@ -55,7 +55,7 @@ fn followers_keep_the_ids_that_they_were_started_with() {
 }
 
 #[test]
-fn a_follower_that_starts_anew_keeps_its_port_and_its_data() {
+fn a_follower_that_restarts_to_join_keeps_its_port_and_its_data() {
     let mut follower = Node::start(&["--ephemeral"]);
     let directory = TempDir::new().unwrap();
     let first = free_ports(4).unwrap();
@@ -72,7 +72,7 @@ fn a_follower_that_starts_anew_keeps_its_port_and_its_data() {
 }
 
 /// Whether the topic of [`replaced`] is on both nodes, and both are in sync.
-fn is_whole(status: &Value) -> bool {
+fn is_in_sync(status: &Value) -> bool {
     let total = |what: &str| status["totals"][what].as_u64();
     alive(status).len() == 2
         && total("partitions") >= Some(4)
@@ -90,7 +90,7 @@ fn replaced(directory: &TempDir) -> (Command, Node) {
     let topic = ["topic", "create", "orders", "--partitions", "4", "--replication-factor", "2"];
     let created = leader.admin(&topic);
     assert!(created.status.success(), "{}", stderr(&created));
-    wait_for_status(&follower, "the follower has the topic", is_whole);
+    wait_for_status(&follower, "the follower has the topic", is_in_sync);
     leader.signal(Signal::KILL);
     assert_eq!(leader.wait(), None);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -110,16 +110,16 @@ fn a_leader_that_was_replaced_gets_in_sync_when_it_comes_back() {
     let directory = TempDir::new().unwrap();
     let (mut command, follower) = replaced(&directory);
     let _former = Node::start_command(&mut command);
-    wait_for_status(&follower, "both nodes are in sync", is_whole);
+    wait_for_status(&follower, "both nodes are in sync", is_in_sync);
 }
 
 #[test]
-fn so_does_one_that_took_its_successor_for_dead() {
+fn a_replaced_leader_that_fenced_its_successor_gets_in_sync() {
     let directory = TempDir::new().unwrap();
     let (mut command, follower) = replaced(&directory);
     follower.signal(Signal::STOP);
     let former = Node::start_command(&mut command);
     wait_for_status(&former, "offline partitions", |status| status["totals"]["offline"].as_u64() > Some(0));
     follower.signal(Signal::CONT);
-    wait_for_status(&follower, "both nodes are in sync", is_whole);
+    wait_for_status(&follower, "both nodes are in sync", is_in_sync);
 }

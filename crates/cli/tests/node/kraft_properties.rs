@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use chronik_node_launcher::free_ports;
 use tempfile::TempDir;
 
-use crate::cluster::{is_well, ok, wait_for_status};
+use crate::cluster::{is_healthy, ok, wait_for_status};
 use crate::common::{Node, chronik, run, stderr};
 
 /// The tuning that Kafka's sample files have.
@@ -72,13 +72,13 @@ fn the_advice_for_a_kraft_cluster_gives_a_working_cluster() {
             "controller.quorum.voters={voters}\n\
              listeners=PLAINTEXT://127.0.0.{id}:{port},CONTROLLER://127.0.0.{id}:{controller}"
         );
-        let refused = run(&["standalone", "--config", &write_file(&home, id, &lines)]);
-        let advice = stderr(&refused);
-        assert_eq!((refused.status.code(), advice.lines().count()), (Some(2), 1), "{advice}");
+        let rejected = run(&["standalone", "--config", &write_file(&home, id, &lines)]);
+        let advice = stderr(&rejected);
+        assert_eq!((rejected.status.code(), advice.lines().count()), (Some(2), 1), "{advice}");
         let after = |words: &str| advice.split_once(words).unwrap().1.split([' ', '`']).next().unwrap();
         let file = write_file(&home, id, &format!("{lines}\n{}", after("add the line ")));
         Node::start_command(chronik().args([after("start all with `chronik "), "--config", &file]))
     });
-    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[1], &["topic", "create", "orders", "--replication-factor", "3"]);
 }

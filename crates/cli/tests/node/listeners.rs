@@ -42,26 +42,26 @@ async fn client(address: &str) -> Client {
 }
 
 /// Returns every address that the node advertises to a client of `address`.
-async fn told(address: &str) -> BTreeSet<String> {
+async fn advertised(address: &str) -> BTreeSet<String> {
     let client = client(address).await;
     let metadata: MetadataResponse = client.metadata(None, false).await.unwrap();
-    let mut told: BTreeSet<String> =
+    let mut advertised: BTreeSet<String> =
         metadata.brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)).collect();
     let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
     let described = client.send(To::Any, &request).await.unwrap();
-    told.extend(described.brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)));
+    advertised.extend(described.brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)));
     for group in ["a", "b", "c", "d", "e", "f"] {
         client.coordinator(group).await.unwrap();
         let request =
             FindCoordinatorRequest { coordinator_keys: vec![Str::from(group)], ..Default::default() };
         let found = client.send(To::Any, &request).await.unwrap().coordinators.remove(0);
-        told.insert(format!("{}:{}", found.host, found.port));
+        advertised.insert(format!("{}:{}", found.host, found.port));
     }
-    told
+    advertised
 }
 
 #[test]
-fn clients_are_told_the_addresses_of_the_network_that_they_came_by() {
+fn clients_get_the_addresses_of_their_listener() {
     let directory = TempDir::new().unwrap();
     let first = free_ports(2 * NODES).unwrap();
     let nodes = cluster(&directory, first);
@@ -76,7 +76,7 @@ fn clients_are_told_the_addresses_of_the_network_that_they_came_by() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for (addresses, title) in [(&inner, "inner"), (&outer, "outer")] {
         for address in addresses {
-            assert_eq!(&runtime.block_on(told(address)), addresses, "{title}, by {address}");
+            assert_eq!(&runtime.block_on(advertised(address)), addresses, "{title}, by {address}");
         }
     }
     let by_outer = |args: &[&str]| {
@@ -115,15 +115,15 @@ fn each_listener_has_its_own_rules() {
     let (ca, password) = (file("certs/ca.pem"), file("admin.pw"));
     let tls = ["--ca", &ca];
     let user = ["--ca", &ca, "--user", "admin", "--user-password-file", &password];
-    let asks = |address: &str, who: &[&str]| {
+    let succeeds = |address: &str, who: &[&str]| {
         // The first command uses the Kafka protocol, the second HTTP.
         [["topic", "list"], ["cluster", "status"]]
             .map(|args| run(&[&args, who, &["--bootstrap-server", address]].concat()).status.success())
     };
-    assert_eq!(asks(&inner, &[]), [true, true]);
-    assert_eq!(asks(&inner, &tls), [false, false]);
-    assert_eq!(asks(&outer, &[]), [false, false]);
-    assert_eq!(asks(&outer, &tls), [false, false]);
+    assert_eq!(succeeds(&inner, &[]), [true, true]);
+    assert_eq!(succeeds(&inner, &tls), [false, false]);
+    assert_eq!(succeeds(&outer, &[]), [false, false]);
+    assert_eq!(succeeds(&outer, &tls), [false, false]);
     // A certificate does not stand in for a password.
     let both = ["certs/client.pem", "certs/client.key"].map(|name| fs::read_to_string(file(name)).unwrap());
     fs::write(file("both.pem"), both.concat()).unwrap();
@@ -134,17 +134,17 @@ fn each_listener_has_its_own_rules() {
             file("both.pem")
         );
         fs::write(file("client.properties"), properties).unwrap();
-        asks(&outer, &["--command-config", &file("client.properties")])
+        succeeds(&outer, &["--command-config", &file("client.properties")])
     };
     assert_eq!(with_certificate("SSL"), [false, false]);
     assert_eq!(with_certificate("SASL_SSL"), [true, true]);
-    assert_eq!(asks(&outer, &user), [true, true]);
+    assert_eq!(succeeds(&outer, &user), [true, true]);
     node.expect_log("listener OUTER requires authentication");
 }
 
 /// As in Kafka, principal mapping rules apply only to clients that authenticate with their certificate.
 #[test]
-fn who_signs_in_may_have_a_certificate_that_fits_no_rule() {
+fn a_sasl_client_may_have_a_certificate_that_matches_no_rule() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     make_certificates(&folder.path().join("certs"));
@@ -176,7 +176,7 @@ fn who_signs_in_may_have_a_certificate_that_fits_no_rule() {
 }
 
 #[test]
-fn listeners_that_can_not_be_opened_are_named() {
+fn invalid_listeners_are_reported() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let both = format!("INNER://127.0.0.1:0,OUTER://{taken},THIRD://localhost:{}", taken.port());
     fails(&["standalone", "--ephemeral", "--listeners", &both], 2, &["OUTER (127", "THIRD (localhost"]);

@@ -36,7 +36,7 @@ fn snapshot(data: &str) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn what_a_killed_node_left_is_seen_and_not_touched() {
+fn the_log_of_a_killed_node_is_read_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let data = data_dir(&dir);
     let mut node = Node::start(&["--data-dir", &data]);
@@ -93,7 +93,7 @@ fn damage_is_found() {
 }
 
 #[test]
-fn a_folder_that_is_no_data_directory_is_named() {
+fn a_path_that_is_not_a_data_directory_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let output = log(&["verify"], dir.path().to_str().unwrap());
     assert_eq!(output.status.code(), Some(1));

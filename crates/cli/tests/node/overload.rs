@@ -10,7 +10,7 @@ use chronik_node_launcher::{Signal, free_ports};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
 
-use crate::cluster::{is_well, ok, start_of_three, wait_for_status};
+use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
 use crate::common::{Node, api_versions_request, chronik, is_closed, receive_frame, send_frame, stderr};
 use crate::security::{ADMIN, make_certificates};
 
@@ -172,11 +172,11 @@ fn a_large_request_keeps_its_place_in_the_order() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_replicated_is_refused() {
+fn a_batch_that_cannot_be_replicated_is_rejected() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let limit = ["--socket-request-max-bytes".to_owned(), "200MiB".to_owned()];
     let nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &limit)).collect();
-    wait_for_status(&nodes[0], "a healthy cluster", is_well);
+    wait_for_status(&nodes[0], "a healthy cluster", is_healthy);
     ok(&nodes[0], &["topic", "create", "t", "--config", "max.message.bytes=200000000"]);
     let error = produce(&nodes[0], "t", 140_000_000).unwrap_err().to_string();
     assert!(error.contains("exceeds the limit of 133169152 for a replicated partition"), "{error}");
@@ -188,7 +188,7 @@ fn nodes_and_probes_connect_while_a_client_holds_every_slot() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let limit = ["--max-connections".to_owned(), "20".to_owned()];
     let mut nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &limit)).collect();
-    wait_for_status(&nodes[0], "a healthy cluster", is_well);
+    wait_for_status(&nodes[0], "a healthy cluster", is_healthy);
     ok(&nodes[0], &["topic", "create", "t", "--partitions", "3"]);
     nodes[2].signal(Signal::TERM);
     assert_eq!(nodes[2].wait(), Some(0));
@@ -203,8 +203,8 @@ fn nodes_and_probes_connect_while_a_client_holds_every_slot() {
         leaked.extend((0..50).map(|_| node.connect()));
         assert!(node.http("GET", "/health/live").starts_with("HTTP/1.1 200"));
         wait_until("in sync", || node.http("GET", "/health/in-sync").starts_with("HTTP/1.1 200"));
-        let refused = node.send("GET", "/v1/cluster/status", "", "");
-        assert_eq!((refused.status, refused.json()["code"].as_str()), (503, Some("too_many_connections")));
+        let rejected = node.send("GET", "/v1/cluster/status", "", "");
+        assert_eq!((rejected.status, rejected.json()["code"].as_str()), (503, Some("too_many_connections")));
     }
     nodes[2] = start_of_three(&directory, first, 2, &limit);
     let is_in_sync = || {

@@ -191,10 +191,10 @@ fn an_observer_can_become_the_only_voter() {
 }
 
 #[test]
-fn the_offline_commands_refuse_what_they_must_not_change() {
+fn the_offline_commands_reject_unsafe_changes() {
     let mut fleet = Fleet::new(1);
     fleet.launch("standalone", 1, &[]);
-    let refuses = |words: &[&str], directory: &Path, cause: &str| {
+    let rejects = |words: &[&str], directory: &Path, cause: &str| {
         let output = run(&[&["cluster"], words, &["--data-dir", directory.to_str().unwrap()]].concat());
         assert!(
             !output.status.success() && stderr(&output).contains(cause),
@@ -203,24 +203,24 @@ fn the_offline_commands_refuse_what_they_must_not_change() {
         );
     };
     let (recover, new_id) = (&["recover", "--voters-are-gone"][..], &["new-id"][..]);
-    let both_refuse = |directory: &Path, cause: &str| {
-        [recover, new_id].into_iter().for_each(|words| refuses(words, directory, cause));
+    let both_reject = |directory: &Path, cause: &str| {
+        [recover, new_id].into_iter().for_each(|words| rejects(words, directory, cause));
     };
     let (directory, other) = (fleet.data_dir(1), fleet.data_dir(2));
-    both_refuse(&directory, "in use");
+    both_reject(&directory, "in use");
     fleet.stop(1);
-    both_refuse(&other, "no node.toml");
+    both_reject(&other, "no node.toml");
     std::fs::create_dir(&other).unwrap();
     std::fs::write(other.join("meta.properties"), "").unwrap();
-    both_refuse(&other, "Apache Kafka");
+    both_reject(&other, "Apache Kafka");
     assert_eq!(std::fs::read_dir(&other).unwrap().count(), 1);
 
     let (before, format) = (contents(&directory), file(&fleet, 1, "format"));
-    refuses(recover, &directory, "standalone node");
-    refuses(&["new-id", "--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA"], &directory, "reserved");
-    refuses(&["new-id", "--cluster-id", "short"], &directory, "short");
+    rejects(recover, &directory, "standalone node");
+    rejects(&["new-id", "--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA"], &directory, "reserved");
+    rejects(&["new-id", "--cluster-id", "short"], &directory, "short");
     std::fs::write(directory.join("format"), "999\n").unwrap();
-    both_refuse(&directory, "999");
+    both_reject(&directory, "999");
     std::fs::write(directory.join("format"), &format).unwrap();
     assert_eq!(contents(&directory), before);
 

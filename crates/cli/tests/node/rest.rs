@@ -15,33 +15,33 @@ use serde_json::{Value, json};
 
 fn send(node: &Node, method: &str, path: &str, headers: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = node.send(method, path, &format!("Content-Type: application/json\r\n{headers}"), &body);
-    (answer.status, answer.json())
+    let response = node.send(method, path, &format!("Content-Type: application/json\r\n{headers}"), &body);
+    (response.status, response.json())
 }
 
 #[test]
-fn topics_are_made_written_to_changed_and_deleted() {
+fn topics_are_created_written_to_altered_and_deleted() {
     let node = Node::start(&["--ephemeral"]);
-    let ask = |method, path, body: Value| send(&node, method, path, "", &body);
+    let call = |method, path, body: Value| send(&node, method, path, "", &body);
     let new = json!({ "name": "orders", "partitions": 2, "settings": { "retention.ms": "1000000" } });
-    let (status, checked) = ask("POST", "/v1/topics?validate_only=true", new.clone());
+    let (status, checked) = call("POST", "/v1/topics?validate_only=true", new.clone());
     assert_eq!((status, &checked["partitions"]), (200, &json!(2)), "{checked}");
-    assert_eq!(ask("GET", "/v1/topics/orders", Value::Null).0, 404);
-    let (status, made) = ask("POST", "/v1/topics", new.clone());
+    assert_eq!(call("GET", "/v1/topics/orders", Value::Null).0, 404);
+    let (status, made) = call("POST", "/v1/topics", new.clone());
     assert_eq!((status, &made["settings"]), (200, &json!({ "retention.ms": "1000000" })), "{made}");
     assert_eq!(made["partition_details"][1]["in_sync"], json!([1]), "{made}");
-    let (status, again) = ask("POST", "/v1/topics", new);
+    let (status, again) = call("POST", "/v1/topics", new);
     assert_eq!((status, &again["code"]), (409, &json!("topic_already_exists")));
 
     let changes =
         json!({ "partitions": 3, "settings": { "retention.ms": null, "cleanup.policy": "compact" } });
-    let (status, altered) = ask("PATCH", "/v1/topics/orders", changes);
+    let (status, altered) = call("PATCH", "/v1/topics/orders", changes);
     assert_eq!(status, 200, "{altered}");
     assert_eq!(
         (&altered["partitions"], &altered["settings"]),
         (&json!(3), &json!({ "cleanup.policy": "compact" }))
     );
-    assert_eq!(ask("PATCH", "/v1/topics/orders", json!({})).0, 400);
+    assert_eq!(call("PATCH", "/v1/topics/orders", json!({})).0, 400);
 
     let records = json!({ "records": [
         { "key": "a", "value": { "n": 1.50 }, "partition": 2, "headers": { "h": "x" }, "timestamp": 5 },
@@ -49,21 +49,21 @@ fn topics_are_made_written_to_changed_and_deleted() {
         { "key_base64": "/w==", "value_base64": "AP8=", "partition": 0 },
         { "key": "gone", "partition": 2 },
     ] });
-    let (status, written) = ask("POST", "/v1/topics/orders/records", records);
+    let (status, written) = call("POST", "/v1/topics/orders/records", records);
     let place = |partition, offset| json!({ "partition": partition, "offset": offset });
     assert_eq!(
         (status, &written["records"]),
         (200, &json!([place(2, 0), place(2, 1), place(0, 0), place(2, 2)]))
     );
-    let (_, read) = ask("GET", "/v1/topics/orders/partitions/2/records", Value::Null);
+    let (_, read) = call("GET", "/v1/topics/orders/partitions/2/records", Value::Null);
     assert_eq!(read["records"][0]["value"], json!({ "n": 1.50 }), "{read}");
     assert_eq!(read["records"][1]["value"], json!("text"));
-    let (status, refused) =
-        ask("POST", "/v1/topics/orders/records", json!({ "records": [{ "partition": 9 }] }));
-    assert_eq!((status, &refused["code"]), (400, &json!("bad_record")), "{refused}");
+    let (status, rejected) =
+        call("POST", "/v1/topics/orders/records", json!({ "records": [{ "partition": 9 }] }));
+    assert_eq!((status, &rejected["code"]), (400, &json!("bad_record")), "{rejected}");
 
-    let (status, _) = ask("DELETE", "/v1/topics/orders", Value::Null);
-    assert_eq!((status, ask("DELETE", "/v1/topics/orders", Value::Null).0), (200, 404));
+    let (status, _) = call("DELETE", "/v1/topics/orders", Value::Null);
+    assert_eq!((status, call("DELETE", "/v1/topics/orders", Value::Null).0), (200, 404));
 }
 
 #[test]
@@ -132,30 +132,30 @@ fn a_request_may_be_larger_than_a_batch() {
 }
 
 #[test]
-fn a_group_is_described_and_moved() {
+fn a_group_is_described_and_its_offsets_are_reset() {
     let node = Node::start(&["--ephemeral"]);
-    let ask = |method, path, body: Value| send(&node, method, path, "", &body);
+    let call = |method, path, body: Value| send(&node, method, path, "", &body);
     let records: Vec<Value> = (0..5).map(|n| json!({ "value": n, "partition": 0 })).collect();
-    assert_eq!(ask("POST", "/v1/topics/orders/records", json!({ "records": records })).0, 200);
-    assert_eq!(ask("GET", "/v1/groups/billing", Value::Null).0, 404);
+    assert_eq!(call("POST", "/v1/topics/orders/records", json!({ "records": records })).0, 200);
+    assert_eq!(call("GET", "/v1/groups/billing", Value::Null).0, 404);
     let moving = |more: Value| {
         let mut body = json!({ "topic": "orders" });
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        ask("POST", "/v1/groups/billing/offsets", body)
+        call("POST", "/v1/groups/billing/offsets", body)
     };
     assert_eq!(moving(json!({ "to": "latest", "execute": true })).1["executed"], json!(true));
     let (_, shown) = moving(json!({ "shift": -2 }));
     assert_eq!((&shown["executed"], &shown["offsets"][0]["after"]), (&json!(false), &json!(3)), "{shown}");
     assert_eq!(moving(json!({ "shift": -2, "execute": true })).0, 200);
-    let (_, group) = ask("GET", "/v1/groups/billing", Value::Null);
+    let (_, group) = call("GET", "/v1/groups/billing", Value::Null);
     assert_eq!((&group["lag"], &group["offsets"][0]["committed"]), (&json!(2), &json!(3)), "{group}");
-    assert_eq!(ask("GET", "/v1/groups", Value::Null).1["groups"][0]["group"], json!("billing"));
+    assert_eq!(call("GET", "/v1/groups", Value::Null).1["groups"][0]["group"], json!("billing"));
     assert_eq!(moving(json!({})).0, 400);
-    assert_eq!(ask("DELETE", "/v1/groups/billing", Value::Null).0, 200);
+    assert_eq!(call("DELETE", "/v1/groups/billing", Value::Null).0, 200);
 }
 
 #[test]
-fn a_topic_is_followed_from_where_one_was() {
+fn a_tail_resumes_from_the_last_event_id() {
     let node = Node::start(&["--ephemeral"]);
     let write = |value: u32| {
         let body = json!({ "records": [{ "value": value, "partition": 0 }] });
@@ -199,14 +199,14 @@ fn clients_of_elasticsearch_send_bodies_by_get_and_post() {
         ("/v1/es/_all/_msearch", "{}\n{}\n"),
     ] {
         for method in ["GET", "POST"] {
-            let answer = node.send(method, path, kind, body);
-            assert_eq!(answer.status, 200, "{method} {path}: {}", answer.body);
+            let response = node.send(method, path, kind, body);
+            assert_eq!(response.status, 200, "{method} {path}: {}", response.body);
         }
     }
 }
 
 #[test]
-fn nobody_follows_a_topic_for_longer_than_they_are_a_user() {
+fn a_tail_ends_when_its_user_is_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let password = folder.path().join("password");
     std::fs::write(&password, "secret").unwrap();
@@ -232,7 +232,7 @@ fn nobody_follows_a_topic_for_longer_than_they_are_a_user() {
 }
 
 #[test]
-fn who_follows_a_topic_keeps_no_node_from_stopping() {
+fn a_tail_does_not_delay_shutdown() {
     let mut node = Node::start(&["--ephemeral"]);
     assert_eq!(send(&node, "POST", "/v1/topics", "", &json!({ "name": "news" })).0, 200);
     let mut stream = node.connect();

@@ -9,8 +9,8 @@ const OTHER: &str = "application/vnd.kafka.v2+json";
 
 fn send(node: &Node, method: &str, path: &str, kind: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = node.send(method, path, &format!("Content-Type: {kind}\r\n"), &body);
-    (answer.status, answer.json())
+    let response = node.send(method, path, &format!("Content-Type: {kind}\r\n"), &body);
+    (response.status, response.json())
 }
 
 #[test]
@@ -24,8 +24,8 @@ fn records_are_written_and_topics_described() {
     let (status, written) = send(&node, "POST", "/topics/jsontest/partitions/0", BINARY_RECORDS, &body);
     assert_eq!((status, &written["offsets"][0]["offset"]), (200, &json!(0)), "{written}");
     assert_eq!(send(&node, "POST", "/topics/jsontest", OTHER, &body).0, 415);
-    let (status, refused) = send(&node, "POST", "/topics/jsontest/partitions/7", BINARY_RECORDS, &body);
-    assert_eq!((status, &refused["error_code"]), (404, &json!(40402)), "{refused}");
+    let (status, rejected) = send(&node, "POST", "/topics/jsontest/partitions/7", BINARY_RECORDS, &body);
+    assert_eq!((status, &rejected["error_code"]), (404, &json!(40402)), "{rejected}");
 
     let get = |path| send(&node, "GET", path, OTHER, &Value::Null);
     assert_eq!(get("/topics").1, json!(["jsontest"]));
@@ -39,8 +39,8 @@ fn records_are_written_and_topics_described() {
         get("/topics/jsontest/partitions/1/offsets").1,
         json!({ "beginning_offset": 0, "end_offset": 2 })
     );
-    let (status, refused) = get("/topics/none");
-    assert_eq!((status, refused), (404, json!({ "error_code": 40401, "message": "Topic not found." })));
+    let (status, rejected) = get("/topics/none");
+    assert_eq!((status, rejected), (404, json!({ "error_code": 40401, "message": "Topic not found." })));
     assert_eq!(get("/topics/jsontest/partitions/7").1["error_code"], 40402);
 }
 
@@ -115,7 +115,7 @@ fn two_consumers_share_a_topic() {
 }
 
 #[test]
-fn a_consumer_goes_on_where_its_place_is_gone() {
+fn a_consumer_resets_an_out_of_range_offset() {
     let node = Node::start(&["--ephemeral", "--num-partitions", "2"]);
     let write = |value: i64| {
         let records = [0, 1].map(|partition| json!({ "value": value, "partition": partition }));
@@ -145,7 +145,7 @@ fn a_consumer_goes_on_where_its_place_is_gone() {
 }
 
 #[test]
-fn a_consumer_is_where_it_is_said_to_be_whatever_it_is_called() {
+fn a_consumers_base_uri_is_percent_encoded() {
     let node = Node::start(&["--ephemeral"]);
     let new = json!({ "name": "x y#1" });
     let (status, made) = send(&node, "POST", "/consumers/a%2Fb", OTHER, &new);
@@ -159,7 +159,7 @@ fn a_consumer_is_where_it_is_said_to_be_whatever_it_is_called() {
 }
 
 #[test]
-fn a_consumer_goes_on_at_a_time() {
+fn a_consumer_seeks_to_a_timestamp() {
     let node = Node::start(&["--ephemeral", "--num-partitions", "1"]);
     let times = ["2020-01-01T00:00:00Z", "2020-01-02T00:00:00Z", "2020-01-03T00:00:00Z"];
     let cluster = node.send("GET", "/v3/clusters", "", "").json()["data"][0]["cluster_id"].clone();
@@ -216,47 +216,47 @@ fn a_consumer_finds_topics_by_a_pattern() {
 #[test]
 fn version_3_shows_and_changes_the_settings_of_nodes() {
     let node = Node::start(&["--ephemeral"]);
-    let ask = |method: &str, path: &str, body: Value| send(&node, method, path, "application/json", &body);
-    let clusters = ask("GET", "/v3/clusters", Value::Null).1;
+    let call = |method: &str, path: &str, body: Value| send(&node, method, path, "application/json", &body);
+    let clusters = call("GET", "/v3/clusters", Value::Null).1;
     let cluster = format!("/v3/clusters/{}", clusters["data"][0]["cluster_id"].as_str().unwrap());
     let of_node = format!("{cluster}/brokers/1/configs");
     let of_all = format!("{cluster}/broker-configs");
     let shown = |path: &str| {
-        let one = ask("GET", &format!("{path}/log.retention.ms"), Value::Null).1;
+        let one = call("GET", &format!("{path}/log.retention.ms"), Value::Null).1;
         (one["kind"].clone(), one["value"].clone(), one["source"].clone())
     };
     let is = |kind: &str, value: &str, source: &str| (json!(kind), json!(value), json!(source));
-    let every = ask("GET", &of_node, Value::Null).1;
+    let every = call("GET", &of_node, Value::Null).1;
     assert!(every["data"].as_array().unwrap().len() > 20, "{every}");
-    assert_eq!(ask("GET", &format!("{cluster}/brokers/-/configs"), Value::Null).1["data"], every["data"]);
+    assert_eq!(call("GET", &format!("{cluster}/brokers/-/configs"), Value::Null).1["data"], every["data"]);
 
-    let set = ask("PUT", &format!("{of_all}/log.retention.ms"), json!({ "value": "1000000" }));
+    let set = call("PUT", &format!("{of_all}/log.retention.ms"), json!({ "value": "1000000" }));
     assert_eq!(set.0, 204, "{set:?}");
     assert_eq!(shown(&of_all), is("KafkaClusterConfig", "1000000", "DYNAMIC_DEFAULT_BROKER_CONFIG"));
     assert_eq!(shown(&of_node), is("KafkaBrokerConfig", "1000000", "DYNAMIC_DEFAULT_BROKER_CONFIG"));
     let change = json!({ "data": [{ "name": "log.retention.ms", "value": "2000000" }] });
-    assert_eq!(ask("POST", &format!("{of_node}:alter"), change).0, 204);
+    assert_eq!(call("POST", &format!("{of_node}:alter"), change).0, 204);
     assert_eq!(shown(&of_node), is("KafkaBrokerConfig", "2000000", "DYNAMIC_BROKER_CONFIG"));
-    assert_eq!(ask("DELETE", &format!("{of_node}/log.retention.ms"), Value::Null).0, 204);
+    assert_eq!(call("DELETE", &format!("{of_node}/log.retention.ms"), Value::Null).0, 204);
     assert_eq!(shown(&of_node).1, "1000000");
-    assert_eq!(ask("GET", &format!("{cluster}/brokers/7/configs"), Value::Null).0, 404);
+    assert_eq!(call("GET", &format!("{cluster}/brokers/7/configs"), Value::Null).0, 404);
 
     // A single node has no reassignments.
-    assert_eq!(ask("POST", &format!("{cluster}/topics"), json!({ "topic_name": "orders" })).0, 201);
+    assert_eq!(call("POST", &format!("{cluster}/topics"), json!({ "topic_name": "orders" })).0, 201);
     for topic in ["-", "orders"] {
-        let moving = ask("GET", &format!("{cluster}/topics/{topic}/partitions/-/reassignment"), Value::Null);
+        let moving = call("GET", &format!("{cluster}/topics/{topic}/partitions/-/reassignment"), Value::Null);
         assert_eq!((moving.0, &moving.1["data"]), (200, &json!([])), "{moving:?}");
     }
     let one = format!("{cluster}/topics/orders/partitions/0/reassignment");
-    assert_eq!(ask("GET", &one, Value::Null).0, 404);
+    assert_eq!(call("GET", &one, Value::Null).0, 404);
 }
 
 #[test]
-fn version_3_removes_the_access_control_lists_that_are_wanted_and_no_others() {
+fn version_3_deletes_only_matching_acls() {
     let acl = ["--authorizer-class-name", "acl", "--super-users", "User:ANONYMOUS"];
     let node = Node::start(&[&["--ephemeral"][..], &acl].concat());
-    let ask = |method: &str, path: &str, body: Value| send(&node, method, path, "application/json", &body);
-    let clusters = ask("GET", "/v3/clusters", Value::Null).1;
+    let call = |method: &str, path: &str, body: Value| send(&node, method, path, "application/json", &body);
+    let clusters = call("GET", "/v3/clusters", Value::Null).1;
     let acls = format!("/v3/clusters/{}/acls", clusters["data"][0]["cluster_id"].as_str().unwrap());
     let lists = [
         ("TOPIC", "orders", "LITERAL"),
@@ -269,12 +269,12 @@ fn version_3_removes_the_access_control_lists_that_are_wanted_and_no_others() {
             "principal": "User:alice", "host": "*", "operation": "READ", "permission": "ALLOW" })
     });
     let [first, others @ ..] = &lists;
-    assert_eq!(ask("POST", &acls, first.clone()).0, 201);
+    assert_eq!(call("POST", &acls, first.clone()).0, 201);
     let several = format!("{acls}:batch");
-    assert_eq!(ask("POST", &several, json!({ "data": [first, { "principal": "User:bob" }] })).0, 400);
-    assert_eq!(ask("POST", &several, json!({ "data": others })).0, 204);
+    assert_eq!(call("POST", &several, json!({ "data": [first, { "principal": "User:bob" }] })).0, 400);
+    assert_eq!(call("POST", &several, json!({ "data": others })).0, 204);
     let count = |method: &str, query: &str| {
-        let (status, found) = ask(method, &format!("{acls}?{query}"), Value::Null);
+        let (status, found) = call(method, &format!("{acls}?{query}"), Value::Null);
         assert_eq!(status, 200, "{query}: {found}");
         found["data"].as_array().unwrap().len()
     };
@@ -287,7 +287,7 @@ fn version_3_removes_the_access_control_lists_that_are_wanted_and_no_others() {
     assert_eq!(count("DELETE", "pattern_type=PREFIXED&principal=User:alice"), 1);
     assert_eq!(count("GET", ""), 2);
     for unclear in ["resource_type=ANY", "pattern_type=LITERAL", "resource_name=&principal=User:alice"] {
-        assert_eq!(ask("DELETE", &format!("{acls}?{unclear}"), Value::Null).0, 400, "{unclear}");
+        assert_eq!(call("DELETE", &format!("{acls}?{unclear}"), Value::Null).0, 400, "{unclear}");
     }
 }
 
@@ -296,10 +296,10 @@ fn version_3_has_resources_with_links() {
     let node = Node::start(&["--ephemeral"]);
     let plain = "application/json";
     let host = format!("http://{}", node.bootstrap);
-    let ask = |method: &str, url: &str, body: Value| {
+    let call = |method: &str, url: &str, body: Value| {
         send(&node, method, url.strip_prefix(&host).unwrap_or(url), plain, &body)
     };
-    let get = |url: &str| ask("GET", url, Value::Null);
+    let get = |url: &str| call("GET", url, Value::Null);
     let clusters = get("/v3/clusters").1;
     let cluster = clusters["data"][0]["metadata"]["self"].as_str().unwrap().to_owned();
     let id = clusters["data"][0]["cluster_id"].as_str().unwrap().to_owned();
@@ -307,7 +307,7 @@ fn version_3_has_resources_with_links() {
     assert_eq!(get("/v3/clusters/other/topics").0, 404);
 
     let new = json!({ "topic_name": "orders", "partitions_count": 2, "configs": [{ "name": "retention.ms", "value": "1000000" }] });
-    let (status, topic) = ask("POST", &format!("{cluster}/topics"), new);
+    let (status, topic) = call("POST", &format!("{cluster}/topics"), new);
     assert_eq!(
         (status, &topic["kind"], &topic["partitions_count"]),
         (201, &json!("KafkaTopic"), &json!(2)),
@@ -323,19 +323,19 @@ fn version_3_has_resources_with_links() {
     let topic = topic["metadata"]["self"].as_str().unwrap();
     let config = format!("{topic}/configs/retention.ms");
     assert_eq!(get(&config).1["source"], "DYNAMIC_TOPIC_CONFIG");
-    assert_eq!(ask("DELETE", &config, Value::Null).0, 204);
+    assert_eq!(call("DELETE", &config, Value::Null).0, 204);
     assert_eq!(get(&config).1["is_default"], true);
 
     // Two records in one body.
     let body = r#"{"partition_id":1,"key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":{"a":1}}} {"partition_id":1,"value":{"data":"/w=="}}"#;
     let path = format!("/v3/clusters/{id}/topics/orders/records");
-    let answer = node.send("POST", &path, "Content-Type: application/json\r\n", body);
-    let answers = answer.body.as_str();
-    let answers: Vec<Value> =
-        serde_json::Deserializer::from_str(answers).into_iter().map(Result::unwrap).collect();
-    assert_eq!((&answers[0]["offset"], &answers[1]["offset"]), (&json!(0), &json!(1)), "{answers:?}");
+    let response = node.send("POST", &path, "Content-Type: application/json\r\n", body);
+    let responses = response.body.as_str();
+    let responses: Vec<Value> =
+        serde_json::Deserializer::from_str(responses).into_iter().map(Result::unwrap).collect();
+    assert_eq!((&responses[0]["offset"], &responses[1]["offset"]), (&json!(0), &json!(1)), "{responses:?}");
     assert_eq!(
-        (&answers[0]["error_code"], &answers[0]["value"]),
+        (&responses[0]["error_code"], &responses[0]["value"]),
         (&json!(200), &json!({ "size": 7, "type": "JSON" }))
     );
 
@@ -355,11 +355,12 @@ fn version_3_has_resources_with_links() {
     assert_eq!((status, &lag["lag"]), (200, &json!(2)), "{lag}");
     // Invalid records fail individually, and the others are written.
     let body = r#"{"value":{"type":"BINARY","data":"?"}} {"partition_id":7} {"partition_id":"x"} {"partition_id":0}"#;
-    let answer = node.send("POST", &path, "Content-Type: application/json\r\n", body);
-    let answers = serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>().map(Result::unwrap);
-    let codes: Vec<Value> = answers.map(|one| one["error_code"].clone()).collect();
-    assert_eq!((answer.status, codes), (200, vec![json!(422), json!(400), json!(400), json!(200)]));
-    assert_eq!(ask("POST", &path, json!({ "partition_id": 7 })).0, 400);
-    assert_eq!(ask("DELETE", topic, Value::Null).0, 204);
+    let response = node.send("POST", &path, "Content-Type: application/json\r\n", body);
+    let responses =
+        serde_json::Deserializer::from_str(&response.body).into_iter::<Value>().map(Result::unwrap);
+    let codes: Vec<Value> = responses.map(|one| one["error_code"].clone()).collect();
+    assert_eq!((response.status, codes), (200, vec![json!(422), json!(400), json!(400), json!(200)]));
+    assert_eq!(call("POST", &path, json!({ "partition_id": 7 })).0, 400);
+    assert_eq!(call("DELETE", topic, Value::Null).0, 204);
     assert_eq!(get(topic).1["error_code"], 40403);
 }

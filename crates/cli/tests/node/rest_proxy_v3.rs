@@ -18,21 +18,21 @@ impl Cluster {
     }
 
     /// Sends a request to a path relative to the cluster.
-    fn ask(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
+    fn call(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let path = format!("{}{path}", self.path);
-        let answer = self.node.send(method, &path, "Content-Type: application/json\r\n", body);
-        (answer.status, answer.json())
+        let response = self.node.send(method, &path, "Content-Type: application/json\r\n", body);
+        (response.status, response.json())
     }
 
     fn get(&self, path: &str) -> Value {
-        let (status, found) = self.ask("GET", path, "");
+        let (status, found) = self.call("GET", path, "");
         assert_eq!(status, 200, "{path}: {found}");
         found
     }
 }
 
 #[test]
-fn each_record_of_a_batch_is_answered_by_its_name() {
+fn each_record_of_a_batch_gets_a_result_with_its_id() {
     let cluster = Cluster::start(&["--num-partitions", "2"]);
     let path = "/topics/orders/records:batch";
     let batch = r#"{"entries": [
@@ -41,7 +41,7 @@ fn each_record_of_a_batch_is_answered_by_its_name() {
         {"id": "lost", "partition_id": 7},
         {"id": "old", "partition_id": 1, "timestamp": "2020-01-01T00:00:00Z"}
     ]}"#;
-    let (status, written) = cluster.ask("POST", path, batch);
+    let (status, written) = cluster.call("POST", path, batch);
     let [whole, old] = [0, 1].map(|at| &written["successes"][at]);
     assert_eq!((status, &whole["id"], &whole["offset"]), (207, &json!("whole"), &json!(0)), "{written}");
     assert_eq!(whole["value"], json!({ "size": 26, "type": "JSON" }), "no digit is lost");
@@ -53,13 +53,13 @@ fn each_record_of_a_batch_is_answered_by_its_name() {
 
     // A topic error applies to every record.
     let batch = r#"{"entries": [{"id": "a"}, {"id": "b", "value": {"type": "BINARY", "data": "?"}}]}"#;
-    let (status, written) = cluster.ask("POST", "/topics/a%24b/records:batch", batch);
+    let (status, written) = cluster.call("POST", "/topics/a%24b/records:batch", batch);
     let codes = [0, 1].map(|at| written["failures"][at]["error_code"].clone());
     assert_eq!((status, codes), (207, [json!(400), json!(422)]), "{written}");
 }
 
 #[test]
-fn a_batch_whose_records_have_no_names_is_refused() {
+fn a_batch_with_invalid_record_ids_is_rejected() {
     let cluster = Cluster::start(&[]);
     let long = "x".repeat(81);
     for (entries, status, number) in [
@@ -73,23 +73,23 @@ fn a_batch_whose_records_have_no_names_is_refused() {
         (json!([["a"]]), 400, 400),
     ] {
         let batch = json!({ "entries": entries }).to_string();
-        let (refused, error) = cluster.ask("POST", "/topics/orders/records:batch", &batch);
-        assert_eq!((refused, &error["error_code"]), (status, &json!(number)), "{batch}: {error}");
+        let (rejected, error) = cluster.call("POST", "/topics/orders/records:batch", &batch);
+        assert_eq!((rejected, &error["error_code"]), (status, &json!(number)), "{batch}: {error}");
     }
     assert_eq!(cluster.get("/topics")["data"], json!([]), "nothing was created");
 }
 
 #[test]
-fn what_is_only_checked_is_not_done() {
+fn validate_only_changes_nothing() {
     let cluster = Cluster::start(&[]);
     let new = json!({ "topic_name": "orders", "validate_only": true });
-    assert_eq!(cluster.ask("POST", "/topics", &new.to_string()).0, 200);
+    assert_eq!(cluster.call("POST", "/topics", &new.to_string()).0, 200);
     assert_eq!(cluster.get("/topics")["data"], json!([]));
-    assert_eq!(cluster.ask("POST", "/topics", r#"{"topic_name": "orders"}"#).0, 201);
+    assert_eq!(cluster.call("POST", "/topics", r#"{"topic_name": "orders"}"#).0, 201);
     let alter = |value: &str, validate_only: bool| {
         let change = json!({ "name": "retention.ms", "value": value });
         let changes = json!({ "data": [change], "validate_only": validate_only });
-        cluster.ask("POST", "/topics/orders/configs:alter", &changes.to_string()).0
+        cluster.call("POST", "/topics/orders/configs:alter", &changes.to_string()).0
     };
     let retention = || cluster.get("/topics/orders/configs/retention.ms")["value"].clone();
     let before = retention();
@@ -99,12 +99,12 @@ fn what_is_only_checked_is_not_done() {
 }
 
 #[test]
-fn a_topic_is_placed_where_it_is_wanted_and_says_what_may_be_done_with_it() {
+fn a_topic_has_manual_assignments_and_authorized_operations() {
     let cluster = Cluster::start(&[]);
     let create = |replicas: Value| {
         // The assignments override the partition count.
         let new = json!({ "topic_name": "orders", "partitions_count": 9, "replicas_assignments": replicas });
-        cluster.ask("POST", "/topics", &new.to_string())
+        cluster.call("POST", "/topics", &new.to_string())
     };
     for wrong in [json!({ "0": [7] }), json!({ "first": [1] })] {
         assert_eq!(create(wrong).0, 400);
@@ -121,7 +121,7 @@ fn a_topic_is_placed_where_it_is_wanted_and_says_what_may_be_done_with_it() {
 fn the_settings_of_every_topic_come_in_one_list() {
     let cluster = Cluster::start(&[]);
     for topic in ["orders", "news"] {
-        assert_eq!(cluster.ask("POST", "/topics", &json!({ "topic_name": topic }).to_string()).0, 201);
+        assert_eq!(cluster.call("POST", "/topics", &json!({ "topic_name": topic }).to_string()).0, 201);
     }
     let found = cluster.get("/topics/-/configs");
     let settings = found["data"].as_array().unwrap();
@@ -134,12 +134,12 @@ fn the_settings_of_every_topic_come_in_one_list() {
 }
 
 #[test]
-fn the_same_is_served_where_confluents_brokers_have_it() {
+fn the_api_is_also_served_under_the_kafka_prefix() {
     let cluster = Cluster::start(&[]);
     let below = format!("/kafka{}", cluster.path);
-    let answer = cluster.node.send("GET", &below, "", "");
-    let found = answer.json();
-    assert_eq!(answer.status, 200, "{found}");
+    let response = cluster.node.send("GET", &below, "", "");
+    let found = response.json();
+    assert_eq!(response.status, 200, "{found}");
     let links = format!("http://{}{below}", cluster.node.bootstrap);
     assert_eq!(found["metadata"]["self"], json!(links));
     assert_eq!(found["topics"]["related"], json!(format!("{links}/topics")));

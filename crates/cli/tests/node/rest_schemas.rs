@@ -11,8 +11,8 @@ const ORDER: &str = r#"{"type":"record","name":"shop.Order","fields":[
 
 fn send(node: &Node, method: &str, path: &str, kind: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = node.send(method, path, &format!("Content-Type: {kind}\r\n"), &body);
-    (answer.status, answer.json())
+    let response = node.send(method, path, &format!("Content-Type: {kind}\r\n"), &body);
+    (response.status, response.json())
 }
 
 /// Reads a topic's keys and values with a new version 2 consumer.
@@ -61,7 +61,7 @@ fn version_2_writes_by_schemas_and_reads_what_was_written() {
 }
 
 #[test]
-fn version_2_says_with_the_proxys_numbers_what_is_wrong() {
+fn version_2_returns_the_rest_proxys_error_codes() {
     let node = Node::start(&["--ephemeral"]);
     let value = json!([{ "value": 1 }]);
     for (number, body) in [
@@ -72,9 +72,9 @@ fn version_2_says_with_the_proxys_numbers_what_is_wrong() {
         (42_207, json!({ "value_schema_id": 100, "records": value })),
         (400, json!({ "value_schema_id": 1, "value_schema": "\"int\"", "records": value })),
     ] {
-        let (status, refused) = send(&node, "POST", "/topics/wrong", AVRO, &body);
+        let (status, rejected) = send(&node, "POST", "/topics/wrong", AVRO, &body);
         let expected = if number > 1_000 { 422 } else { 400 };
-        assert_eq!((status, &refused["error_code"]), (expected, &json!(number)), "{refused}");
+        assert_eq!((status, &rejected["error_code"]), (expected, &json!(number)), "{rejected}");
     }
 }
 
@@ -161,7 +161,7 @@ fn our_own_route_writes_by_the_topics_schemas() {
         ("no_schema", json!(99), json!({})),
         ("bad_body", json!("first"), json!({})),
     ] {
-        let (status, refused) = write(schema, value);
-        assert_eq!((status, &refused["code"]), (400, &json!(code)), "{refused}");
+        let (status, rejected) = write(schema, value);
+        assert_eq!((status, &rejected["code"]), (400, &json!(code)), "{rejected}");
     }
 }

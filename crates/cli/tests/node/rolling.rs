@@ -49,8 +49,8 @@ fn a_node_that_is_still_copying_is_ready_but_not_in_sync_and_no_other_may_stop()
     wait_until("not in sync without a quorum", || get(&fleet, 3, "/health/in-sync").0 == 503);
     assert!(fleet.fails("cluster safe-to-stop 3").contains("NOT safe"));
     fleet.nodes.clear();
-    let nobody = format!("cluster safe-to-stop 3 --bootstrap-server {}", fleet.address(3));
-    assert!(fleet.fails(&nobody).contains("the check failed"));
+    let unreachable = format!("cluster safe-to-stop 3 --bootstrap-server {}", fleet.address(3));
+    assert!(fleet.fails(&unreachable).contains("the check failed"));
 }
 
 #[test]

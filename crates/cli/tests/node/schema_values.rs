@@ -14,14 +14,14 @@ const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","t
 /// Registers a schema, and returns its id.
 fn register(node: &Node, subject: &str, kind: &str, text: &str, references: Value) -> i64 {
     let body = json!({"schemaType": kind, "schema": text, "references": references}).to_string();
-    let answer = node.send(
+    let response = node.send(
         "POST",
         &format!("/subjects/{subject}/versions"),
         "Content-Type: application/json\r\n",
         &body,
     );
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    answer.json()["id"].as_i64().unwrap()
+    assert_eq!(response.status, 200, "{}", response.body);
+    response.json()["id"].as_i64().unwrap()
 }
 
 fn produce(node: &Node, args: &[&str], lines: &str) {
@@ -108,7 +108,7 @@ fn keys_are_written_by_schemas_and_files_refer_to_registered_ones() {
     let shown = consume(&node, &["plain", "--schema=key", "--key-separator", "|"]);
     assert_eq!(shown, "{\"at\":{\"city\":\"Bonn\"}}|text\n");
 
-    for (args, says) in [
+    for (args, expected) in [
         (
             &["--key", "5", "--key-schema-subject", "orders-key"][..],
             "line 1: the key does not match schema 3",
@@ -122,35 +122,35 @@ fn keys_are_written_by_schemas_and_files_refer_to_registered_ones() {
         (&["--value-schema-file", &value, "--value-schema-reference", "a=b"], "failed to register"),
     ] {
         let done = node.admin_with_input(&[&["produce", "other"], args].concat(), "text\n");
-        assert!(!done.status.success() && stderr(&done).contains(says), "{args:?}: {}", stderr(&done));
+        assert!(!done.status.success() && stderr(&done).contains(expected), "{args:?}: {}", stderr(&done));
     }
 }
 
 #[test]
-fn a_value_that_does_not_fit_is_named_with_its_line_and_field() {
+fn an_invalid_value_is_reported_with_its_line_and_field() {
     let node = Node::start(&["--ephemeral"]);
     register(&node, "orders-value", "AVRO", ORDER, json!([]));
     let proto = "syntax = \"proto3\"; message A { B b = 1; } message B { int32 n = 1; }";
     register(&node, "protos-value", "PROTOBUF", proto, json!([]));
     let good = "{\"id\":1,\"to\":{\"city\":\"Oslo\"}}\n";
-    let refused = |topic: &str, lines: &str, says: &[&str]| {
+    let rejected = |topic: &str, lines: &str, expected: &[&str]| {
         let subject = format!("{topic}-value");
         let done = node.admin_with_input(&["produce", topic, "--value-schema-subject", &subject], lines);
         let error = stderr(&done);
-        assert!(!done.status.success() && says.iter().all(|part| error.contains(part)), "{error}");
+        assert!(!done.status.success() && expected.iter().all(|part| error.contains(part)), "{error}");
     };
     let bad = format!("{good}{{\"id\":2,\"to\":{{\"city\":5}}}}\n{good}");
-    refused(
+    rejected(
         "orders",
         &bad,
         &["line 2: ", "schema 1: to.city: 5 is not a valid string", "1 record was sent before"],
     );
     assert_eq!(consume(&node, &["orders", "--schema"]), good);
-    refused("orders", "{\"id\":2}\n", &["line 1: ", "to: the field is missing", "nothing was sent"]);
-    refused("orders", "hello\n", &["line 1: the value is not valid JSON: expected value, at byte 1"]);
-    refused("protos", "{\"b\":{\"n\":\"x\"}}\n", &["line 1: ", "schema 2: b.n: \"x\" is not a valid int32"]);
-    refused("other", good, &["no subject other-value"]);
-    for (args, says) in [
+    rejected("orders", "{\"id\":2}\n", &["line 1: ", "to: the field is missing", "nothing was sent"]);
+    rejected("orders", "hello\n", &["line 1: the value is not valid JSON: expected value, at byte 1"]);
+    rejected("protos", "{\"b\":{\"n\":\"x\"}}\n", &["line 1: ", "schema 2: b.n: \"x\" is not a valid int32"]);
+    rejected("other", good, &["no subject other-value"]);
+    for (args, expected) in [
         (&["--value-schema-id", "9"][..], "no schema 9"),
         (&["--value-schema-file", "/no/such.avsc"], "failed to read /no/such.avsc"),
         (&["--value-schema-file", "/no/such"], "--value-schema-type"),
@@ -158,12 +158,12 @@ fn a_value_that_does_not_fit_is_named_with_its_line_and_field() {
         (&["--value-schema-id", "1", "--value-schema-subject", "a"], "cannot be used with"),
     ] {
         let done = node.admin_with_input(&[&["produce", "orders"], args].concat(), "");
-        assert!(!done.status.success() && stderr(&done).contains(says), "{args:?}: {}", stderr(&done));
+        assert!(!done.status.success() && stderr(&done).contains(expected), "{args:?}: {}", stderr(&done));
     }
 }
 
 #[test]
-fn what_no_schema_explains_is_shown_as_it_is() {
+fn undecodable_records_are_printed_unchanged() {
     let node = Node::start(&["--ephemeral"]);
     register(&node, "mixed-key", "AVRO", "\"string\"", json!([]));
     produce(
@@ -205,7 +205,7 @@ fn search_finds_such_values_by_their_fields() {
 }
 
 #[test]
-fn the_registry_is_asked_as_the_cluster_is_or_is_another_one() {
+fn only_the_clusters_own_registry_gets_its_credentials() {
     let folder = TempDir::new().unwrap();
     let file = |name: &str, text: &str| {
         let path = folder.path().join(name);
@@ -226,9 +226,9 @@ fn the_registry_is_asked_as_the_cluster_is_or_is_another_one() {
     let open = Node::start(&["--ephemeral"]);
     let url = format!("http://{}/registry/", secured.bootstrap);
     let elsewhere = ["--schema-registry", &url];
-    let refused =
+    let rejected =
         open.admin_with_input(&[&["produce", "words"], &by_file[..], &elsewhere].concat(), "\"two\"\n");
-    assert!(stderr(&refused).contains("basic.auth.user.info"), "{}", stderr(&refused));
+    assert!(stderr(&rejected).contains("basic.auth.user.info"), "{}", stderr(&rejected));
     let properties = file("client.properties", "basic.auth.user.info=admin:secret\n");
     let elsewhere = [&elsewhere[..], &["--command-config", &properties]].concat();
     produce(&open, &[&["words"], &by_file[..], &elsewhere].concat(), "\"two\"\n");

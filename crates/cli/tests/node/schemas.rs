@@ -15,7 +15,7 @@ use crate::common::{Node, chronik, stderr, stdout};
 const TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// Sends a request, and returns the status and the JSON body of the response.
-pub(crate) fn ask_as(
+pub(crate) fn call_as(
     node: &Node,
     user: Option<&str>,
     method: &str,
@@ -31,19 +31,19 @@ pub(crate) fn ask_as(
     head +=
         &format!("Accept: {TYPE}\r\nContent-Type: {TYPE}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(head.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, serde_json::from_str(body).unwrap_or(Value::Null))
 }
 
-pub(crate) fn ask(node: &Node, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
-    ask_as(node, None, method, path, body)
+pub(crate) fn call(node: &Node, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
+    call_as(node, None, method, path, body)
 }
 
 fn get(node: &Node, path: &str) -> (u16, Value) {
-    ask(node, "GET", path, None)
+    call(node, "GET", path, None)
 }
 
 /// A record with these fields; those that end with `?` have a default.
@@ -57,7 +57,7 @@ fn avro(fields: &[&str]) -> Value {
 }
 
 fn register(node: &Node, subject: &str, schema: Value) -> (u16, Value) {
-    ask(node, "POST", &format!("/subjects/{subject}/versions"), Some(schema))
+    call(node, "POST", &format!("/subjects/{subject}/versions"), Some(schema))
 }
 
 #[test]
@@ -72,8 +72,8 @@ fn schemas_are_registered_found_and_deleted() {
     assert_eq!(register(&node, "orders-value", avro(&["a"])).1["id"], 1);
     assert_eq!(register(&node, "returns-value", avro(&["a"])).1["id"], 1, "one schema has one id");
     assert_eq!(register(&node, "orders-value", avro(&["a", "b?"])).1["version"], 2);
-    let (status, refused) = register(&node, "orders-value", avro(&["a", "b?", "c"]));
-    assert_eq!((status, &refused["error_code"]), (409, &json!(40901)), "{refused}");
+    let (status, rejected) = register(&node, "orders-value", avro(&["a", "b?", "c"]));
+    assert_eq!((status, &rejected["error_code"]), (409, &json!(40901)), "{rejected}");
 
     assert_eq!(get(&node, "/schemas/ids/1").1["schema"], avro(&["a"])["schema"]);
     assert_eq!(get(&node, "/schemas/ids/9").1["error_code"], 40403);
@@ -81,29 +81,29 @@ fn schemas_are_registered_found_and_deleted() {
     assert_eq!(get(&node, "/registry/subjects/orders-value/versions/latest").1["id"], 2);
     assert_eq!(get(&node, "/subjects/orders-value/versions/0").1["error_code"], 42202);
     assert_eq!(get(&node, "/subjects/none/versions").1["error_code"], 40401);
-    assert_eq!(ask(&node, "POST", "/subjects/orders-value", Some(avro(&["a"]))).1["version"], 1);
-    assert_eq!(ask(&node, "POST", "/subjects/orders-value", Some(avro(&["z"]))).1["error_code"], 40403);
+    assert_eq!(call(&node, "POST", "/subjects/orders-value", Some(avro(&["a"]))).1["version"], 1);
+    assert_eq!(call(&node, "POST", "/subjects/orders-value", Some(avro(&["z"]))).1["error_code"], 40403);
     let path = "/compatibility/subjects/orders-value/versions/latest?verbose=true";
-    let (_, fit) = ask(&node, "POST", path, Some(avro(&["a", "c"])));
+    let (_, fit) = call(&node, "POST", path, Some(avro(&["a", "c"])));
     assert_eq!(fit["is_compatible"], false);
     assert!(fit["messages"].to_string().contains("oldSchemaVersion: 2"), "{fit}");
 
-    assert_eq!(ask(&node, "PUT", "/config/orders-value", Some(json!({"compatibility": "NONE"}))).0, 200);
+    assert_eq!(call(&node, "PUT", "/config/orders-value", Some(json!({"compatibility": "NONE"}))).0, 200);
     assert_eq!(get(&node, "/config/orders-value").1, json!({"compatibilityLevel": "NONE"}));
     assert_eq!(register(&node, "orders-value", avro(&["c"])).1["version"], 3);
 
-    assert_eq!(ask(&node, "DELETE", "/subjects/orders-value/versions/3", None), (200, json!(3)));
+    assert_eq!(call(&node, "DELETE", "/subjects/orders-value/versions/3", None), (200, json!(3)));
     let gone = "/subjects/orders-value?permanent=true";
-    assert_eq!(ask(&node, "DELETE", gone, None).1["error_code"], 40405);
-    assert_eq!(ask(&node, "DELETE", "/subjects/orders-value", None), (200, json!([1, 2])));
+    assert_eq!(call(&node, "DELETE", gone, None).1["error_code"], 40405);
+    assert_eq!(call(&node, "DELETE", "/subjects/orders-value", None), (200, json!([1, 2])));
     assert_eq!(get(&node, "/schemas/ids/3").0, 200, "records with a deleted schema are still read");
-    assert_eq!(ask(&node, "DELETE", gone, None), (200, json!([1, 2, 3])));
+    assert_eq!(call(&node, "DELETE", gone, None), (200, json!([1, 2, 3])));
     assert_eq!(get(&node, "/schemas/ids/3").0, 404);
     assert_eq!(register(&node, "orders-value", avro(&["d"])).1["id"], 4, "ids are never reused");
     assert_eq!(get(&node, "/subjects").1, json!(["orders-value", "returns-value"]));
 
     let note = json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message Note {}"});
-    let (_, shown) = ask(&node, "POST", "/subjects/notes-value/versions?format=serialized", Some(note));
+    let (_, shown) = call(&node, "POST", "/subjects/notes-value/versions?format=serialized", Some(note));
     let descriptor = STANDARD.decode(shown["schema"].as_str().unwrap()).unwrap();
     assert!(String::from_utf8_lossy(&descriptor).contains("Note"), "{shown}");
     // Serializers request this first, and then fall back to the topic name.
@@ -119,7 +119,7 @@ fn a_slash_at_the_end_of_a_path_changes_nothing() {
     register(&node, "orders-value", avro(&["a"]));
     // The path that the Java client uses to check compatibility with all versions.
     let path = "/compatibility/subjects/orders-value/versions/?normalize=false&verbose=true";
-    let (status, fit) = ask(&node, "POST", path, Some(avro(&["a", "b"])));
+    let (status, fit) = call(&node, "POST", path, Some(avro(&["a", "b"])));
     assert_eq!((status, &fit["is_compatible"]), (200, &json!(false)), "{fit}");
     assert_eq!(get(&node, "/subjects/"), (200, json!(["orders-value"])));
     assert_eq!(get(&node, "/contexts/.lab/subjects/"), (200, json!([])));
@@ -127,7 +127,7 @@ fn a_slash_at_the_end_of_a_path_changes_nothing() {
 }
 
 #[test]
-fn the_server_says_what_it_is() {
+fn the_server_reports_its_metadata() {
     let node = Node::start(&["--ephemeral"]);
     let cluster = get(&node, "/v3/clusters").1["data"][0]["cluster_id"].clone();
     for base in ["", "/registry", "/contexts/.lab"] {
@@ -172,10 +172,10 @@ fn any_node_of_a_cluster_registers_and_no_id_is_given_twice() {
             let (node, other) = (&nodes[at], &nodes[(at + 1) % 3]);
             scope.spawn(move || {
                 let one = |number: usize| {
-                    let (status, answer) =
+                    let (status, response) =
                         register(node, &format!("s{number}"), avro(&[&format!("f{at}_{number}")]));
-                    assert_eq!(status, 200, "{answer}");
-                    let id = answer["id"].as_i64().unwrap();
+                    assert_eq!(status, 200, "{response}");
+                    let id = response["id"].as_i64().unwrap();
                     // Another node knows it at once.
                     let (status, found) = get(other, &format!("/schemas/ids/{id}"));
                     assert_eq!(status, 200, "{found}");
@@ -185,7 +185,7 @@ fn any_node_of_a_cluster_registers_and_no_id_is_given_twice() {
             })
         };
         // A schema may be incompatible with those that other threads registered under the same subject.
-        assert_eq!(ask(&nodes[0], "PUT", "/config", Some(json!({"compatibility": "none"}))).0, 200);
+        assert_eq!(call(&nodes[0], "PUT", "/config", Some(json!({"compatibility": "none"}))).0, 200);
         let running: Vec<_> = (0..3).map(register).collect();
         running.into_iter().flat_map(|one| one.join().unwrap()).collect()
     });
@@ -211,11 +211,11 @@ fn in_a_secured_cluster_a_subject_belongs_to_its_topic() {
     };
     run(&["user", "create", "alice", "--password-file", &file("admin.pw")]);
     run(&["acl", "allow", "User:alice", "write", "--topic", "orders"]);
-    let alice = |method, path, body| ask_as(&node, Some("alice:secret"), method, path, body);
-    let admin = |method, path, body| ask_as(&node, Some("admin:secret"), method, path, body);
+    let alice = |method, path, body| call_as(&node, Some("alice:secret"), method, path, body);
+    let admin = |method, path, body| call_as(&node, Some("admin:secret"), method, path, body);
 
-    let stranger = ask(&node, "GET", "/subjects", None);
-    assert_eq!((stranger.0, &stranger.1["error_code"]), (401, &json!(401)));
+    let anonymous = call(&node, "GET", "/subjects", None);
+    assert_eq!((anonymous.0, &anonymous.1["error_code"]), (401, &json!(401)));
     assert_eq!(admin("POST", "/subjects/other-value/versions", Some(avro(&["a"]))).0, 200);
     let (status, denied) = alice("POST", "/subjects/other-value/versions", Some(avro(&["a"])));
     assert_eq!((status, &denied["error_code"]), (403, &json!(40301)), "{denied}");

@@ -76,17 +76,17 @@ fn the_line_for_a_client_has_a_name_of_the_certificate() {
 }
 
 #[test]
-fn who_signed_in_may_do_what_lists_allow() {
+fn an_authenticated_user_is_authorized_by_acls() {
     let secured = Secured::start(&[]);
     secured.create_alice();
     assert_eq!(stdout(&secured.run_as("alice", &["topic", "create", "orders-1"])), "created orders-1\n");
-    let refused = secured.run_as("alice", &["topic", "create", "other"]);
-    assert!(stderr(&refused).contains("TOPIC_AUTHORIZATION_FAILED"), "{}", stderr(&refused));
+    let rejected = secured.run_as("alice", &["topic", "create", "other"]);
+    assert!(stderr(&rejected).contains("TOPIC_AUTHORIZATION_FAILED"), "{}", stderr(&rejected));
     let status = secured.run_as("alice", &["cluster", "status"]);
     assert!(stderr(&status).contains("chronik acl allow"), "{}", stderr(&status));
     assert!(secured.run_as("admin", &["cluster", "status"]).status.success());
-    let stranger = secured.node.admin(&["topic", "list"]);
-    assert!(stderr(&stranger).contains("--ca"), "{}", stderr(&stranger));
+    let anonymous = secured.node.admin(&["topic", "list"]);
+    assert!(stderr(&anonymous).contains("--ca"), "{}", stderr(&anonymous));
     fs::write(secured.file("alice.pw"), "wrong").unwrap();
     let wrong = secured.run_as("alice", &["topic", "list"]);
     assert!(
@@ -97,18 +97,18 @@ fn who_signed_in_may_do_what_lists_allow() {
 }
 
 #[test]
-fn who_has_not_signed_in_sends_only_small_requests() {
+fn unauthenticated_requests_are_limited_in_size() {
     let mut node = Node::start(&["--ephemeral", "--security", "required"]);
-    let mut stranger = node.connect();
-    send_frame(&mut stranger, &api_versions_request());
-    receive_frame(&mut stranger);
-    stranger.write_all(&614_400_u32.to_be_bytes()).unwrap();
-    assert!(is_closed(&mut stranger));
+    let mut anonymous = node.connect();
+    send_frame(&mut anonymous, &api_versions_request());
+    receive_frame(&mut anonymous);
+    anonymous.write_all(&614_400_u32.to_be_bytes()).unwrap();
+    assert!(is_closed(&mut anonymous));
     node.expect_log("sasl.server.max.receive.size");
 }
 
 #[test]
-fn a_renewed_certificate_counts_without_a_restart() {
+fn a_renewed_certificate_is_reloaded_without_a_restart() {
     let secured = Secured::start(&[]);
     assert!(secured.run_as("admin", &["topic", "list"]).status.success());
     let renewed = secured.file("renewed");
@@ -137,8 +137,8 @@ fn with_an_expired_certificate_clients_without_tls_are_served() {
     let mut node = Node::start(&["--ephemeral", "--tls-certificate", certificate, "--tls-key", key]);
     node.expect_log("the certificate of CN=node expired on");
     assert!(node.admin(&["topic", "list"]).status.success());
-    let refused = node.admin(&["topic", "list", "--ca", files.authority.to_str().unwrap()]);
-    assert!(!refused.status.success());
+    let rejected = node.admin(&["topic", "list", "--ca", files.authority.to_str().unwrap()]);
+    assert!(!rejected.status.success());
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn value(output: &Output, name: &str) -> String {
 }
 
 #[test]
-fn what_can_not_be_written_down_is_an_error() {
+fn a_failed_write_to_standard_output_is_an_error() {
     for command in [&["config"][..], &["config", "--json"], &["completions", "bash"]] {
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
         let output = chronik().args(command).stdout(full).output().unwrap();
@@ -59,7 +59,7 @@ fn settings_are_shown_with_their_source() {
 }
 
 #[test]
-fn variables_that_say_nothing_are_left_out_and_unknown_ones_are_shown() {
+fn empty_variables_are_ignored_and_unknown_ones_are_reported() {
     let empty = [("CHRONIK_NUM_PARTITIONS", ""), ("CHRONIK_CONFIG", ""), ("CHRONIK_ADVERTISE", " ")];
     assert_eq!(value(&config(&empty, &[]), "num.partitions"), "1");
     let unknown = config(&[("CHRONIK_PARTITIONS", "3"), ("CHRONIK_SERVICE_HOST", "10.0.0.1")], &[]);
@@ -95,7 +95,7 @@ fn files_of_windows_programs_are_read() {
 }
 
 #[test]
-fn a_file_of_kafkas_leads_to_the_names_here() {
+fn kafka_property_names_are_translated() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("server.properties");
     std::fs::write(
@@ -114,7 +114,7 @@ fn a_file_of_kafkas_leads_to_the_names_here() {
 }
 
 #[test]
-fn a_directory_of_kafkas_is_left_alone() {
+fn a_kafka_data_directory_is_not_modified() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("meta.properties"), "version=1\n").unwrap();
     fails(
@@ -126,7 +126,7 @@ fn a_directory_of_kafkas_is_left_alone() {
 }
 
 #[test]
-fn addresses_that_no_client_can_use_are_refused() {
+fn unusable_addresses_are_rejected() {
     for (address, write) in [
         ("SSL://kafka.example.com:9093", "use kafka.example.com:9093 here"),
         ("http://kafka.example.com:9092", "use kafka.example.com:9092"),
@@ -144,7 +144,7 @@ fn addresses_that_no_client_can_use_are_refused() {
 }
 
 #[test]
-fn every_address_is_that_of_ipv4_or_both() {
+fn wildcard_addresses_bind_ipv4_or_dual_stack() {
     let is_served = |node: &Node, host: &str| {
         let port = node.bootstrap.rsplit(':').next().unwrap();
         run(&["topic", "list", "--bootstrap-server", &format!("{host}:{port}")]).status.success()

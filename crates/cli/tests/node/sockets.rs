@@ -27,9 +27,9 @@ fn http_shares_the_port() {
         stream.write_all(&[*byte]).unwrap();
     }
     stream.write_all(b"GET /nothing HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answers = String::new();
-    stream.read_to_string(&mut answers).unwrap();
-    assert!(answers.contains("HTTP/1.1 200") && answers.contains("HTTP/1.1 404"), "{answers}");
+    let mut responses = String::new();
+    stream.read_to_string(&mut responses).unwrap();
+    assert!(responses.contains("HTTP/1.1 200") && responses.contains("HTTP/1.1 404"), "{responses}");
 }
 
 #[test]
@@ -123,17 +123,17 @@ fn silent_connections_are_closed_after_a_while() {
 }
 
 #[test]
-fn a_client_that_takes_no_answers_stalls_nobody_else() {
+fn a_client_that_reads_no_responses_stalls_no_other_client() {
     let node = Node::start(&["--ephemeral"]);
-    let mut deaf = node.connect();
-    deaf.set_nonblocking(true).unwrap();
+    let mut non_reading = node.connect();
+    non_reading.set_nonblocking(true).unwrap();
     let mut request = 14u32.to_be_bytes().to_vec();
     request.extend_from_slice(&api_versions_request());
     let burst = request.repeat(1000);
     let mut sent = 0;
     let deadline = Instant::now() + Duration::from_secs(2);
     while Instant::now() < deadline {
-        match deaf.write(&burst) {
+        match non_reading.write(&burst) {
             Ok(count) => sent += count,
             Err(_) => std::thread::sleep(Duration::from_millis(10)),
         }

@@ -20,7 +20,7 @@ pub fn fails(args: &[&str], code: i32, words: &[&str]) {
 }
 
 #[test]
-fn settings_that_do_not_fit_the_mode_are_refused() {
+fn settings_that_conflict_with_the_mode_are_rejected() {
     let peers = "1@127.0.0.1:9092,2@127.0.0.1:9093,3@127.0.0.1:9094";
     fails(&["raft-cluster", "--node-id", "1"], 2, &["a raft cluster needs peers or join"]);
     fails(&["raft-cluster", "--peers", peers], 2, &["node.id is not set"]);
@@ -42,7 +42,7 @@ fn settings_that_do_not_fit_the_mode_are_refused() {
 }
 
 #[test]
-fn signals_end_it_cleanly() {
+fn signals_cause_a_clean_shutdown() {
     for signal in [Signal::TERM, Signal::INT] {
         let dir = tempfile::tempdir().unwrap();
         let mut node = Node::start(&["--data-dir", &data_dir(&dir)]);
@@ -74,7 +74,7 @@ fn a_kill_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn what_is_in_flight_is_answered_before_it_ends() {
+fn in_flight_requests_complete_before_shutdown() {
     let mut node = Node::start(&["--ephemeral"]);
     let mut stream = node.connect();
     send_frame(&mut stream, &api_versions_request());
@@ -87,7 +87,7 @@ fn what_is_in_flight_is_answered_before_it_ends() {
 }
 
 #[test]
-fn a_waiting_fetch_does_not_hold_up_the_end() {
+fn a_waiting_fetch_does_not_delay_shutdown() {
     let mut node = Node::start(&["--ephemeral"]);
     assert!(node.admin_with_input(&["produce", "t"], "one\n").status.success());
     let mut consumer = chronik()
@@ -109,7 +109,7 @@ fn a_waiting_fetch_does_not_hold_up_the_end() {
 }
 
 #[test]
-fn what_follows_a_topic_goes_on_after_a_restart() {
+fn follow_commands_resume_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::start(&["--data-dir", &data_dir(&dir)]);
     assert!(node.admin(&["topic", "create", "t", "--search"]).status.success());
@@ -145,7 +145,7 @@ fn what_follows_a_topic_goes_on_after_a_restart() {
 }
 
 #[test]
-fn an_ephemeral_node_says_where_it_is_and_goes_with_its_data() {
+fn an_ephemeral_node_prints_its_address_and_deletes_its_data() {
     let mut child = chronik()
         .args(["standalone", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-closes"])
         .stdin(Stdio::piped())
@@ -203,7 +203,7 @@ fn a_newer_directory_is_left_alone() {
 }
 
 #[test]
-fn a_place_that_cannot_be_written_is_named() {
+fn an_unwritable_data_directory_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, "").unwrap();

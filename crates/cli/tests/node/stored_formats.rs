@@ -97,7 +97,7 @@ fn consumed(node: &Node) -> BTreeSet<Record> {
 }
 
 #[test]
-fn data_of_every_format_open_whole() {
+fn every_data_format_opens_completely() {
     let all = stored();
     assert!(!all.is_empty());
     for stored in all {
@@ -156,7 +156,7 @@ fn take(data: &Path, name: &str, left: &str) {
 }
 
 #[test]
-fn small_files_that_a_power_cut_took_keep_nothing_from_opening() {
+fn small_files_lost_in_a_power_failure_do_not_prevent_startup() {
     let each = SMALL_FILES.iter().map(|name| (vec![*name], "zeros"));
     let cuts: Vec<_> = each.chain(LEFT.map(|left| (SMALL_FILES.to_vec(), left))).collect();
     for stored in stored() {

@@ -19,7 +19,7 @@ use crate::common::is_closed;
 use crate::security::{ADMIN, Secured};
 
 /// The longest that the authenticated client may wait for a response, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 fn tls(secured: &Secured) -> ClientTls {
     let trust = TrustStore { source: TlsSource::File(secured.file("certs/ca.pem")), password: None };
@@ -33,13 +33,13 @@ fn connection(secured: &Secured) -> ClientConnection {
 }
 
 /// An authenticated client that sends requests continuously.
-struct Neighbour {
+struct ActiveClient {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<(usize, Duration)>,
 }
 
-impl Neighbour {
-    fn sign_in(secured: &Secured) -> Self {
+impl ActiveClient {
+    fn log_in(secured: &Secured) -> Self {
         let mechanism = Mechanism::Scram(ScramMechanism::Sha512);
         let login = Login::new(mechanism, "admin", Secret::from(ADMIN));
         let security = Security::new(Some(&tls(secured)), Some(login)).unwrap();
@@ -50,15 +50,15 @@ impl Neighbour {
         let stop = Arc::<AtomicBool>::default();
         let stopped = stop.clone();
         let thread = std::thread::spawn(move || {
-            let (mut answers, mut longest) = (0, Duration::ZERO);
+            let (mut responses, mut longest) = (0, Duration::ZERO);
             while !stopped.load(Ordering::SeqCst) {
-                let asked_at = Instant::now();
+                let sent_at = Instant::now();
                 runtime.block_on(client.send(To::Any, &MetadataRequest::default())).unwrap();
-                longest = longest.max(asked_at.elapsed());
-                answers += 1;
+                longest = longest.max(sent_at.elapsed());
+                responses += 1;
                 std::thread::sleep(Duration::from_millis(5));
             }
-            (answers, longest)
+            (responses, longest)
         });
         Self { stop, thread }
     }
@@ -66,15 +66,18 @@ impl Neighbour {
     /// Asserts that the client was served throughout.
     fn was_served(self) {
         self.stop.store(true, Ordering::SeqCst);
-        let (answers, longest) = self.thread.join().unwrap();
-        println!("{answers} responses, the longest wait took {longest:?}");
-        assert!(answers > 10 && longest < PATIENCE, "{answers} responses, the longest wait took {longest:?}");
+        let (responses, longest) = self.thread.join().unwrap();
+        println!("{responses} responses, the longest wait took {longest:?}");
+        assert!(
+            responses > 10 && longest < WAIT_MAX,
+            "{responses} responses, the longest wait took {longest:?}"
+        );
     }
 }
 
 /// Waits until the node has no more files and sockets open than before.
 fn expect_descriptors(secured: &Secured, before: usize) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     while secured.node.descriptors() > before {
         assert!(Instant::now() < deadline, "{} are open, before {before}", secured.node.descriptors());
         std::thread::sleep(Duration::from_millis(50));
@@ -82,9 +85,9 @@ fn expect_descriptors(secured: &Secured, before: usize) {
 }
 
 #[test]
-fn who_does_not_sign_in_in_time_is_dropped() {
+fn connections_are_closed_after_the_authentication_timeout() {
     let mut secured = Secured::start(&["--authentication-timeout-ms", "3000"]);
-    let neighbour = Neighbour::sign_in(&secured);
+    let active_client = ActiveClient::log_in(&secured);
     let before = secured.node.descriptors();
     let mut hello = Vec::new();
     connection(&secured).write_tls(&mut hello).unwrap();
@@ -112,7 +115,7 @@ fn who_does_not_sign_in_in_time_is_dropped() {
     within_tls.write_all(&[0, 0, 3, 0, 0, 18, 0, 0]).unwrap();
     for byte in hello.iter().take(40) {
         let is_over = trickling.write_all(&[*byte]).and(within_tls.write_all(&[0])).is_err();
-        if is_over || started_at.elapsed() > PATIENCE {
+        if is_over || started_at.elapsed() > WAIT_MAX {
             break;
         }
         std::thread::sleep(Duration::from_millis(200));
@@ -127,7 +130,7 @@ fn who_does_not_sign_in_in_time_is_dropped() {
     let line = secured.node.expect_log("authentication timed out");
     assert!(line.contains("after 3000 ms (authentication.timeout.ms)"), "{line}");
     expect_descriptors(&secured, before);
-    neighbour.was_served();
+    active_client.was_served();
 }
 
 #[test]
@@ -146,10 +149,10 @@ fn a_node_that_stops_does_not_wait_for_a_handshake() {
 }
 
 #[test]
-fn two_thousand_handshakes_at_once_disturb_nobody() {
+fn two_thousand_concurrent_handshakes_disturb_no_client() {
     const CLIENTS: usize = 2_000;
     let secured = Secured::start(&["--authentication-timeout-ms", "120000"]);
-    let neighbour = Neighbour::sign_in(&secured);
+    let active_client = ActiveClient::log_in(&secured);
     let before = secured.node.descriptors();
     let mut hello = Vec::new();
     connection(&secured).write_tls(&mut hello).unwrap();
@@ -169,5 +172,5 @@ fn two_thousand_handshakes_at_once_disturb_nobody() {
     assert!(each < 32 << 10, "{each} bytes for each of {CLIENTS} clients");
     drop(streams);
     expect_descriptors(&secured, before);
-    neighbour.was_served();
+    active_client.was_served();
 }

@@ -13,7 +13,7 @@ fn ok(node: &Node, args: &[&str]) -> String {
 }
 
 #[test]
-fn files_of_windows_come_back_as_what_they_say() {
+fn windows_text_files_are_decoded() {
     let node = Node::start(&["--ephemeral"]);
     let windows = format!("\u{feff}{}", LINES.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
@@ -34,7 +34,7 @@ fn files_of_windows_come_back_as_what_they_say() {
 }
 
 #[test]
-fn a_line_that_is_too_long_is_named_with_what_was_sent() {
+fn an_oversized_line_is_reported_with_the_number_of_records_sent() {
     let node = Node::start(&["--ephemeral"]);
     ok(&node, &["topic", "create", "small", "--config", "max.message.bytes=2000", "-p", "3"]);
     // Together they are far longer than a batch may be.
@@ -49,16 +49,16 @@ fn a_line_that_is_too_long_is_named_with_what_was_sent() {
     assert!(sent.status.success(), "{}", stderr(&sent));
 
     let one_too_long = format!("first\nsecond\n{}\nlast\n", "x".repeat(3000));
-    let refused = node.admin_with_input(&["produce", "small", "--json"], one_too_long);
-    assert_eq!(refused.status.code(), Some(1));
-    assert_eq!(serde_json::from_slice::<Value>(&refused.stdout).unwrap()["records"], 2);
+    let rejected = node.admin_with_input(&["produce", "small", "--json"], one_too_long);
+    assert_eq!(rejected.status.code(), Some(1));
+    assert_eq!(serde_json::from_slice::<Value>(&rejected.stdout).unwrap()["records"], 2);
     for part in [
         "line 3 ",
         "(3000 bytes)",
         "at most 2000 (max.message.bytes)",
         "2 records were sent before the error",
     ] {
-        assert!(stderr(&refused).contains(part), "{part} in {}", stderr(&refused));
+        assert!(stderr(&rejected).contains(part), "{part} in {}", stderr(&rejected));
     }
     assert_eq!(ok(&node, &["consume", "small"]).lines().count(), 102);
 }
@@ -68,8 +68,8 @@ fn lines_that_look_wrong_are_named() {
     let node = Node::start(&["--ephemeral"]);
     let sent = node.admin_with_input(&["produce", "latin"], b"plain\ngr\xf6\xdfe\n\xfc\n");
     assert!(sent.status.success());
-    let said = stderr(&sent);
-    assert!(said.contains("line 2 is not UTF-8") && said.lines().count() == 1, "{said}");
+    let message = stderr(&sent);
+    assert!(message.contains("line 2 is not UTF-8") && message.lines().count() == 1, "{message}");
     assert_eq!(node.admin(&["consume", "latin"]).stdout, b"plain\ngr\xf6\xdfe\n\xfc\n");
     let sent = node.admin_with_input(&["produce", "orders", "--key-separator", ":"], "a:1\nb;2\n");
     assert!(sent.status.success());
@@ -77,7 +77,7 @@ fn lines_that_look_wrong_are_named() {
 }
 
 #[test]
-fn every_way_of_acknowledging_is_taken() {
+fn every_acks_value_is_accepted() {
     let node = Node::start(&["--ephemeral"]);
     for acks in
         [&["--acks", "-1"][..], &["--acks=-1"], &["--acks", "all"], &["--acks", "1"], &["--acks", "0"]]
@@ -93,7 +93,7 @@ fn every_way_of_acknowledging_is_taken() {
 }
 
 #[test]
-fn starts_are_what_people_mean() {
+fn start_positions_can_be_relative() {
     let node = Node::start(&["--ephemeral"]);
     assert!(node.admin_with_input(&["produce", "orders"], "1\n2\n3\n").status.success());
     assert_eq!(ok(&node, &["consume", "orders", "--from", "-2"]), "2\n3\n");
@@ -106,7 +106,7 @@ fn starts_are_what_people_mean() {
 }
 
 #[test]
-fn a_name_that_is_not_there_leads_to_the_nearest() {
+fn an_unknown_topic_suggests_the_closest_name() {
     let node = Node::start(&["--ephemeral"]);
     ok(&node, &["topic", "create", "orders"]);
     for command in [
@@ -128,7 +128,7 @@ fn a_name_that_is_not_there_leads_to_the_nearest() {
 }
 
 #[test]
-fn users_that_were_deleted_are_named_beside_one_that_is_not_there() {
+fn deleted_users_are_listed_even_if_another_does_not_exist() {
     let node = Node::start(&["--ephemeral"]);
     let created = node.admin_with_input(&["user", "create", "alice"], "secret\n");
     assert!(created.status.success(), "{}", stderr(&created));
@@ -138,7 +138,7 @@ fn users_that_were_deleted_are_named_beside_one_that_is_not_there() {
 }
 
 #[test]
-fn addresses_are_taken_as_they_are_pasted() {
+fn pasted_addresses_are_accepted() {
     let node = Node::start(&["--ephemeral"]);
     for address in [
         format!("PLAINTEXT://{}", node.bootstrap),
@@ -157,7 +157,7 @@ fn addresses_are_taken_as_they_are_pasted() {
 }
 
 #[test]
-fn plans_of_kafkas_tool_are_taken_however_they_were_saved() {
+fn kafka_reassignment_plans_are_accepted_in_any_encoding() {
     let node = Node::start(&["--ephemeral"]);
     ok(&node, &["topic", "create", "orders"]);
     let described: Value =

@@ -17,7 +17,7 @@ use chronik_records::{BatchBuilder, BatchOptions};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{Answer, Node, data_dir, stderr, stdout};
+use crate::common::{HttpResponse, Node, data_dir, stderr, stdout};
 
 const JSON: &str = "Content-Type: application/json\r\n";
 
@@ -50,11 +50,11 @@ impl Secured {
         self.admin(&["acl", "allow", "User:alice", operation, resource, name]);
     }
 
-    fn get(&self, user: &str, path: &str) -> Answer {
+    fn get(&self, user: &str, path: &str) -> HttpResponse {
         self.node.send("GET", path, &basic(user), "")
     }
 
-    fn post(&self, user: &str, path: &str, body: &Value) -> Answer {
+    fn post(&self, user: &str, path: &str, body: &Value) -> HttpResponse {
         self.node.send("POST", path, &(basic(user) + JSON), &body.to_string())
     }
 }
