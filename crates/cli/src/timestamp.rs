@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronik_base::units;
+use time::{Date, Month};
 
 const EXPECTED: &str = "expected a time such as 2026-01-31T12:00:00Z (UTC if no zone is given) or 2026-01-31, a duration \
      such as 15m (ago), now, or milliseconds since the Unix epoch";
@@ -57,8 +58,6 @@ fn date_time(text: &str) -> Option<i64> {
     let (hour, minute) = (time.next()??, time.next()??);
     let second = time.next().unwrap_or(Some(0))?;
     let is_valid = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=days_of(year, month)).contains(&day)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
         && (0..=60).contains(&second);
@@ -66,8 +65,8 @@ fn date_time(text: &str) -> Option<i64> {
         return None;
     }
     let milliseconds: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
-    let minutes = (days(year, month, day) * 24 + hour) * 60 + minute - offset;
-    Some((minutes * 60 + second) * 1000 + milliseconds)
+    let minutes = hour * 60 + minute - offset;
+    Some((midnight(year, month, day)? + minutes * 60 + second) * 1000 + milliseconds)
 }
 
 /// Parses digits only, whereas `parse` also accepts a sign.
@@ -92,23 +91,11 @@ fn zone(time: &str) -> Option<(&str, i64)> {
     Some((time.trim_end(), if sign == "-" { -ahead } else { ahead }))
 }
 
-fn days_of(year: i64, month: i64) -> i64 {
-    match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days since 1970 in the Gregorian calendar. Years begin in March here, so that the leap day is their last
-/// day.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year / 400;
-    let year_of_era = year % 400;
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
+/// Returns the start of a day (UTC) in seconds since the Unix epoch, or `None` if there is no such day.
+fn midnight(year: i64, month: i64, day: i64) -> Option<i64> {
+    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+    let date = Date::from_calendar_date(year.try_into().ok()?, month, day.try_into().ok()?).ok()?;
+    Some(date.midnight().assume_utc().unix_timestamp())
 }
 
 #[cfg(test)]
