@@ -1,38 +1,38 @@
-//! How both programs are started, and how they end.
+//! The arguments and exit codes of both programs.
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 
-/// Which servers are compared, and with how many random cases.
+/// The servers to compare, and the cases to run.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// HOST:PORT of an Apache Kafka.
+    /// HOST:PORT of an Apache Kafka broker.
     #[arg(long)]
     pub kafka: String,
-    /// HOST:PORT of a Chronik.
+    /// HOST:PORT of a Chronik broker.
     #[arg(long)]
     pub chronik: String,
-    /// How many random cases are tried.
+    /// Number of random cases.
     #[arg(long, default_value_t = 300)]
     pub rounds: u64,
-    /// Where the cases come from: the same seed makes the same ones.
+    /// Random seed. The same seed generates the same cases.
     #[arg(long)]
     seed: Option<u64>,
-    /// Only APIs whose names hold this.
+    /// Compares only the APIs whose names contain this text.
     #[arg(long, default_value = "")]
     pub api: String,
 }
 
 impl Arguments {
-    /// The seed that was given; without one, another each time.
+    /// Returns the given seed, or a random one.
     pub fn seed(&self) -> u64 {
         self.seed.unwrap_or_else(|| fastrand::u64(..1_000_000))
     }
 }
 
-/// How a program ends that has found so many kinds of differences: any of them is a failure, and so is an error.
-pub fn ended(program: &str, found: Result<usize>) -> ExitCode {
+/// Returns the exit code for a number of kinds of differences. Any difference or error is a failure.
+pub fn exit_code(program: &str, found: Result<usize>) -> ExitCode {
     match found {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,

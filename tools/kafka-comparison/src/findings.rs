@@ -2,39 +2,40 @@
 
 use std::collections::BTreeMap;
 
-/// How often each kind of difference was seen, with an example of it.
-pub struct Findings<Kind, Example>(BTreeMap<Kind, (u64, Example)>);
+/// The count and one example of each kind of difference.
+pub struct Findings<K, E>(BTreeMap<K, (u64, E)>);
 
-impl<Kind, Example> Default for Findings<Kind, Example> {
+impl<K, E> Default for Findings<K, E> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<Kind: Ord, Example> Findings<Kind, Example> {
-    /// Counts a difference whose kind is known; true if it is not, and [`Findings::add`] has to follow.
-    pub fn count(&mut self, kind: &Kind) -> bool {
+impl<K: Ord, E> Findings<K, E> {
+    /// Counts a difference of a known kind. Returns true if the kind is new; the caller must then call
+    /// [`Findings::add`].
+    pub fn count(&mut self, kind: &K) -> bool {
         let known = self.0.get_mut(kind);
         known.map(|(count, _)| *count += 1).is_none()
     }
 
-    /// Adds a kind that was seen once, or gives it another example.
-    pub fn add(&mut self, kind: Kind, example: Example) {
+    /// Adds a kind with a count of one, replacing any earlier example.
+    pub fn add(&mut self, kind: K, example: E) {
         self.0.insert(kind, (1, example));
     }
 
-    /// How many kinds there are.
+    /// Returns the number of kinds.
     pub fn kinds(&self) -> usize {
         self.0.len()
     }
 
-    /// Each kind, how often it was seen, and its example.
-    pub fn iter(&self) -> impl Iterator<Item = (&Kind, u64, &Example)> {
+    /// Iterates over the kinds with their counts and examples.
+    pub fn iter(&self) -> impl Iterator<Item = (&K, u64, &E)> {
         self.0.iter().map(|(kind, (count, example))| (kind, *count, example))
     }
 }
 
-/// What only `of` has. What it has twice counts twice.
+/// Returns the multiset difference of `of` and `other`.
 pub fn only<'a, T: Ord>(of: &'a [T], other: &[T]) -> Vec<&'a T> {
     let mut others: BTreeMap<&T, usize> = BTreeMap::new();
     for one in other {
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_there_twice_counts_twice() {
+    fn duplicates_count_separately() {
         assert_eq!(only(&["a", "b", "a"], &["c", "a"]), [&"b", &"a"]);
         assert_eq!(only(&["a"], &["a", "a"]), [&""; 0]);
     }

@@ -1,4 +1,4 @@
-//! Topics, to which each server gives ids of its own.
+//! Topic ids, which each server assigns independently.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use chronik_base::Uuid;
 pub struct Topics(pub BTreeMap<String, Uuid>);
 
 impl Topics {
-    /// The topic's id; of a topic that is not there, one that no topic has.
+    /// Returns the topic's id, or an unused id if the topic does not exist.
     pub fn id(&self, name: &str) -> Uuid {
         self.0.get(name).copied().unwrap_or_else(|| {
             let mut id = [0xab; 16];
@@ -18,8 +18,7 @@ impl Topics {
         })
     }
 
-    /// What an answer calls a topic: its name, or else what its id stands for, which each server answers in the
-    /// same words.
+    /// Returns a server-independent label for a topic in a response: its name, or else a description of its id.
     pub fn name(&self, name: &str, id: Uuid) -> String {
         let found = self.0.iter().find(|(_, known)| **known == id);
         match found {

@@ -1,4 +1,4 @@
-//! The versions that requests are sent in: those that both servers have.
+//! Selects request versions that both servers support.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,50 +8,50 @@ use chronik_client::{Client, ClientError, To};
 use chronik_protocol::messages::api_versions::ApiVersionsRequest;
 use chronik_protocol::{ApiKey, Request, Str};
 
-/// For a request that can be sent in every version.
+/// The range for a request that can be sent in any version.
 pub const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
 
-/// Those of `versions` that the request has.
+/// Returns the part of `versions` that the request type defines.
 pub fn versions_of<R: Request>(versions: &RangeInclusive<i16>) -> RangeInclusive<i16> {
     *versions.start().max(R::VERSIONS.start())..=*versions.end().min(R::VERSIONS.end())
 }
 
-/// Asks for the versions of every API. Kafka tells them only to clients with a name.
+/// Returns an ApiVersions request. Kafka requires a client software name.
 pub fn api_versions() -> ApiVersionsRequest {
     let (name, version) = (Str::from_static("chronik-kafka-comparison"), Str::from_static("1"));
     ApiVersionsRequest { client_software_name: name, client_software_version: version, ..Default::default() }
 }
 
-/// Why there is no answer. As far as it can be, it is the same for every server.
-pub fn no_answer(error: &ClientError) -> String {
+/// Describes a failed request, as independently of the server as possible.
+pub fn describe_failure(error: &ClientError) -> String {
     match error {
-        ClientError::TimedOut { .. } => "no answer in time".to_owned(),
-        ClientError::Io { .. } => "the connection is closed".to_owned(),
-        _ => format!("no answer: {error}"),
+        ClientError::TimedOut { .. } => "request timed out".to_owned(),
+        ClientError::Io { .. } => "connection closed".to_owned(),
+        _ => format!("no response: {error}"),
     }
 }
 
-/// The versions of each API that a server has.
+/// The versions of each API that a server supports.
 pub struct Versions {
     server: &'static str,
     by_api: BTreeMap<i16, RangeInclusive<i16>>,
 }
 
 impl Versions {
-    /// Asks a server for them; `server` is its name in messages.
+    /// Fetches a server's versions. `server` is its name in messages.
     ///
     /// # Errors
-    /// It does not answer.
-    pub async fn ask(server: &'static str, client: &Client) -> Result<Self, ClientError> {
+    /// The server does not respond.
+    pub async fn send(server: &'static str, client: &Client) -> Result<Self, ClientError> {
         let apis = client.send(To::Any, &api_versions()).await?.api_keys;
         let by_api = apis.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
         Ok(Self { server, by_api })
     }
 
-    /// One of the `wanted` versions that both servers have: every other `choice` is the last one.
+    /// Picks one of the `wanted` versions that both servers support. An even `choice` picks the latest.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no such version.
     pub fn common(
         &self,
         other: &Self,
@@ -71,7 +71,7 @@ impl Versions {
 
     fn of(&self, api: ApiKey) -> Result<&RangeInclusive<i16>> {
         let versions = self.by_api.get(&api.code());
-        versions.with_context(|| format!("{} does not serve {}", self.server, api.name()))
+        versions.with_context(|| format!("{} does not support {}", self.server, api.name()))
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_those_that_both_have() {
+    fn common_versions_are_supported_by_both_servers() {
         let versions = |server, range: RangeInclusive<i16>| {
             let by_api = BTreeMap::from([(ApiKey::Fetch.code(), range)]);
             Versions { server, by_api }

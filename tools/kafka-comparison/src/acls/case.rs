@@ -1,4 +1,4 @@
-//! One question to a server, and what of its answer has to be the same on both.
+//! A test case: one request, and the parts of its response that must match on both servers.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -7,27 +7,26 @@ use std::pin::Pin;
 
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, To};
-use chronik_kafka_comparison::{ANY_VERSION, Topics, no_answer, versions_of};
+use chronik_kafka_comparison::{ANY_VERSION, Topics, describe_failure, versions_of};
 use chronik_protocol::{ApiKey, Request};
 
-/// What an answer says of access, in lines. Their order does not count.
+/// The authorization-related parts of a response, as unordered lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen(pub Vec<String>);
+pub struct Outcome(pub Vec<String>);
 
-impl Seen {
-    /// Something that is listed.
+impl Outcome {
+    /// Records a listed item.
     pub fn item(&mut self, what: impl Display) {
         self.0.push(what.to_string());
     }
 
-    /// What became of something.
+    /// Records the error code of a resource.
     pub fn code(&mut self, what: impl Display, code: i16) {
         let name = ErrorCode::from_code(code).map_or_else(|| code.to_string(), |code| code.name().to_owned());
         self.0.push(format!("{what}: {name}"));
     }
 
-    /// Whether something was refused for want of rights, and no more: for what the servers do in different
-    /// ways, or one of them not at all.
+    /// Records only whether authorization failed. Used where the servers otherwise behave differently.
     pub fn denial(&mut self, what: impl Display, code: i16) {
         let name = ErrorCode::from_code(code).map_or("", |code| code.name());
         let is_denied = name.ends_with("_AUTHORIZATION_FAILED");
@@ -35,28 +34,28 @@ impl Seen {
     }
 }
 
-type Asking<'a> = Pin<Box<dyn Future<Output = Result<Seen, ClientError>> + 'a>>;
+type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Outcome, ClientError>> + 'a>>;
 
-type Ask = dyn for<'a> Fn(&'a Client, &'a Topics, i16) -> Asking<'a>;
+type SendFn = dyn for<'a> Fn(&'a Client, &'a Topics, i16) -> ResponseFuture<'a>;
 
-/// One question.
+/// A request to send to both servers.
 pub struct Case {
     pub key: ApiKey,
     pub what: &'static str,
-    /// The versions that it can be asked in.
+    /// The versions in which the request can be sent.
     pub versions: RangeInclusive<i16>,
-    /// Asked in the first round only: access control lists have no part in it, and it takes long.
+    /// Runs in the first round only, because it is slow and independent of ACLs.
     pub is_once: bool,
-    ask: Box<Ask>,
+    send: Box<SendFn>,
 }
 
 impl Case {
-    /// The request that `make` returns, in any of `versions`; `see` picks what counts of the answer.
+    /// Creates a case for the request that `make` returns. `extract` extracts the parts of the response to compare.
     pub fn new<R>(
         what: &'static str,
         versions: RangeInclusive<i16>,
         make: fn(&Topics) -> R,
-        see: fn(&Topics, R::Response, &mut Seen),
+        extract: fn(&Topics, R::Response, &mut Outcome),
     ) -> Self
     where
         R: Request + 'static,
@@ -67,39 +66,41 @@ impl Case {
             what,
             versions: versions_of::<R>(&versions),
             is_once: false,
-            ask: Box::new(move |client, topics, version| Box::pin(ask(client, topics, version, make, see))),
+            send: Box::new(move |client, topics, version| {
+                Box::pin(send(client, topics, version, make, extract))
+            }),
         }
     }
 
-    /// A question that is more than one request.
-    pub fn once(key: ApiKey, what: &'static str, ask: for<'a> fn(&'a Client) -> Asking<'a>) -> Self {
+    /// Creates a case that takes several requests.
+    pub fn once(key: ApiKey, what: &'static str, send: for<'a> fn(&'a Client) -> ResponseFuture<'a>) -> Self {
         Self {
             key,
             what,
             versions: ANY_VERSION,
             is_once: true,
-            ask: Box::new(move |client, _, _| ask(client)),
+            send: Box::new(move |client, _, _| send(client)),
         }
     }
 
-    /// Asks in a version that the server has. No answer is an answer as well.
-    pub async fn ask(&self, client: &Client, topics: &Topics, version: i16) -> Seen {
-        let asked = (self.ask)(client, topics, version).await;
-        let mut seen = asked.unwrap_or_else(|error| Seen(vec![no_answer(&error)]));
-        seen.0.sort();
-        seen
+    /// Sends the request in a version that the server supports. A missing response counts as an outcome.
+    pub async fn send(&self, client: &Client, topics: &Topics, version: i16) -> Outcome {
+        let sent = (self.send)(client, topics, version).await;
+        let mut outcome = sent.unwrap_or_else(|error| Outcome(vec![describe_failure(&error)]));
+        outcome.0.sort();
+        outcome
     }
 }
 
-async fn ask<R: Request>(
+async fn send<R: Request>(
     client: &Client,
     topics: &Topics,
     version: i16,
     make: fn(&Topics) -> R,
-    see: fn(&Topics, R::Response, &mut Seen),
-) -> Result<Seen, ClientError> {
-    let answer = client.send_up_to(To::Any, version, |_| make(topics)).await?;
-    let mut seen = Seen::default();
-    see(topics, answer, &mut seen);
-    Ok(seen)
+    extract: fn(&Topics, R::Response, &mut Outcome),
+) -> Result<Outcome, ClientError> {
+    let response = client.send_up_to(To::Any, version, |_| make(topics)).await?;
+    let mut outcome = Outcome::default();
+    extract(topics, response, &mut outcome);
+    Ok(outcome)
 }

@@ -2,34 +2,33 @@
 
 use chronik_kafka_comparison::only;
 
-use crate::case::{Case, Seen};
-use crate::lists::Lists;
+use crate::acl_set::AclSet;
+use crate::case::{Case, Outcome};
 
-pub type Findings = chronik_kafka_comparison::Findings<Kind, Example>;
+pub type Findings = chronik_kafka_comparison::Findings<AclDifference, AclExample>;
 
-/// Which question is answered differently, and how: in the words of the answers, without the names of
-/// resources.
+/// Identifies a difference by its case and by the differing values, without resource names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kind {
+pub struct AclDifference {
     api: &'static str,
     what: &'static str,
     kafka: Vec<String>,
     chronik: Vec<String>,
 }
 
-/// The first time that something was seen.
-pub struct Example {
+/// The first occurrence of a difference.
+pub struct AclExample {
     pub user: &'static str,
     pub version: i16,
     pub round: u64,
-    pub lists: Lists,
-    pub kafka: Seen,
-    pub chronik: Seen,
+    pub acls: AclSet,
+    pub kafka: Outcome,
+    pub chronik: Outcome,
 }
 
-/// The kind of difference between two answers; none if they are the same.
-pub fn compare(case: &Case, kafka: &Seen, chronik: &Seen) -> Option<Kind> {
-    let words = |of: &Seen, other: &Seen| {
+/// Returns the kind of difference between two outcomes, or `None` if they match.
+pub fn compare(case: &Case, kafka: &Outcome, chronik: &Outcome) -> Option<AclDifference> {
+    let words = |of: &Outcome, other: &Outcome| {
         let lines = only(&of.0, &other.0).into_iter();
         let mut words: Vec<String> =
             lines.map(|line| line.rsplit(": ").next().unwrap_or(line).to_owned()).collect();
@@ -37,7 +36,7 @@ pub fn compare(case: &Case, kafka: &Seen, chronik: &Seen) -> Option<Kind> {
         words.dedup();
         words
     };
-    let kind = Kind {
+    let kind = AclDifference {
         api: case.key.name(),
         what: case.what,
         kafka: words(kafka, chronik),
@@ -46,18 +45,18 @@ pub fn compare(case: &Case, kafka: &Seen, chronik: &Seen) -> Option<Kind> {
     (kafka != chronik).then_some(kind)
 }
 
-impl Example {
-    /// What there is to say of its kind, which was seen `count` times.
-    pub fn in_words(&self, kind: &Kind, count: u64) -> String {
-        let Self { user, version, round, lists, kafka, chronik } = self;
-        let Kind { api, what, .. } = kind;
-        let own = |of: &Seen, other: &Seen| {
+impl AclExample {
+    /// Describes a difference that occurred `count` times.
+    pub fn describe(&self, kind: &AclDifference, count: u64) -> String {
+        let Self { user, version, round, acls, kafka, chronik } = self;
+        let AclDifference { api, what, .. } = kind;
+        let own = |of: &Outcome, other: &Outcome| {
             let lines = only(&of.0, &other.0).into_iter();
             lines.map(String::as_str).collect::<Vec<_>>().join(", ")
         };
         format!(
-            "{api} {what} (version {version}), asked by {user} in round {round} and {} times more\n  with {lists}\n  \
-             Kafka   {}\n  Chronik {}\n",
+            "{api} {what} (version {version}), sent by {user} in round {round} and {} more times\n  \
+             with {acls}\n  Kafka   {}\n  Chronik {}\n",
             count - 1,
             own(kafka, chronik),
             own(chronik, kafka)

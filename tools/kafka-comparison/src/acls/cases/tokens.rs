@@ -1,4 +1,4 @@
-//! Questions about delegation tokens. Both servers know the key for them, and nobody has made any.
+//! Cases for delegation token APIs. Both servers have the secret key and start without tokens.
 
 use bytes::Bytes;
 use chronik_kafka_comparison::{ANY_VERSION, Topics};
@@ -14,29 +14,32 @@ const USER: Str = Str::from_static("User");
 
 pub fn cases() -> Vec<Case> {
     vec![
-        Case::new("for somebody else", 3..=i16::MAX, create, |_, answer, seen| {
-            seen.code("token", answer.error_code);
+        Case::new("for another owner", 3..=i16::MAX, create, |_, response, outcome| {
+            outcome.code("token", response.error_code);
         }),
-        Case::new("that is not there", ANY_VERSION, renew, |_, answer, seen| {
-            seen.code("token", answer.error_code);
+        Case::new("unknown token", ANY_VERSION, renew, |_, response, outcome| {
+            outcome.code("token", response.error_code);
         }),
-        Case::new("that is not there", ANY_VERSION, expire, |_, answer, seen| {
-            seen.code("token", answer.error_code);
+        Case::new("unknown token", ANY_VERSION, expire, |_, response, outcome| {
+            outcome.code("token", response.error_code);
         }),
         Case::new(
             "",
             ANY_VERSION,
             |_| DescribeDelegationTokenRequest { owners: None },
-            |_, answer, seen| {
-                seen.code("all", answer.error_code);
-                // Each server has made other tokens; whose they are is the same.
-                answer.tokens.iter().for_each(|token| seen.item(format!("one of {}", token.principal_name)));
+            |_, response, outcome| {
+                outcome.code("all", response.error_code);
+                // The tokens differ between the servers, but their owners match.
+                response
+                    .tokens
+                    .iter()
+                    .for_each(|token| outcome.item(format!("one of {}", token.principal_name)));
             },
         ),
     ]
 }
 
-/// The renewer is of a kind that is refused, but only after access was checked. So no token is made.
+/// The renewer's principal type is rejected, but only after authorization, so no token is created.
 fn create(_: &Topics) -> CreateDelegationTokenRequest {
     let renewer = CreatableRenewer { principal_type: Str::from_static("Team"), principal_name: "x".into() };
     CreateDelegationTokenRequest {

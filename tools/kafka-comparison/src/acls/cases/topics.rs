@@ -1,4 +1,4 @@
-//! Questions about topics, and about settings.
+//! Cases for topic and config APIs.
 
 use chronik_kafka_comparison::{ANY_VERSION, Topics};
 use chronik_protocol::Str;
@@ -15,60 +15,64 @@ use chronik_protocol::messages::describe_topic_partitions::{
 use chronik_protocol::messages::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 
-use super::{ASKED, MISSING, NEW, VICTIM};
-use crate::case::{Case, Seen};
+use super::{MISSING, NEW, REQUESTED, VICTIM};
+use crate::case::{Case, Outcome};
 
-/// Types of resources that have settings.
+/// Config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
-/// Before this version Metadata creates every topic that is missing.
-const CREATION_IS_ASKED_FROM: i16 = 4;
+/// Before this version, Metadata always creates missing topics.
+const OPTIONAL_CREATION_FROM: i16 = 4;
 const METADATA_BY_ID_FROM: i16 = 12;
-/// The last version in which Metadata tells what may be done with the cluster.
+/// The last version in which Metadata returns the cluster's authorized operations.
 const METADATA_OF_CLUSTER: i16 = 10;
 const DELETE_BY_ID_FROM: i16 = 6;
 
 pub fn cases() -> Vec<Case> {
     vec![
-        Case::new("named", CREATION_IS_ASKED_FROM..=i16::MAX, |_| metadata(Some(named(&ASKED))), described),
+        Case::new(
+            "named",
+            OPTIONAL_CREATION_FROM..=i16::MAX,
+            |_| metadata(Some(named(&REQUESTED))),
+            described,
+        ),
         Case::new("by id", METADATA_BY_ID_FROM..=i16::MAX, |topics| metadata(Some(by_id(topics))), described),
-        Case::new("that creates", ANY_VERSION, create_on_the_way, |_, answer, seen| {
-            answer.topics.iter().for_each(|topic| seen.denial(NEW, topic.error_code));
+        Case::new("with auto-creation", ANY_VERSION, auto_create, |_, response, outcome| {
+            response.topics.iter().for_each(|topic| outcome.denial(NEW, topic.error_code));
         }),
         Case::new("all", 0..=METADATA_OF_CLUSTER, |_| metadata(None), described),
-        Case::new("named", ANY_VERSION, |_| partitions_of(&ASKED), partitions_described),
+        Case::new("named", ANY_VERSION, |_| partitions_of(&REQUESTED), partitions_described),
         Case::new("all", ANY_VERSION, |_| partitions_of(&[]), partitions_described),
-        Case::new("", ANY_VERSION, create_topics, |_, answer, seen| {
-            for topic in answer.topics {
-                seen.code(&topic.name, topic.error_code);
-                seen.code(format!("settings of {}", topic.name), topic.topic_config_error_code);
+        Case::new("", ANY_VERSION, create_topics, |_, response, outcome| {
+            for topic in response.topics {
+                outcome.code(&topic.name, topic.error_code);
+                outcome.code(format!("settings of {}", topic.name), topic.topic_config_error_code);
             }
         }),
         Case::new("by name", ANY_VERSION, delete_by_name, deleted),
         Case::new("by id", DELETE_BY_ID_FROM..=i16::MAX, delete_by_id, deleted),
-        Case::new("", ANY_VERSION, create_partitions, |_, answer, seen| {
-            answer.results.iter().for_each(|topic| seen.code(&topic.name, topic.error_code));
+        Case::new("", ANY_VERSION, create_partitions, |_, response, outcome| {
+            response.results.iter().for_each(|topic| outcome.code(&topic.name, topic.error_code));
         }),
-        Case::new("", ANY_VERSION, describe_configs, |_, answer, seen| {
-            for one in answer.results {
-                seen.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
+        Case::new("", ANY_VERSION, describe_configs, |_, response, outcome| {
+            for one in response.results {
+                outcome.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
             }
         }),
-        Case::new("", ANY_VERSION, alter_configs, |_, answer, seen| {
-            for one in answer.responses {
-                seen.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
+        Case::new("", ANY_VERSION, alter_configs, |_, response, outcome| {
+            for one in response.responses {
+                outcome.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
             }
         }),
-        Case::new("", ANY_VERSION, incremental_alter_configs, |_, answer, seen| {
-            for one in answer.responses {
+        Case::new("", ANY_VERSION, incremental_alter_configs, |_, response, outcome| {
+            for one in response.responses {
                 let what = format!("{} {:?}", one.resource_type, one.resource_name);
-                // Groups and client metrics have settings in Kafka, and none here: who may set them is the
-                // same.
+                // Only Kafka has group and client metrics configs, so only the authorization result is compared.
                 match matches!(one.resource_type, GROUP | CLIENT_METRICS) {
-                    true => seen.denial(what, one.error_code),
-                    false => seen.code(what, one.error_code),
+                    true => outcome.denial(what, one.error_code),
+                    false => outcome.code(what, one.error_code),
                 }
             }
         }),
@@ -84,7 +88,7 @@ fn named(names: &[&'static str]) -> Vec<MetadataRequestTopic> {
 }
 
 fn by_id(topics: &Topics) -> Vec<MetadataRequestTopic> {
-    ASKED.map(|name| MetadataRequestTopic { name: None, topic_id: topics.id(name) }).into()
+    REQUESTED.map(|name| MetadataRequestTopic { name: None, topic_id: topics.id(name) }).into()
 }
 
 fn metadata(topics: Option<Vec<MetadataRequestTopic>>) -> MetadataRequest {
@@ -96,16 +100,16 @@ fn metadata(topics: Option<Vec<MetadataRequestTopic>>) -> MetadataRequest {
     }
 }
 
-fn described(topics: &Topics, answer: MetadataResponse, seen: &mut Seen) {
-    seen.item(format!("operations of the cluster: {:#b}", answer.cluster_authorized_operations));
-    for topic in answer.topics {
+fn described(topics: &Topics, response: MetadataResponse, outcome: &mut Outcome) {
+    outcome.item(format!("operations of the cluster: {:#b}", response.cluster_authorized_operations));
+    for topic in response.topics {
         let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
-        seen.code(&name, topic.error_code);
-        seen.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
+        outcome.code(&name, topic.error_code);
+        outcome.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
     }
 }
 
-fn create_on_the_way(_: &Topics) -> MetadataRequest {
+fn auto_create(_: &Topics) -> MetadataRequest {
     MetadataRequest { allow_auto_topic_creation: true, ..metadata(Some(named(&[NEW]))) }
 }
 
@@ -114,11 +118,11 @@ fn partitions_of(names: &[&'static str]) -> DescribeTopicPartitionsRequest {
     DescribeTopicPartitionsRequest { topics: topics.collect(), ..Default::default() }
 }
 
-fn partitions_described(topics: &Topics, answer: DescribeTopicPartitionsResponse, seen: &mut Seen) {
-    for topic in answer.topics {
+fn partitions_described(topics: &Topics, response: DescribeTopicPartitionsResponse, outcome: &mut Outcome) {
+    for topic in response.topics {
         let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
-        seen.code(&name, topic.error_code);
-        seen.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
+        outcome.code(&name, topic.error_code);
+        outcome.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
     }
 }
 
@@ -129,7 +133,7 @@ fn create_topics(_: &Topics) -> CreateTopicsRequest {
         replication_factor: 1,
         ..Default::default()
     };
-    CreateTopicsRequest { topics: ASKED.map(topic).into(), validate_only: true, ..Default::default() }
+    CreateTopicsRequest { topics: REQUESTED.map(topic).into(), validate_only: true, ..Default::default() }
 }
 
 fn delete_by_name(_: &Topics) -> DeleteTopicsRequest {
@@ -144,27 +148,27 @@ fn delete_by_id(topics: &Topics) -> DeleteTopicsRequest {
     DeleteTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() }
 }
 
-fn deleted(topics: &Topics, answer: DeleteTopicsResponse, seen: &mut Seen) {
-    for topic in answer.responses {
+fn deleted(topics: &Topics, response: DeleteTopicsResponse, outcome: &mut Outcome) {
+    for topic in response.responses {
         let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
-        seen.code(name, topic.error_code);
+        outcome.code(name, topic.error_code);
     }
 }
 
 fn create_partitions(_: &Topics) -> CreatePartitionsRequest {
     let topic = |name| CreatePartitionsTopic { name: Str::from_static(name), count: 5, assignments: None };
-    CreatePartitionsRequest { topics: ASKED.map(topic).into(), timeout_ms: 5_000, validate_only: true }
+    CreatePartitionsRequest { topics: REQUESTED.map(topic).into(), timeout_ms: 5_000, validate_only: true }
 }
 
-/// Resources with settings, by type and name: topics, this node, all nodes.
+/// Returns config resources by type and name: topics, this broker, and the cluster default.
 fn resources() -> impl Iterator<Item = (i8, &'static str)> {
-    let topics = ASKED.into_iter().map(|name| (TOPIC, name));
+    let topics = REQUESTED.into_iter().map(|name| (TOPIC, name));
     topics.chain([(BROKER, "1"), (BROKER, "")])
 }
 
-/// Resources that have settings in Kafka alone.
-fn elsewhere() -> impl Iterator<Item = (i8, &'static str)> {
-    ASKED.into_iter().map(|name| (GROUP, name)).chain([(CLIENT_METRICS, "some")])
+/// Returns the config resources that only Kafka has.
+fn kafka_only_resources() -> impl Iterator<Item = (i8, &'static str)> {
+    REQUESTED.into_iter().map(|name| (GROUP, name)).chain([(CLIENT_METRICS, "some")])
 }
 
 fn describe_configs(_: &Topics) -> DescribeConfigsRequest {
@@ -173,7 +177,7 @@ fn describe_configs(_: &Topics) -> DescribeConfigsRequest {
         resource_name: Str::from_static(name),
         configuration_keys: Some(vec![Str::from_static("retention.ms")]),
     };
-    let resources = resources().chain(elsewhere()).map(resource).collect();
+    let resources = resources().chain(kafka_only_resources()).map(resource).collect();
     DescribeConfigsRequest { resources, ..Default::default() }
 }
 
@@ -183,7 +187,7 @@ fn alter_configs(_: &Topics) -> AlterConfigsRequest {
         resource_name: Str::from_static(name),
         configs: Vec::new(),
     };
-    // Kafka does not replace what was altered for all nodes.
+    // Kafka rejects AlterConfigs for the cluster default.
     let resources = resources().filter(|(_, name)| !name.is_empty()).map(resource).collect();
     AlterConfigsRequest { resources, validate_only: true }
 }
@@ -194,6 +198,6 @@ fn incremental_alter_configs(_: &Topics) -> IncrementalAlterConfigsRequest {
         resource_name: Str::from_static(name),
         configs: Vec::new(),
     };
-    let resources = resources().chain(elsewhere()).map(resource).collect();
+    let resources = resources().chain(kafka_only_resources()).map(resource).collect();
     IncrementalAlterConfigsRequest { resources, validate_only: true }
 }

@@ -1,4 +1,4 @@
-//! A server that takes part.
+//! A server under comparison.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +9,16 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 
-use crate::question::{Exchange, Question};
-use crate::questions::{TOPICS, TRANSACTIONS};
-use crate::shown::Line;
-use crate::world::World;
+use crate::lines::Line;
+use crate::namespace::Namespace;
+use crate::requests::{TOPICS, TRANSACTIONS};
+use crate::template::{Exchange, RequestTemplate};
 
-/// How long a server may take for what it does after it has answered.
-const PATIENCE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(5);
-/// What a server answers while it is about to do something.
-const PASSES: [&str; 6] = [
+/// How long a server may take to finish work after responding.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Transient errors, on which a request is retried.
+const TRANSIENT_ERRORS: [&str; 6] = [
     "COORDINATOR_LOAD_IN_PROGRESS",
     "COORDINATOR_NOT_AVAILABLE",
     "NOT_COORDINATOR",
@@ -26,17 +26,17 @@ const PASSES: [&str; 6] = [
     "LEADER_NOT_AVAILABLE",
     "REQUEST_TIMED_OUT",
 ];
-/// So often a question is asked again for that.
-const TRIES: usize = 60;
+/// The maximum number of attempts per request.
+const MAX_ATTEMPTS: usize = 60;
 
-pub struct Side {
+pub struct Server {
     name: &'static str,
     client: Client,
     pub versions: Versions,
-    pub world: World,
+    pub namespace: Namespace,
 }
 
-impl Side {
+impl Server {
     pub async fn open(name: &'static str, address: &str) -> Result<Self> {
         let options = ClientOptions {
             bootstrap: address.to_owned(),
@@ -44,13 +44,13 @@ impl Side {
             ..ClientOptions::default()
         };
         let client = Client::connect(options).await.with_context(|| format!("connecting to {name}"))?;
-        let versions = Versions::ask(name, &client).await?;
-        let side = Self { name, client, versions, world: World::new("none.".to_owned()) };
-        side.begin().await?;
-        Ok(side)
+        let versions = Versions::send(name, &client).await?;
+        let server = Self { name, client, versions, namespace: Namespace::new("none.".to_owned()) };
+        server.begin().await?;
+        Ok(server)
     }
 
-    /// Has the server make what it makes for the first group and the first transaction.
+    /// Makes the server create its internal topics for groups and transactions.
     async fn begin(&self) -> Result<()> {
         let request = InitProducerIdRequest {
             transactional_id: Some(Str::from_static("first")),
@@ -63,45 +63,45 @@ impl Side {
             if self.client.send(To::Transaction("first"), &request).await?.error_code == 0 {
                 return Ok(());
             }
-            ensure!(started.elapsed() < PATIENCE, "{} has no coordinators", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(started.elapsed() < TIMEOUT, "timed out waiting for the coordinators of {}", self.name);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Asks, again and again while the server is about to do something.
-    pub async fn ask(&mut self, question: &Question, version: i16) -> Exchange {
+    /// Sends a request, and retries it on transient errors.
+    pub async fn send(&mut self, template: &RequestTemplate, version: i16) -> Exchange {
         let mut tries = 1;
         loop {
-            let exchange = question.ask(&self.client, &mut self.world, version).await;
-            let passes = |line: &Line| PASSES.contains(&line.value.as_str());
-            if tries >= TRIES || !exchange.answer.iter().any(passes) {
+            let exchange = template.send(&self.client, &mut self.namespace, version).await;
+            let is_transient = |line: &Line| TRANSIENT_ERRORS.contains(&line.value.as_str());
+            if tries >= MAX_ATTEMPTS || !exchange.response.iter().any(is_transient) {
                 return exchange;
             }
             tries += 1;
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What there is by now: each topic's count of partitions that have a leader.
+    /// Returns the existing topics, each with its number of partitions that have a leader.
     pub async fn topics(&mut self) -> Result<Vec<(String, usize)>> {
-        let names: Vec<Str> = TOPICS.iter().map(|name| self.world.name(name)).collect();
+        let names: Vec<Str> = TOPICS.iter().map(|name| self.namespace.name(name)).collect();
         let names: Vec<&str> = names.iter().map(|name| &**name).collect();
-        let answer = self.client.metadata(Some(&names), false).await?;
+        let response = self.client.metadata(Some(&names), false).await?;
         let mut there = Vec::new();
-        for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
+        for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
             let name = topic.name.as_deref().unwrap_or_default();
-            self.world.learn_topic(name, topic.topic_id);
+            self.namespace.learn_topic(name, topic.topic_id);
             let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0).count();
-            there.push((self.world.without_own_names(name), led));
+            there.push((self.namespace.without_own_names(name), led));
         }
         there.sort();
         Ok(there)
     }
 
-    /// Waits until no transaction is about to end.
+    /// Waits until no transaction is being completed.
     pub async fn end_transactions(&self) -> Result<()> {
         let request = DescribeTransactionsRequest {
-            transactional_ids: TRANSACTIONS.iter().map(|id| self.world.name(id)).collect(),
+            transactional_ids: TRANSACTIONS.iter().map(|id| self.namespace.name(id)).collect(),
         };
         let started = Instant::now();
         loop {
@@ -109,8 +109,12 @@ impl Side {
             if !states.iter().any(|state| state.transaction_state.starts_with("Prepare")) {
                 return Ok(());
             }
-            ensure!(started.elapsed() < PATIENCE, "a transaction of {} does not end", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(
+                started.elapsed() < TIMEOUT,
+                "timed out waiting for {} to complete a transaction",
+                self.name
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

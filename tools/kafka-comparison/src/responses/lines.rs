@@ -1,14 +1,13 @@
-//! Answers as lines that can be compared: each says where in the answer it is, and what is there.
+//! Flattens responses into comparable lines, each with a path and a value.
 
 use std::fmt;
 use std::ops::Range;
 
 use chronik_base::ErrorCode;
 
-use crate::world::World;
+use crate::namespace::Namespace;
 
-/// Fields that say what an element of a list is about. Its place in the list says nothing: servers keep no
-/// order.
+/// Fields that identify an array element. Its position does not, because the servers do not guarantee an order.
 pub const NAMES: &[&str] = &[
     "name",
     "topic",
@@ -30,10 +29,10 @@ pub const NAMES: &[&str] = &[
     "entity_type",
     "entity_name",
 ];
-/// Lists whose elements are the same for every history.
+/// Arrays whose elements have the same names in every history.
 const FIXED: &[&str] = &["configs", "synonyms"];
-/// Fields that every server fills in for itself.
-const OWN: &[&str] = &[
+/// Fields whose values are server-specific. They are not compared.
+const SERVER_SPECIFIC: &[&str] = &[
     "throttle_time_ms",
     "error_message",
     "batch_index_error_message",
@@ -46,33 +45,33 @@ const OWN: &[&str] = &[
     "node_endpoints",
     "documentation",
 ];
-/// Timestamps within these (2025 to 2100) come from a server's clock. Those in requests are others.
-const OWN_TIMES: Range<i64> = 1_735_689_600_000..4_102_444_800_000;
+/// Timestamps in this range (2025 to 2100) come from a server's clock. Requests never use them.
+const SERVER_TIMES: Range<i64> = 1_735_689_600_000..4_102_444_800_000;
 
-/// One value of an answer.
+/// One value of a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
-    /// The element of a list that it belongs to, as `topics["a"].partitions[0]`. Empty for the answer itself.
+    /// The array element that contains the value, such as `topics["a"].partitions[0]`. Empty for the top level.
     pub element: String,
-    /// The same for all topics, partitions and so on, as `topics.partitions`.
+    /// The element's path without keys, such as `topics.partitions`.
     pub list: String,
-    /// The field's name. Empty for what is no struct.
+    /// The field name. Empty if the value is not in a struct.
     pub field: String,
     pub value: String,
 }
 
 impl Line {
-    /// What is there instead of an answer.
-    pub fn instead(value: String) -> Self {
+    /// Returns the line that stands in for a missing response.
+    pub fn missing_response(value: String) -> Self {
         Self { value, ..Self::default() }
     }
 
-    /// The line of the field `name` of the same element, whose value is still to come.
+    /// Returns a line, still without a value, for the field `name` of the same element.
     fn at(&self, name: &str) -> Self {
         Self { field: joined(&self.field, name), ..self.clone() }
     }
 
-    /// An element of the list that this field is.
+    /// Returns a line for an element of this array field.
     fn within(&self, label: &str) -> Self {
         let list = joined(&self.list, &self.field);
         let is_fixed = FIXED.contains(&self.field.as_str());
@@ -98,8 +97,8 @@ fn joined(path: &str, name: &str) -> String {
 
 /// A value as `{:#?}` prints it.
 #[derive(Debug)]
-struct Node {
-    /// The field's name; empty for an element of a list.
+struct DebugNode {
+    /// The field name. Empty for an array element.
     name: String,
     value: Value,
 }
@@ -107,24 +106,24 @@ struct Node {
 #[derive(Debug)]
 enum Value {
     Plain(String),
-    /// What is between brackets, and whether it is a list.
-    Parts(Vec<Node>, bool),
+    /// The values between brackets, and whether they form an array.
+    Parts(Vec<DebugNode>, bool),
 }
 
-/// The lines of an answer, in an order of their own.
-pub fn shown(answer: &impl fmt::Debug, world: &World) -> Vec<Line> {
-    let text = world.without_own_names(&format!("{answer:#?}"));
+/// Returns the sorted lines of a response.
+pub fn flatten(response: &impl fmt::Debug, namespace: &Namespace) -> Vec<Line> {
+    let text = namespace.without_own_names(&format!("{response:#?}"));
     let mut lines = text.lines();
-    let mut shown = Vec::new();
+    let mut flat = Vec::new();
     if let Some(node) = lines.next().map(|line| node(line, &mut lines)) {
-        node.show(&Line::default(), world, &mut shown);
+        node.show(&Line::default(), namespace, &mut flat);
     }
-    shown.sort();
-    shown
+    flat.sort();
+    flat
 }
 
-/// The value that begins with `line`.
-fn node<'a>(line: &'a str, rest: &mut impl Iterator<Item = &'a str>) -> Node {
+/// Parses the value that starts at `line`.
+fn node<'a>(line: &'a str, rest: &mut impl Iterator<Item = &'a str>) -> DebugNode {
     let line = line.trim().trim_end_matches(',');
     let named = line
         .split_once(": ")
@@ -132,7 +131,7 @@ fn node<'a>(line: &'a str, rest: &mut impl Iterator<Item = &'a str>) -> Node {
     let (name, value) = named.unwrap_or(("", line));
     let is_open = value.ends_with(['(', '[', '{']);
     if !is_open {
-        return Node { name: name.to_owned(), value: Value::Plain(value.to_owned()) };
+        return DebugNode { name: name.to_owned(), value: Value::Plain(value.to_owned()) };
     }
     let mut parts = Vec::new();
     while let Some(line) = rest.next() {
@@ -142,68 +141,68 @@ fn node<'a>(line: &'a str, rest: &mut impl Iterator<Item = &'a str>) -> Node {
         parts.push(node(line, rest));
     }
     let value = match parts.pop() {
-        // What is in there counts, and not that it is there.
+        // Unwrap `Some` and newtypes.
         Some(only) if value.ends_with('(') && parts.is_empty() => only.value,
         last => {
             parts.extend(last);
             Value::Parts(parts, value == "[")
         }
     };
-    Node { name: name.to_owned(), value }
+    DebugNode { name: name.to_owned(), value }
 }
 
-impl Node {
-    /// A value that has no parts.
-    fn plain(&self, name: &str, world: &World) -> Option<String> {
+impl DebugNode {
+    /// Returns the normalized value if it is a scalar.
+    fn plain(&self, name: &str, namespace: &Namespace) -> Option<String> {
         match &self.value {
-            Value::Plain(value) => Some(plain(name, value, world)),
+            Value::Plain(value) => Some(plain(name, value, namespace)),
             Value::Parts(..) => None,
         }
     }
 
-    /// What an element of a list is about.
-    fn label(&self, world: &World) -> String {
+    /// Returns the key of an array element.
+    fn label(&self, namespace: &Namespace) -> String {
         let Value::Parts(parts, _) = &self.value else { return String::new() };
-        let is_name = |part: &&Node| NAMES.contains(&part.name.as_str());
-        let names = parts.iter().filter(is_name).filter_map(|part| part.plain(&part.name, world));
+        let is_name = |part: &&DebugNode| NAMES.contains(&part.name.as_str());
+        let names = parts.iter().filter(is_name).filter_map(|part| part.plain(&part.name, namespace));
         names.filter(|name| name != "\"\"" && name != "no id").collect::<Vec<_>>().join(" ")
     }
 
-    fn show(&self, place: &Line, world: &World, shown: &mut Vec<Line>) {
-        if OWN.contains(&self.name.as_str()) {
+    fn show(&self, place: &Line, namespace: &Namespace, flat: &mut Vec<Line>) {
+        if SERVER_SPECIFIC.contains(&self.name.as_str()) {
             return;
         }
         let place = place.at(&self.name);
         match &self.value {
-            // An empty list has no lines, as one that is not empty has them only for its elements.
+            // Only elements produce lines, so an empty array has none.
             Value::Plain(value) if value == "[]" => {}
-            Value::Plain(value) => shown.push(Line { value: plain(&self.name, value, world), ..place }),
-            Value::Parts(parts, false) => parts.iter().for_each(|part| part.show(&place, world, shown)),
+            Value::Plain(value) => flat.push(Line { value: plain(&self.name, value, namespace), ..place }),
+            Value::Parts(parts, false) => parts.iter().for_each(|part| part.show(&place, namespace, flat)),
             Value::Parts(parts, true) => {
-                // Numbers and words have no names to tell them apart.
+                // Scalars have no keys, so their array is compared as one value.
                 let values: Option<Vec<String>> =
-                    parts.iter().map(|part| part.plain(&self.name, world)).collect();
+                    parts.iter().map(|part| part.plain(&self.name, namespace)).collect();
                 if let Some(mut values) = values {
                     values.sort();
-                    shown.push(Line { value: format!("[{}]", values.join(", ")), ..place });
+                    flat.push(Line { value: format!("[{}]", values.join(", ")), ..place });
                     return;
                 }
                 for part in parts {
-                    part.show(&place.within(&part.label(world)), world, shown);
+                    part.show(&place.within(&part.label(namespace)), namespace, flat);
                 }
             }
         }
     }
 }
 
-/// A value in words that mean the same for every server.
-fn plain(name: &str, value: &str, world: &World) -> String {
+/// Converts a value to a server-independent form.
+fn plain(name: &str, value: &str, namespace: &Namespace) -> String {
     let code = || value.parse().ok().and_then(ErrorCode::from_code).map(|code| code.name().to_owned());
-    let is_own_time = || value.parse().is_ok_and(|time: i64| OWN_TIMES.contains(&time));
+    let is_own_time = || value.parse().is_ok_and(|time: i64| SERVER_TIMES.contains(&time));
     let known = match name {
-        "producer_id" | "ongoing_txn_producer_id" => value.parse().ok().map(|id| world.producer_name(id)),
+        "producer_id" | "ongoing_txn_producer_id" => value.parse().ok().map(|id| namespace.producer_name(id)),
         _ if name.ends_with("error_code") => code(),
-        _ if name.ends_with("topic_id") => Some(world.topic_name(value)),
+        _ if name.ends_with("topic_id") => Some(namespace.topic_name(value)),
         _ if name.ends_with("timestamp") && is_own_time() => Some("the server's time".to_owned()),
         _ => None,
     };
@@ -225,21 +224,21 @@ mod tests {
 
     use super::*;
 
-    fn lines(answer: &impl fmt::Debug, world: &World) -> Vec<String> {
-        shown(answer, world).iter().map(ToString::to_string).collect()
+    fn lines(response: &impl fmt::Debug, namespace: &Namespace) -> Vec<String> {
+        flatten(response, namespace).iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn an_answer_is_shown_by_what_it_is_about() {
-        let mut world = World::new("x.".to_owned());
-        world.learn_topic("a", Uuid([7; 16]));
+    fn elements_are_labelled_by_their_keys() {
+        let mut namespace = Namespace::new("x.".to_owned());
+        namespace.learn_topic("a", Uuid([7; 16]));
         let partition = |index, error_code| PartitionProduceResponse {
             index,
             error_code,
             error_message: Some(Str::from("in words")),
             ..Default::default()
         };
-        let answer = ProduceResponse {
+        let response = ProduceResponse {
             responses: vec![
                 TopicProduceResponse {
                     name: Str::from("x.b"),
@@ -251,49 +250,46 @@ mod tests {
             throttle_time_ms: 5,
             ..Default::default()
         };
-        let shown = lines(&answer, &world);
-        let has = |line: &str| shown.iter().any(|shown| shown == line);
+        let flat = lines(&response, &namespace);
+        let has = |line: &str| flat.iter().any(|flat| flat == line);
         assert!(
             has("responses[\"b\"].partition_responses[1].error_code: UNKNOWN_TOPIC_OR_PARTITION"),
-            "{shown:#?}"
+            "{flat:#?}"
         );
-        assert!(has("responses[\"b\"].partition_responses[0].error_code: NONE"), "{shown:#?}");
-        assert!(has("responses[id of a].topic_id: id of a"), "{shown:#?}");
-        assert!(
-            !shown.iter().any(|line| line.contains("throttle") || line.contains("in words")),
-            "{shown:#?}"
-        );
+        assert!(has("responses[\"b\"].partition_responses[0].error_code: NONE"), "{flat:#?}");
+        assert!(has("responses[id of a].topic_id: id of a"), "{flat:#?}");
+        assert!(!flat.iter().any(|line| line.contains("throttle") || line.contains("in words")), "{flat:#?}");
     }
 
     #[test]
-    fn a_server_has_times_of_its_own() {
+    fn server_timestamps_are_normalized() {
         let partition = |timestamp| ListOffsetsPartitionResponse { timestamp, ..Default::default() };
         let topic = |name, timestamp| ListOffsetsTopicResponse {
             name: Str::from_static(name),
             partitions: vec![partition(timestamp)],
         };
         let topics = vec![topic("x.a", 1_800_000_000_000), topic("x.b", 1_700_000_000_000)];
-        let answer = ListOffsetsResponse { topics, ..Default::default() };
-        let shown = lines(&answer, &World::new("x.".to_owned()));
-        let has = |line: &str| shown.iter().any(|shown| shown == line);
-        assert!(has("topics[\"a\"].partitions[0].timestamp: the server's time"), "{shown:#?}");
-        assert!(has("topics[\"b\"].partitions[0].timestamp: 1700000000000"), "{shown:#?}");
+        let response = ListOffsetsResponse { topics, ..Default::default() };
+        let flat = lines(&response, &Namespace::new("x.".to_owned()));
+        let has = |line: &str| flat.iter().any(|flat| flat == line);
+        assert!(has("topics[\"a\"].partitions[0].timestamp: the server's time"), "{flat:#?}");
+        assert!(has("topics[\"b\"].partitions[0].timestamp: 1700000000000"), "{flat:#?}");
     }
 
     #[test]
-    fn a_list_without_names_is_one_value() {
+    fn an_array_of_scalars_is_one_value() {
         let partition = PartitionData {
             aborted_transactions: Some(Vec::new()),
             records: Some(vec![Chunk::Bytes(Bytes::from_static(b"these")), Chunk::Bytes(Bytes::new())]),
             ..Default::default()
         };
         let topic = FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
-        let answer = FetchResponse { responses: vec![topic], ..Default::default() };
-        let shown = shown(&answer, &World::new("x.".to_owned()));
-        let of_field = |field: &str| shown.iter().filter(move |line| line.field == field).collect::<Vec<_>>();
+        let response = FetchResponse { responses: vec![topic], ..Default::default() };
+        let flat = flatten(&response, &Namespace::new("x.".to_owned()));
+        let of_field = |field: &str| flat.iter().filter(move |line| line.field == field).collect::<Vec<_>>();
         let records = of_field("records");
         assert_eq!((records.len(), records[0].value.as_str()), (1, "[b\"\", b\"these\"]"));
         assert_eq!(records[0].list, "responses.partitions");
-        assert!(of_field("aborted_transactions").is_empty(), "{shown:#?}");
+        assert!(of_field("aborted_transactions").is_empty(), "{flat:#?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What is asked: requests with random contents, about a few topics, groups and producers.
+//! Generates valid and invalid random requests for a few topics, groups and producers.
 
 mod cluster;
 mod groups;
@@ -8,29 +8,29 @@ mod transactions;
 
 use fastrand::Rng;
 
-use crate::question::Question;
+use crate::template::RequestTemplate;
 
-/// Topics that histories are about.
+/// The topics that histories use.
 pub const TOPICS: [&str; 3] = ["a", "b", "c"];
 /// Transactional ids.
 pub const TRANSACTIONS: [&str; 2] = ["t", "u"];
 const GROUPS: [&str; 2] = ["g", "h"];
-/// Names that mean nothing, or are none.
+/// Unknown or invalid names.
 const ODD: [&str; 5] = ["nothere", "", ".", "bad/name", "Über"];
-/// A topic that each server has for itself. Kafka lets clients delete and change it, and then no later history
-/// would have groups; what is in it is each server's own. So only requests that do no harm are about it.
+/// An internal topic, used only in harmless requests. Kafka lets clients delete or alter it, which would break groups
+/// in later histories, and its contents differ between the servers.
 const INTERNAL: &str = "__consumer_offsets";
 
-type Make = fn(&mut Rng) -> Question;
+type Make = fn(&mut Rng) -> RequestTemplate;
 
-/// How often something is asked beside the others.
+/// The request generators and their weights.
 const ALL: &[(u32, Make)] = &[
     (12, topics::create),
     (3, topics::delete),
     (4, topics::create_partitions),
     (3, topics::metadata),
     (2, topics::describe_partitions),
-    (5, topics::alter_configs_in_part),
+    (5, topics::incremental_alter_configs),
     (2, topics::alter_configs),
     (4, topics::describe_configs),
     (24, records::produce),
@@ -64,8 +64,8 @@ const ALL: &[(u32, Make)] = &[
     (2, cluster::elect),
 ];
 
-/// A history: what is asked, one after the other. Of APIs whose names hold `only`, and what it takes for them.
-pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<Question> {
+/// Generates a history. If `only` is not empty, most requests are for APIs whose names contain it.
+pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<RequestTemplate> {
     let mut history = vec![topics::create(random), topics::create(random)];
     while history.len() < length {
         let mut drawn = random.u32(..ALL.iter().map(|(weight, _)| weight).sum::<u32>());
@@ -75,37 +75,37 @@ pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<Question> {
             is_it
         });
         if let Some((_, make)) = make {
-            let question = make(random);
-            if only.is_empty() || question.key.name().contains(only) || random.u8(..4) == 0 {
-                history.push(question);
+            let template = make(random);
+            if only.is_empty() || template.key.name().contains(only) || random.u8(..4) == 0 {
+                history.push(template);
             }
         }
     }
-    history.iter_mut().for_each(|question| question.choice = random.u64(..));
+    history.iter_mut().for_each(|template| template.choice = random.u64(..));
     history
 }
 
-/// One of these.
+/// Picks a random element.
 fn pick<T: Clone>(random: &mut Rng, some: &[T]) -> T {
     some[random.usize(..some.len())].clone()
 }
 
-/// Mostly one of these names, and now and then an odd one.
+/// Picks one of these names, or occasionally an unknown or invalid one.
 fn name(random: &mut Rng, some: &[&'static str]) -> &'static str {
     if random.u8(..12) == 0 { pick(random, &ODD) } else { pick(random, some) }
 }
 
-/// The same for a topic, and now and then the internal one.
+/// Picks a topic like [`name`], or occasionally the internal topic.
 fn any_topic(random: &mut Rng) -> &'static str {
     if random.u8(..40) == 0 { INTERNAL } else { name(random, &TOPICS) }
 }
 
-/// One to `most` of what `make` makes.
+/// Generates between one and `most` values.
 fn some<T>(random: &mut Rng, most: usize, mut make: impl FnMut(&mut Rng) -> T) -> Vec<T> {
     (0..random.usize(1..=most)).map(|_| make(random)).collect()
 }
 
-/// The same, but now and then none, or the first one twice.
+/// Like [`some`], but occasionally returns no values or repeats the first.
 fn several<T: Clone>(random: &mut Rng, most: usize, make: impl FnMut(&mut Rng) -> T) -> Vec<T> {
     let mut all = some(random, most, make);
     match random.u8(..20) {
@@ -121,24 +121,24 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::world::World;
+    use crate::namespace::Namespace;
 
     #[test]
-    fn histories_come_again_with_their_seed_and_ask_everything() {
+    fn histories_are_reproducible_and_cover_every_api() {
         let seed = fastrand::u64(..);
-        let asked = |seed| -> Vec<&'static str> {
+        let sent = |seed| -> Vec<&'static str> {
             let history = history(&mut Rng::with_seed(seed), 30, "");
-            history.iter().map(|question| question.key.name()).collect()
+            history.iter().map(|template| template.key.name()).collect()
         };
-        assert_eq!(asked(seed), asked(seed), "seed {seed}");
-        let all: BTreeSet<&str> = (0..200).flat_map(asked).collect();
+        assert_eq!(sent(seed), sent(seed), "seed {seed}");
+        let all: BTreeSet<&str> = (0..200).flat_map(sent).collect();
         assert_eq!(all.len(), ALL.len(), "{all:?}");
     }
 
     #[test]
     fn names_belong_to_their_history() {
-        let world = World::new("h1.".to_owned());
-        assert_eq!(&*world.name("a"), "h1.a");
-        assert!(ODD.iter().skip(1).chain([&INTERNAL]).all(|odd| &*world.name(odd) == *odd));
+        let namespace = Namespace::new("h1.".to_owned());
+        assert_eq!(&*namespace.name("a"), "h1.a");
+        assert!(ODD.iter().skip(1).chain([&INTERNAL]).all(|odd| &*namespace.name(odd) == *odd));
     }
 }

@@ -1,4 +1,4 @@
-//! Questions about consumer groups.
+//! Requests for consumer groups.
 
 use chronik_base::{ErrorCode, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
@@ -23,40 +23,40 @@ use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestA
 use fastrand::Rng;
 
 use super::{GROUPS, TOPICS, TRANSACTIONS, any_topic, name, pick, several};
-use crate::question::Question;
-use crate::world::World;
+use crate::namespace::Namespace;
+use crate::template::RequestTemplate;
 
-/// The last versions in which topics go by name.
+/// The last versions that identify topics by name.
 const COMMIT_BY_NAME: i16 = 9;
 const OFFSETS_BY_NAME: i16 = 9;
-/// From this version on several groups are asked for.
+/// The first version that accepts several groups.
 const OFFSETS_OF_GROUPS_FROM: i16 = 8;
-/// From this version on several coordinators are asked for.
+/// The first version that accepts several coordinator keys.
 const COORDINATORS_FROM: i16 = 4;
 const PARTITIONS: [i32; 6] = [0, 0, 0, 1, 2, -1];
 
-/// Who speaks: a member, and by how much its generation is off; or nobody.
-pub type Speaker = Option<(usize, i32)>;
+/// The sender of a request: a member's index and an offset to its generation, or `None` for a non-member.
+pub type Sender = Option<(usize, i32)>;
 
-pub fn speaker(random: &mut Rng) -> Speaker {
+pub fn sender(random: &mut Rng) -> Sender {
     (random.u8(..3) > 0).then(|| (random.usize(..3), pick(random, &[0, 0, 0, 0, 1, -1])))
 }
 
-/// A member's id and its generation; without one, what a client sends that is in no group.
-pub fn identity(world: &World, speaker: Speaker) -> (Str, i32) {
-    let Some((n, off)) = speaker else { return (Str::EMPTY, -1) };
-    let (id, generation) = world.member(n);
+/// Returns a member's id and generation, or the values that a client outside any group sends.
+pub fn identity(namespace: &Namespace, sender: Sender) -> (Str, i32) {
+    let Some((n, off)) = sender else { return (Str::EMPTY, -1) };
+    let (id, generation) = namespace.member(n);
     (id, generation.saturating_add(off))
 }
 
-/// Now and then the name that a static member keeps when it comes back.
+/// Occasionally returns the instance id of a static member.
 fn instance(random: &mut Rng) -> Option<Str> {
     (random.u8(..5) == 0).then(|| Str::from_static("instance"))
 }
 
-pub fn commit(random: &mut Rng) -> Question {
+pub fn commit(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
-    let speaker = speaker(random);
+    let sender = sender(random);
     let group_instance_id = instance(random);
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| OffsetCommitRequestPartition {
@@ -72,28 +72,28 @@ pub fn commit(random: &mut Rng) -> Question {
     });
     let by_id = random.u8(..4) == 0;
     let versions = if by_id { COMMIT_BY_NAME + 1..=i16::MAX } else { 0..=COMMIT_BY_NAME };
-    let make = move |world: &World| {
-        let (member_id, generation) = identity(world, speaker);
+    let make = move |namespace: &Namespace| {
+        let (member_id, generation) = identity(namespace, sender);
         OffsetCommitRequest {
-            group_id: world.name(group),
+            group_id: namespace.name(group),
             generation_id_or_member_epoch: generation,
             member_id,
             group_instance_id: group_instance_id.clone(),
             topics: topics
                 .iter()
                 .map(|(name, partitions)| OffsetCommitRequestTopic {
-                    name: world.name(name),
-                    topic_id: if by_id { world.topic_id(name) } else { Uuid::ZERO },
+                    name: namespace.name(name),
+                    topic_id: if by_id { namespace.topic_id(name) } else { Uuid::ZERO },
                     partitions: partitions.clone(),
                 })
                 .collect(),
             ..Default::default()
         }
     };
-    Question::new(versions, make, |_, _| {})
+    RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn offsets(random: &mut Rng) -> Question {
+pub fn offsets(random: &mut Rng) -> RequestTemplate {
     let groups = several(random, 2, |random| {
         let topics = (random.u8(..3) > 0).then(|| {
             several(random, 2, |random| {
@@ -106,25 +106,25 @@ pub fn offsets(random: &mut Rng) -> Question {
     let require_stable = random.bool();
     let first = if groups.len() == 1 { 2 } else { OFFSETS_OF_GROUPS_FROM };
     let versions = if by_id { OFFSETS_BY_NAME + 1..=i16::MAX } else { first..=OFFSETS_BY_NAME };
-    let make = move |world: &World| {
+    let make = move |namespace: &Namespace| {
         // Before version 8 there is one group.
         let first = groups.first();
         let alone = |(topic, partitions): &(&str, Vec<i32>)| OffsetFetchRequestTopic {
-            name: world.name(topic),
+            name: namespace.name(topic),
             partition_indexes: partitions.clone(),
         };
         let topic = |(topic, partitions): &(&str, Vec<i32>)| OffsetFetchRequestTopics {
-            name: world.name(topic),
-            topic_id: if by_id { world.topic_id(topic) } else { Uuid::ZERO },
+            name: namespace.name(topic),
+            topic_id: if by_id { namespace.topic_id(topic) } else { Uuid::ZERO },
             partition_indexes: partitions.clone(),
         };
         OffsetFetchRequest {
-            group_id: first.map_or(Str::EMPTY, |(group, _)| world.name(group)),
+            group_id: first.map_or(Str::EMPTY, |(group, _)| namespace.name(group)),
             topics: first.and_then(|(_, topics)| Some(topics.as_ref()?.iter().map(alone).collect())),
             groups: groups
                 .iter()
                 .map(|(group, topics)| OffsetFetchRequestGroup {
-                    group_id: world.name(group),
+                    group_id: namespace.name(group),
                     topics: topics.as_ref().map(|topics| topics.iter().map(topic).collect()),
                     ..Default::default()
                 })
@@ -132,10 +132,10 @@ pub fn offsets(random: &mut Rng) -> Question {
             require_stable,
         }
     };
-    Question::new(versions, make, |_, _| {})
+    RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn delete_offsets(random: &mut Rng) -> Question {
+pub fn delete_offsets(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| OffsetDeleteRequestPartition {
@@ -143,38 +143,38 @@ pub fn delete_offsets(random: &mut Rng) -> Question {
         });
         (name(random, &TOPICS), partitions)
     });
-    let make = move |world: &World| OffsetDeleteRequest {
-        group_id: world.name(group),
+    let make = move |namespace: &Namespace| OffsetDeleteRequest {
+        group_id: namespace.name(group),
         topics: topics
             .iter()
             .map(|(name, partitions)| OffsetDeleteRequestTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 partitions: partitions.clone(),
             })
             .collect(),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn delete(random: &mut Rng) -> Question {
+pub fn delete(random: &mut Rng) -> RequestTemplate {
     let groups = several(random, 2, |random| name(random, &GROUPS));
-    let make = move |world: &World| DeleteGroupsRequest {
-        groups_names: groups.iter().map(|name| world.name(name)).collect(),
+    let make = move |namespace: &Namespace| DeleteGroupsRequest {
+        groups_names: groups.iter().map(|name| namespace.name(name)).collect(),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe(random: &mut Rng) -> Question {
+pub fn describe(random: &mut Rng) -> RequestTemplate {
     let groups = several(random, 3, |random| name(random, &GROUPS));
     let include_authorized_operations = random.bool();
-    let make = move |world: &World| DescribeGroupsRequest {
-        groups: groups.iter().map(|name| world.name(name)).collect(),
+    let make = move |namespace: &Namespace| DescribeGroupsRequest {
+        groups: groups.iter().map(|name| namespace.name(name)).collect(),
         include_authorized_operations,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn list(random: &mut Rng) -> Question {
+pub fn list(random: &mut Rng) -> RequestTemplate {
     let states = ["Empty", "stable", "Stable", "Dead", "PreparingRebalance", "CompletingRebalance", "none"];
     let types = ["classic", "Classic", "consumer", "none"];
     let mut filter = |some: &[&'static str]| {
@@ -182,27 +182,27 @@ pub fn list(random: &mut Rng) -> Question {
         words.into_iter().map(Str::from_static).collect()
     };
     let request = ListGroupsRequest { states_filter: filter(&states), types_filter: filter(&types) };
-    Question::new(
+    RequestTemplate::new(
         ANY_VERSION,
         move |_| request.clone(),
-        |answer, world| answer.groups.retain(|group| world.is_own(&group.group_id)),
+        |response, namespace| response.groups.retain(|group| namespace.is_own(&group.group_id)),
     )
 }
 
-pub fn find_coordinators(random: &mut Rng) -> Question {
-    // Type 2 stands for share groups, which are not served yet.
+pub fn find_coordinators(random: &mut Rng) -> RequestTemplate {
+    // Type 2 is for share groups, which are not supported yet.
     let key_type = pick(random, &[0, 0, 0, 1, 1, 3, -1]);
     let keys = several(random, 2, |random| name(random, if key_type == 1 { &TRANSACTIONS } else { &GROUPS }));
     let first = if keys.len() == 1 { 0 } else { COORDINATORS_FROM };
-    let make = move |world: &World| FindCoordinatorRequest {
-        key: keys.first().map_or(Str::EMPTY, |key| world.name(key)),
+    let make = move |namespace: &Namespace| FindCoordinatorRequest {
+        key: keys.first().map_or(Str::EMPTY, |key| namespace.name(key)),
         key_type,
-        coordinator_keys: keys.iter().map(|key| world.name(key)).collect(),
+        coordinator_keys: keys.iter().map(|key| namespace.name(key)).collect(),
     };
-    Question::new(first..=i16::MAX, make, |_, _| {})
+    RequestTemplate::new(first..=i16::MAX, make, |_, _| {})
 }
 
-pub fn join(random: &mut Rng) -> Question {
+pub fn join(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let member = (random.u8(..3) > 0).then(|| random.usize(..3));
     let group_instance_id = instance(random);
@@ -212,33 +212,33 @@ pub fn join(random: &mut Rng) -> Question {
     });
     let protocol_type = pick(random, &["consumer", "consumer", "consumer", "consumer", "connect", ""]);
     let session_timeout_ms = pick(random, &[10_000, 10_000, 10_000, 10_000, 1, 100_000_000]);
-    let make = move |world: &World| JoinGroupRequest {
-        group_id: world.name(group),
+    let make = move |namespace: &Namespace| JoinGroupRequest {
+        group_id: namespace.name(group),
         session_timeout_ms,
         rebalance_timeout_ms: 1_000,
-        member_id: member.map_or(Str::EMPTY, |n| world.member(n).0),
+        member_id: member.map_or(Str::EMPTY, |n| namespace.member(n).0),
         group_instance_id: group_instance_id.clone(),
         protocol_type: protocol_type.into(),
         protocols: protocols.clone(),
         ..Default::default()
     };
-    Question::new(ANY_VERSION, make, |answer, world| {
+    RequestTemplate::new(ANY_VERSION, make, |response, namespace| {
         let is_member = [ErrorCode::None, ErrorCode::MemberIdRequired].map(ErrorCode::code);
-        if is_member.contains(&answer.error_code) {
-            world.learn_member(&answer.member_id, answer.generation_id);
+        if is_member.contains(&response.error_code) {
+            namespace.learn_member(&response.member_id, response.generation_id);
         }
     })
 }
 
-pub fn sync(random: &mut Rng) -> Question {
+pub fn sync(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
-    let speaker = speaker(random);
+    let sender = sender(random);
     let assigned = several(random, 2, |random| (random.usize(..3), pick(random, &[&b"this"[..], b"that"])));
     let names = random.u8(..8) > 0;
-    let make = move |world: &World| {
-        let (member_id, generation_id) = identity(world, speaker);
+    let make = move |namespace: &Namespace| {
+        let (member_id, generation_id) = identity(namespace, sender);
         SyncGroupRequest {
-            group_id: world.name(group),
+            group_id: namespace.name(group),
             generation_id,
             member_id,
             protocol_type: Some(if names { "consumer" } else { "connect" }.into()),
@@ -246,42 +246,42 @@ pub fn sync(random: &mut Rng) -> Question {
             assignments: assigned
                 .iter()
                 .map(|(n, assignment)| SyncGroupRequestAssignment {
-                    member_id: world.member(*n).0,
+                    member_id: namespace.member(*n).0,
                     assignment: (*assignment).into(),
                 })
                 .collect(),
             ..Default::default()
         }
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn heartbeat(random: &mut Rng) -> Question {
+pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
-    let speaker = speaker(random);
+    let sender = sender(random);
     let group_instance_id = instance(random);
-    let make = move |world: &World| {
-        let (member_id, generation_id) = identity(world, speaker);
+    let make = move |namespace: &Namespace| {
+        let (member_id, generation_id) = identity(namespace, sender);
         let group_instance_id = group_instance_id.clone();
-        HeartbeatRequest { group_id: world.name(group), generation_id, member_id, group_instance_id }
+        HeartbeatRequest { group_id: namespace.name(group), generation_id, member_id, group_instance_id }
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn leave(random: &mut Rng) -> Question {
+pub fn leave(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let members = several(random, 2, |random| (random.usize(..4), instance(random)));
-    let make = move |world: &World| LeaveGroupRequest {
-        group_id: world.name(group),
-        member_id: members.first().map_or(Str::EMPTY, |(n, _)| world.member(*n).0),
+    let make = move |namespace: &Namespace| LeaveGroupRequest {
+        group_id: namespace.name(group),
+        member_id: members.first().map_or(Str::EMPTY, |(n, _)| namespace.member(*n).0),
         members: members
             .iter()
             .map(|(n, instance)| MemberIdentity {
-                member_id: world.member(*n).0,
+                member_id: namespace.member(*n).0,
                 group_instance_id: instance.clone(),
                 ..Default::default()
             })
             .collect(),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }

@@ -1,4 +1,4 @@
-//! Questions about records and offsets in topics.
+//! Requests for records and partition offsets.
 
 use bytes::Bytes;
 use chronik_base::{Chunk, Uuid};
@@ -17,20 +17,20 @@ use chronik_records::{Batch, BatchBuilder, BatchOptions, Batches, Compression};
 use fastrand::Rng;
 
 use super::{TOPICS, TRANSACTIONS, any_topic, name, pick, several, some};
-use crate::question::Question;
-use crate::world::World;
+use crate::namespace::Namespace;
+use crate::template::RequestTemplate;
 
-/// The last versions in which topics go by name.
+/// The last versions that identify topics by name.
 const PRODUCE_BY_NAME: i16 = 12;
 const FETCH_BY_NAME: i16 = 12;
-/// Some moment in 2023.
+/// A timestamp in 2023.
 const TIME: i64 = 1_700_000_000_000;
 const TIMES: [i64; 7] = [TIME, TIME, TIME + 5, TIME + 9, 0, -1, 32_503_680_000_000];
 const PARTITIONS: [i32; 7] = [0, 0, 0, 0, 1, 2, -1];
 const OFFSETS: [i64; 9] = [0, 0, 1, 2, 3, 5, -1, -2, 100];
 const EPOCHS: [i32; 6] = [-1, -1, -1, 0, 1, -2];
 
-/// Where the fields of a batch's header are.
+/// Byte offsets of the batch header fields.
 const LEADER_EPOCH: usize = 12;
 const MAGIC: usize = 16;
 const CRC: usize = 17;
@@ -38,7 +38,7 @@ const ATTRIBUTES: usize = 22;
 const LAST_OFFSET_DELTA: usize = 26;
 const RECORD_COUNT: usize = 60;
 
-/// What is wrong with a batch.
+/// A defect to inject into a batch.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {
     None,
@@ -50,7 +50,7 @@ enum Flaw {
     Count,
     Epoch,
     Offset,
-    CutShort,
+    Truncated,
     Twice,
     Empty,
     Missing,
@@ -65,7 +65,7 @@ const FLAWS: [Flaw; 12] = [
     Flaw::Count,
     Flaw::Epoch,
     Flaw::Offset,
-    Flaw::CutShort,
+    Flaw::Truncated,
     Flaw::Twice,
     Flaw::Empty,
     Flaw::Missing,
@@ -74,25 +74,25 @@ const FLAWS: [Flaw; 12] = [
 /// A key or a value.
 type Text = Option<&'static str>;
 
-/// More than `max.message.bytes` of some topics.
+/// A value that exceeds the `max.message.bytes` of some topics.
 const LONG: &str = match std::str::from_utf8(&[b'v'; 350]) {
     Ok(text) => text,
     Err(_) => "",
 };
 
-/// A batch that is made when its producer is known.
+/// Describes a batch, which is built once its producer id is known.
 #[derive(Clone, Debug)]
-struct Recipe {
-    /// Each with its time, its key and its value.
+struct BatchSpec {
+    /// The timestamp, key and value of each record.
     records: Vec<(i64, Text, Text)>,
     codec: Compression,
-    /// The producer, by how much its epoch is off, and the first sequence.
+    /// The producer's index, an offset to its epoch, and the base sequence.
     producer: Option<(usize, i16, i32)>,
     transactional: bool,
     flaw: Flaw,
 }
 
-impl Recipe {
+impl BatchSpec {
     fn random(random: &mut Rng, transactional: bool) -> Self {
         const TEXTS: [Text; 5] = [None, Some(""), Some("x"), Some("key"), Some(LONG)];
         let is_idempotent = transactional || random.u8(..3) == 0;
@@ -122,14 +122,14 @@ impl Recipe {
         }
     }
 
-    fn bytes(&self, world: &World) -> Option<Bytes> {
+    fn bytes(&self, namespace: &Namespace) -> Option<Bytes> {
         let mut options = BatchOptions {
             encoding: self.codec.into(),
             transactional: self.transactional,
             ..BatchOptions::default()
         };
         if let Some((n, off, sequence)) = self.producer {
-            let (id, epoch) = world.producer(n);
+            let (id, epoch) = namespace.producer(n);
             (options.producer_id, options.producer_epoch) = (id, epoch.saturating_add(off));
             options.base_sequence = sequence;
         }
@@ -151,12 +151,12 @@ impl Recipe {
             Flaw::Count => set(RECORD_COUNT, &[9]),
             Flaw::Epoch => set(LEADER_EPOCH, &[0, 0, 0, 7]),
             Flaw::Offset => set(0, &[0, 0, 0, 0, 0, 0, 0, 7]),
-            Flaw::CutShort => bytes.truncate(bytes.len() - 1),
+            Flaw::Truncated => bytes.truncate(bytes.len() - 1),
             Flaw::Twice => bytes.extend_from_within(..),
             Flaw::Empty => return Some(Bytes::new()),
             Flaw::Missing => return None,
         }
-        if !matches!(self.flaw, Flaw::Crc | Flaw::Twice | Flaw::CutShort) {
+        if !matches!(self.flaw, Flaw::Crc | Flaw::Twice | Flaw::Truncated) {
             let crc = crc32c::crc32c(bytes.get(CRC + 4..)?).to_be_bytes();
             bytes.get_mut(CRC..CRC + 4)?.copy_from_slice(&crc);
         }
@@ -164,12 +164,12 @@ impl Recipe {
     }
 }
 
-pub fn produce(random: &mut Rng) -> Question {
+pub fn produce(random: &mut Rng) -> RequestTemplate {
     let transactional_id = (random.u8(..4) == 0).then(|| pick(random, &TRANSACTIONS));
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| {
             let transactional = transactional_id.is_some() != (random.u8(..15) == 0);
-            (pick(random, &PARTITIONS), Recipe::random(random, transactional))
+            (pick(random, &PARTITIONS), BatchSpec::random(random, transactional))
         });
         (any_topic(random), partitions)
     });
@@ -177,31 +177,31 @@ pub fn produce(random: &mut Rng) -> Question {
     let acks = pick(random, &[-1, -1, -1, 1, 1, 2]);
     let by_id = random.u8(..4) == 0;
     let versions = if by_id { PRODUCE_BY_NAME + 1..=i16::MAX } else { 0..=PRODUCE_BY_NAME };
-    let make = move |world: &World| ProduceRequest {
-        transactional_id: transactional_id.map(|id| world.name(id)),
+    let make = move |namespace: &Namespace| ProduceRequest {
+        transactional_id: transactional_id.map(|id| namespace.name(id)),
         acks,
         timeout_ms: 10_000,
         topic_data: topics
             .iter()
             .map(|(name, partitions)| TopicProduceData {
-                name: world.name(name),
-                topic_id: if by_id { world.topic_id(name) } else { Uuid::ZERO },
+                name: namespace.name(name),
+                topic_id: if by_id { namespace.topic_id(name) } else { Uuid::ZERO },
                 partition_data: partitions
                     .iter()
-                    .map(|(index, recipe)| PartitionProduceData {
+                    .map(|(index, spec)| PartitionProduceData {
                         index: *index,
-                        records: recipe.bytes(world),
+                        records: spec.bytes(namespace),
                     })
                     .collect(),
             })
             .collect(),
     };
-    let mut question = Question::new(versions, make, |_, _| {});
-    question.records = records;
-    question
+    let mut template = RequestTemplate::new(versions, make, |_, _| {});
+    template.records = records;
+    template
 }
 
-pub fn fetch(random: &mut Rng) -> Question {
+pub fn fetch(random: &mut Rng) -> RequestTemplate {
     let by_id = random.u8(..4) == 0;
     let versions = if by_id { FETCH_BY_NAME + 1..=i16::MAX } else { 0..=FETCH_BY_NAME };
     let topics = several(random, 2, |random| {
@@ -216,7 +216,7 @@ pub fn fetch(random: &mut Rng) -> Question {
     });
     let isolation_level = random.i8(0..2);
     let max_bytes = pick(random, &[1 << 20, 1 << 20, 1]);
-    let make = move |world: &World| FetchRequest {
+    let make = move |namespace: &Namespace| FetchRequest {
         max_wait_ms: 0,
         max_bytes,
         isolation_level,
@@ -224,34 +224,34 @@ pub fn fetch(random: &mut Rng) -> Question {
         topics: topics
             .iter()
             .map(|(name, partitions)| FetchTopic {
-                topic: world.name(name),
-                topic_id: if by_id { world.topic_id(name) } else { Uuid::ZERO },
+                topic: namespace.name(name),
+                topic_id: if by_id { namespace.topic_id(name) } else { Uuid::ZERO },
                 partitions: partitions.clone(),
             })
             .collect(),
         ..Default::default()
     };
-    Question::new(versions, make, |answer, world| {
-        for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            partition.records = partition.records.take().map(|records| in_words(&records, world));
+    RequestTemplate::new(versions, make, |response, namespace| {
+        for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            partition.records = partition.records.take().map(|records| describe_batches(&records, namespace));
         }
     })
 }
 
-/// The batches in words that are the same for both servers. What a server has sent of the next one is left out.
-fn in_words(records: &[Chunk], world: &World) -> Vec<Chunk> {
+/// Describes the batches in a server-independent form. Omits a trailing partial batch.
+fn describe_batches(records: &[Chunk], namespace: &Namespace) -> Vec<Chunk> {
     let sent = records.iter().flat_map(|chunk| match chunk {
         Chunk::Bytes(bytes) => bytes.to_vec(),
         Chunk::File(_) => Vec::new(),
     });
     let sent: Vec<u8> = sent.collect();
     let batches = Batches::new(&sent).map_while(Result::ok);
-    batches.map(|batch| Chunk::Bytes(batch_in_words(&batch, world).into())).collect()
+    batches.map(|batch| Chunk::Bytes(describe_batch(&batch, namespace).into())).collect()
 }
 
-fn batch_in_words(batch: &Batch<'_>, world: &World) -> String {
+fn describe_batch(batch: &Batch<'_>, namespace: &Namespace) -> String {
     let header = batch.header();
-    // Each server ends transactions at a time of its own.
+    // Transaction markers carry the server's own time.
     let times = match header.attributes.is_control() {
         true => "marker".to_owned(),
         false => format!("times {} to {}", header.base_timestamp, header.max_timestamp),
@@ -262,7 +262,7 @@ fn batch_in_words(batch: &Batch<'_>, world: &World) -> String {
         header.last_offset(),
         header.partition_leader_epoch,
         header.attributes,
-        world.producer_name(header.producer_id),
+        namespace.producer_name(header.producer_id),
         header.producer_epoch,
         header.base_sequence,
         if batch.verify_crc().is_ok() { "" } else { "wrong CRC, " },
@@ -271,7 +271,7 @@ fn batch_in_words(batch: &Batch<'_>, world: &World) -> String {
     )
 }
 
-pub fn list_offsets(random: &mut Rng) -> Question {
+pub fn list_offsets(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| ListOffsetsPartition {
             partition_index: pick(random, &PARTITIONS),
@@ -284,22 +284,22 @@ pub fn list_offsets(random: &mut Rng) -> Question {
         (name(random, &TOPICS), partitions)
     });
     let isolation_level = random.i8(0..2);
-    let make = move |world: &World| ListOffsetsRequest {
+    let make = move |namespace: &Namespace| ListOffsetsRequest {
         replica_id: -1,
         isolation_level,
         topics: topics
             .iter()
             .map(|(name, partitions)| ListOffsetsTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 partitions: partitions.clone(),
             })
             .collect(),
         ..Default::default()
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn offsets_of_epochs(random: &mut Rng) -> Question {
+pub fn offsets_of_epochs(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 3, |random| OffsetForLeaderPartition {
             partition: pick(random, &PARTITIONS),
@@ -308,20 +308,20 @@ pub fn offsets_of_epochs(random: &mut Rng) -> Question {
         });
         (name(random, &TOPICS), partitions)
     });
-    let make = move |world: &World| OffsetForLeaderEpochRequest {
+    let make = move |namespace: &Namespace| OffsetForLeaderEpochRequest {
         replica_id: -1,
         topics: topics
             .iter()
             .map(|(name, partitions)| OffsetForLeaderTopic {
-                topic: world.name(name),
+                topic: namespace.name(name),
                 partitions: partitions.clone(),
             })
             .collect(),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn delete(random: &mut Rng) -> Question {
+pub fn delete(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| DeleteRecordsPartition {
             partition_index: pick(random, &PARTITIONS),
@@ -329,31 +329,31 @@ pub fn delete(random: &mut Rng) -> Question {
         });
         (any_topic(random), partitions)
     });
-    let make = move |world: &World| DeleteRecordsRequest {
+    let make = move |namespace: &Namespace| DeleteRecordsRequest {
         topics: topics
             .iter()
             .map(|(name, partitions)| DeleteRecordsTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 partitions: partitions.clone(),
             })
             .collect(),
         timeout_ms: 10_000,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_producers(random: &mut Rng) -> Question {
+pub fn describe_producers(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         (name(random, &TOPICS), several(random, 3, |random| pick(random, &PARTITIONS)))
     });
-    let make = move |world: &World| DescribeProducersRequest {
+    let make = move |namespace: &Namespace| DescribeProducersRequest {
         topics: topics
             .iter()
             .map(|(name, partition_indexes)| describe_producers::TopicRequest {
-                name: world.name(name),
+                name: namespace.name(name),
                 partition_indexes: partition_indexes.clone(),
             })
             .collect(),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }

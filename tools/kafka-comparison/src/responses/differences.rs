@@ -1,4 +1,4 @@
-//! How two answers differ, by kind.
+//! Classifies the differences between two responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,44 +6,44 @@ use std::fmt;
 use chronik_kafka_comparison::only;
 use chronik_protocol::ApiKey;
 
-use crate::shown::{Line, NAMES};
+use crate::lines::{Line, NAMES};
 
-/// Longer values are no words that would tell one kind from another.
+/// Longer values are not used to distinguish kinds of differences.
 const LONGEST_WORD: usize = 60;
 
-/// What one API answers differently: the same for all topics, partitions, groups and so on.
+/// A difference in an API's response, independent of the particular topic, partition or group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kind {
+pub struct Difference {
     pub api: ApiKey,
-    /// Where in the answer, see [`Line::list`]. Empty for the answer itself.
+    /// The path in the response; see [`Line::list`]. Empty for the top level.
     pub list: String,
-    /// What only Kafka says there.
+    /// The values that only Kafka returns.
     pub kafka: Vec<String>,
-    /// What only Chronik says there.
+    /// The values that only Chronik returns.
     pub chronik: Vec<String>,
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let said = |words: &[String]| if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
         write!(f, "{}", self.api.name())?;
         if !self.list.is_empty() {
             write!(f, ", {}", self.list)?;
         }
-        write!(f, ": Kafka says {}, Chronik {}", said(&self.kafka), said(&self.chronik))
+        write!(f, ": Kafka returns {}, Chronik {}", said(&self.kafka), said(&self.chronik))
     }
 }
 
-/// What each server says of an element, and the other does not.
+/// The lines of an element that only one server returns.
 #[derive(Default)]
 struct Element<'a> {
     kafka: Vec<&'a Line>,
     chronik: Vec<&'a Line>,
 }
 
-/// The kinds of differences between two answers. What is below an element that one server lacks, or has another
-/// error for, follows from that and is left out.
-pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Kind> {
+/// Returns the kinds of differences between two responses. Skips the children of an element that one server lacks or
+/// returns another error for.
+pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Difference> {
     let mut elements: BTreeMap<&str, Element<'_>> = BTreeMap::new();
     for line in only(kafka, chronik) {
         elements.entry(&line.element).or_default().kafka.push(line);
@@ -64,7 +64,7 @@ pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Ki
             decided.push(name);
         }
         let list = of_kafka.first().or(of_chronik.first()).map(|line| line.list.clone());
-        kinds.insert(Kind {
+        kinds.insert(Difference {
             api,
             list: list.unwrap_or_default(),
             kafka: words(&of_kafka, in_kafka, in_chronik),
@@ -74,7 +74,7 @@ pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Ki
     kinds
 }
 
-/// Whether an element is part of another one. All are part of the answer, which has no name.
+/// Returns whether `element` is nested in `above`. The top level has an empty name.
 fn is_below(element: &str, above: &str) -> bool {
     let rest = element.strip_prefix(above);
     rest.is_some_and(|rest| !rest.is_empty() && (above.is_empty() || rest.starts_with('.')))
@@ -84,8 +84,8 @@ fn is_error(line: &Line) -> bool {
     line.field.ends_with("error_code")
 }
 
-/// What a server says of an element, without values that are others each time. Where it tells of an error, or of
-/// none, nothing else matters.
+/// Summarizes one server's lines for an element, without values that vary between runs. If the error code differs,
+/// other fields are ignored.
 fn words(lines: &[&Line], is_here: bool, is_there: bool) -> Vec<String> {
     if !is_here {
         return vec!["no entry".to_owned()];
@@ -105,7 +105,7 @@ fn words(lines: &[&Line], is_here: bool, is_there: bool) -> Vec<String> {
 
 fn word(line: &Line) -> String {
     let Line { field, value, .. } = line;
-    // -1 stands for nothing.
+    // -1 means "none".
     let is_number = value.parse::<f64>().is_ok() && value != "-1";
     match value.as_str() {
         value if field.is_empty() => value.to_owned(),
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_kind_is_the_same_for_all_partitions() {
-        let answer = |codes: [&str; 3]| -> Vec<Line> {
+        let response = |codes: [&str; 3]| -> Vec<Line> {
             let of = |(n, code): (usize, &&str)| {
                 let element = format!("topics[a].partitions[{n}]");
                 let offset = if *code == "NONE" { "3" } else { "-1" };
@@ -139,39 +139,39 @@ mod tests {
             };
             codes.iter().enumerate().flat_map(of).collect()
         };
-        let (kafka, chronik) = (answer(["NONE", "NONE", "NONE"]), answer(["GONE", "NONE", "GONE"]));
+        let (kafka, chronik) = (response(["NONE", "NONE", "NONE"]), response(["GONE", "NONE", "GONE"]));
         assert_eq!(
             kinds(&kafka, &chronik),
-            ["Fetch, topics.partitions: Kafka says error_code: NONE, Chronik error_code: GONE"]
+            ["Fetch, topics.partitions: Kafka returns error_code: NONE, Chronik error_code: GONE"]
         );
         assert!(kinds(&kafka, &kafka).is_empty());
     }
 
     #[test]
-    fn what_follows_from_another_difference_is_no_kind() {
+    fn consequent_differences_are_skipped() {
         let partition = line("topics[a].partitions[0]", "leader", "1");
         let kafka = [line("topics[a]", "error_code", "NONE"), partition.clone()];
         let chronik = [line("topics[a]", "error_code", "GONE")];
         assert_eq!(
             kinds(&kafka, &chronik),
-            ["Fetch, topics: Kafka says error_code: NONE, Chronik error_code: GONE"]
+            ["Fetch, topics: Kafka returns error_code: NONE, Chronik error_code: GONE"]
         );
         let without = [line("topics[a]", "error_code", "NONE")];
         assert_eq!(
             kinds(&kafka, &without),
-            ["Fetch, topics.partitions: Kafka says an entry, Chronik no entry"]
+            ["Fetch, topics.partitions: Kafka returns an entry, Chronik no entry"]
         );
-        let none = [Line::instead("no answer in time".to_owned())];
-        assert_eq!(kinds(&kafka, &none), ["Fetch: Kafka says no entry, Chronik no answer in time"]);
+        let none = [Line::missing_response("request timed out".to_owned())];
+        assert_eq!(kinds(&kafka, &none), ["Fetch: Kafka returns no entry, Chronik request timed out"]);
     }
 
     #[test]
-    fn values_count_only_where_they_are_words() {
+    fn numbers_do_not_distinguish_kinds() {
         let group = |state, offset| [line("groups[g]", "state", state), line("groups[g]", "offset", offset)];
-        let kind = "Fetch, groups: Kafka says offset: a number, Chronik offset: a number";
+        let kind = "Fetch, groups: Kafka returns offset: a number, Chronik offset: a number";
         assert_eq!(kinds(&group("Empty", "3"), &group("Empty", "4")), [kind]);
         let kind =
-            "Fetch, groups: Kafka says offset: -1, state: Empty, Chronik offset: a number, state: Dead";
+            "Fetch, groups: Kafka returns offset: -1, state: Empty, Chronik offset: a number, state: Dead";
         assert_eq!(kinds(&group("Empty", "-1"), &group("Dead", "4")), [kind]);
     }
 }

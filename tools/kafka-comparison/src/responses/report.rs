@@ -1,4 +1,4 @@
-//! What came of a run, for people and for machines.
+//! The report of a run, as text or JSON.
 
 use std::fmt;
 use std::time::Instant;
@@ -6,24 +6,24 @@ use std::time::Instant;
 use chronik_kafka_comparison::{Findings, only};
 use serde_json::{Value, json};
 
-use crate::both::Found;
 use crate::departures::Departure;
-use crate::differences::Kind;
-use crate::question::Exchange;
-use crate::shown::Line;
+use crate::differences::Difference;
+use crate::lines::Line;
+use crate::replay::Mismatch;
+use crate::template::Exchange;
 
-/// A kind of difference after the fewest requests.
+/// A shrunk example of a difference.
 pub struct Example {
-    /// Where its history came from: it is the first one of a run with this seed.
+    /// The seed of its history, which is the first history of a run with this seed.
     pub seed: u64,
-    pub found: Found,
+    pub found: Mismatch,
 }
 
 pub struct Report {
     pub seed: u64,
     pub histories: u64,
     pub requests: usize,
-    pub findings: Findings<Kind, Example>,
+    pub findings: Findings<Difference, Example>,
     departures: Findings<&'static str, &'static Departure>,
     started: Instant,
 }
@@ -40,7 +40,7 @@ impl Report {
         }
     }
 
-    /// Counts something that differs on purpose.
+    /// Counts an occurrence of a documented departure.
     pub fn on_purpose(&mut self, departure: &'static Departure) {
         if self.departures.count(&departure.what) {
             self.departures.add(departure.what, departure);
@@ -58,8 +58,8 @@ impl Report {
                 "count": count,
                 "seed": seed,
                 "history": found.history,
-                "answer_of_kafka": text(&found.kafka.answer),
-                "answer_of_chronik": text(&found.chronik.answer),
+                "response_of_kafka": text(&found.kafka.response),
+                "response_of_chronik": text(&found.chronik.response),
             })
         });
         let on_purpose = self.departures.iter().map(|(what, count, departure)| {
@@ -81,15 +81,15 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (kind, count, Example { seed, found }) in self.findings.iter() {
             writeln!(f, "{kind}")?;
-            writeln!(f, "  {count} times, first with --seed {seed} --rounds 1; after the fewest requests:")?;
+            writeln!(f, "  {count} times, first with --seed {seed} --rounds 1; shrunk history:")?;
             for request in &found.history {
                 writeln!(f, "    {request}")?;
             }
-            writeln!(f, "  Kafka   {}", answer(kind, &found.kafka, &found.chronik))?;
-            writeln!(f, "  Chronik {}\n", answer(kind, &found.chronik, &found.kafka))?;
+            writeln!(f, "  Kafka   {}", response(kind, &found.kafka, &found.chronik))?;
+            writeln!(f, "  Chronik {}\n", response(kind, &found.chronik, &found.kafka))?;
         }
         for (what, count, departure) in self.departures.iter() {
-            writeln!(f, "on purpose, {count} times: {what} ({})", departure.why)?;
+            writeln!(f, "documented, {count} times: {what} ({})", departure.why)?;
         }
         writeln!(
             f,
@@ -103,9 +103,9 @@ impl fmt::Display for Report {
     }
 }
 
-/// What only this server says where the difference is.
-fn answer(kind: &Kind, of: &Exchange, other: &Exchange) -> String {
-    let lines = only(&of.answer, &other.answer).into_iter();
+/// Returns the lines that only this server returned at the path of the difference.
+fn response(kind: &Difference, of: &Exchange, other: &Exchange) -> String {
+    let lines = only(&of.response, &other.response).into_iter();
     let there = lines.filter(|line| kind.list.is_empty() || line.list == kind.list);
     let there: Vec<String> = there.map(ToString::to_string).collect();
     if there.is_empty() { "nothing".to_owned() } else { there.join(", ") }

@@ -1,8 +1,8 @@
-//! What Chronik answers differently on purpose. Each row has its reason in docs/reference/compatibility.md.
+//! Documented differences from Kafka. Each row has its reason in docs/reference/compatibility.md.
 
 use chronik_protocol::ApiKey;
 
-use crate::differences::Kind;
+use crate::differences::Difference;
 
 /// Differences that are no findings.
 pub struct Departure {
@@ -11,13 +11,13 @@ pub struct Departure {
     /// Why it does, as it is there.
     pub why: &'static str,
     apis: &'static [ApiKey],
-    /// What the place in the answer begins with: one of these.
+    /// The path in the response starts with one of these.
     places: &'static [&'static str],
-    /// What only Kafka says: nothing but some of these.
+    /// What only Kafka returns: nothing but some of these.
     kafka: &'static [&'static str],
     /// What only Chronik says: nothing but some of these.
     chronik: &'static [&'static str],
-    /// Whether the servers then go on in different states, so that later answers can't be compared.
+    /// Whether the servers diverge, so that later responses cannot be compared.
     pub parts: bool,
 }
 
@@ -46,7 +46,7 @@ static DEPARTURES: &[Departure] = &[
         parts: true,
     },
     Departure {
-        what: "a batch of an idempotent producer after one that was refused for a reason that passes (full disk, too \
+        what: "a batch of an idempotent producer after one that was refused for a reason that is_transient (full disk, too \
                few in sync, not the leader)",
         why: "a client that hears of a gap begins a new epoch, and writes twice what was in the log",
         apis: &[ApiKey::Produce],
@@ -68,7 +68,7 @@ static DEPARTURES: &[Departure] = &[
 
 impl Departure {
     /// The one that a difference belongs to, if it is one.
-    pub fn of(kind: &Kind) -> Option<&'static Self> {
+    pub fn of(kind: &Difference) -> Option<&'static Self> {
         let are_among = |words: &[String], allowed: &[&str]| {
             !words.is_empty() && words.iter().all(|word| allowed.contains(&word.as_str()))
         };
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn only_what_is_said_there_is_on_purpose() {
-        let kind = |list: &str, kafka: &str, chronik: &str| Kind {
+        let kind = |list: &str, kafka: &str, chronik: &str| Difference {
             api: ApiKey::CreateTopics,
             list: list.to_owned(),
             kafka: vec![kafka.to_owned()],
@@ -113,7 +113,7 @@ mod tests {
         assert!(Departure::of(&kind(setting, "no entry", "an entry")).is_some());
         assert!(Departure::of(&kind(setting, "an entry", "no entry")).is_none());
         assert!(Departure::of(&kind("topics.configs[\"retention.ms\"]", "no entry", "an entry")).is_none());
-        let kind = Kind { api: ApiKey::Metadata, ..kind(setting, "no entry", "an entry") };
+        let kind = Difference { api: ApiKey::Metadata, ..kind(setting, "no entry", "an entry") };
         assert!(Departure::of(&kind).is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! Access control lists at random, and as the protocol has them.
+//! Random ACLs, and the requests that manage them.
 
 use std::fmt;
 
@@ -11,24 +11,24 @@ use fastrand::Rng;
 
 use crate::cases::{NEW, VICTIM};
 
-/// Stands for any value in a filter.
+/// Matches any value in a filter.
 const ANY: i8 = 1;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-/// The most lists of a round.
-const MOST: usize = 9;
+/// The maximum number of ACLs in a round.
+const MAX_ACLS: usize = 9;
 
-/// The access control lists of a round. One more is always there: it is about nobody and nothing that is asked.
+/// The ACLs of a round. The servers always get one more, which matches no user or resource of the cases.
 #[derive(Clone, Default, PartialEq)]
-pub struct Lists(Vec<AclCreation>);
+pub struct AclSet(Vec<AclCreation>);
 
-impl Lists {
-    /// Some at random, most of them about what is asked.
+impl AclSet {
+    /// Generates random ACLs, mostly for the resources that the cases use.
     pub fn random(random: &mut Rng) -> Self {
         let mut all: Vec<AclCreation> = Vec::new();
-        for _ in 0..random.usize(0..=MOST) {
+        for _ in 0..random.usize(0..=MAX_ACLS) {
             let acl = acl(random);
             if !all.contains(&acl) {
                 all.push(acl);
@@ -37,16 +37,16 @@ impl Lists {
         Self(all)
     }
 
-    /// The same without one of them, for each of them.
+    /// Returns each subset that omits one ACL.
     pub fn smaller(&self) -> impl Iterator<Item = Self> {
-        (0..self.0.len()).map(|left_out| {
+        (0..self.0.len()).map(|omitted| {
             let mut rest = self.0.clone();
-            rest.remove(left_out);
+            rest.remove(omitted);
             Self(rest)
         })
     }
 
-    /// The request that creates them.
+    /// Returns the request that creates the ACLs.
     pub fn creation(&self) -> CreateAclsRequest {
         let always = AclCreation {
             resource_type: ResourceKind::Topic.code(),
@@ -60,18 +60,18 @@ impl Lists {
         CreateAclsRequest { creations: self.0.iter().cloned().chain([always]).collect() }
     }
 
-    /// As [`shown`] has them.
-    pub fn shown(&self) -> Vec<String> {
+    /// Returns the ACLs in the format of [`describe`].
+    pub fn describe(&self) -> Vec<String> {
         let mut all: Vec<String> = self.creation().creations.iter().map(text).collect();
         all.sort();
         all
     }
 }
 
-impl fmt::Display for Lists {
+impl fmt::Display for AclSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all: Vec<String> = self.0.iter().map(text).collect();
-        f.write_str(if all.is_empty() { "no lists" } else { "" })?;
+        f.write_str(if all.is_empty() { "no ACLs" } else { "" })?;
         f.write_str(&all.join("; "))
     }
 }
@@ -92,7 +92,7 @@ fn acl(random: &mut Rng) -> AclCreation {
         true => pick(random, &["a", "ab", "n", "v"], "a"),
         false => pick(random, &["a", "a", "ab", "b", "ax", "n", VICTIM, NEW, "*"], "a"),
     };
-    // Half of them imply nothing else; the others are where mistakes are made.
+    // Half of the operations imply no others. Bugs are more likely in the rest.
     let operations = kind.operations();
     let operation = match random.u8(0..10) {
         0 => Operation::Everything,
@@ -114,8 +114,8 @@ fn acl(random: &mut Rng) -> AclCreation {
     }
 }
 
-/// Asks for all that there are.
-pub fn everything() -> DescribeAclsRequest {
+/// Returns a request that describes all ACLs.
+pub fn describe_all() -> DescribeAclsRequest {
     DescribeAclsRequest {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -127,8 +127,8 @@ pub fn everything() -> DescribeAclsRequest {
     }
 }
 
-/// Removes all that there are.
-pub fn deletion() -> DeleteAclsRequest {
+/// Returns a request that deletes all ACLs.
+pub fn delete_all() -> DeleteAclsRequest {
     let filter = DeleteAclsFilter {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -141,9 +141,9 @@ pub fn deletion() -> DeleteAclsRequest {
     DeleteAclsRequest { filters: vec![filter] }
 }
 
-/// The lists of an answer, in a fixed order.
-pub fn shown(answer: &DescribeAclsResponse) -> Vec<String> {
-    let of_resource = answer.resources.iter().flat_map(|resource| {
+/// Returns the ACLs of a response, sorted.
+pub fn describe(response: &DescribeAclsResponse) -> Vec<String> {
+    let of_resource = response.resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|acl| AclCreation {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),

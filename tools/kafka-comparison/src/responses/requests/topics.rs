@@ -1,4 +1,4 @@
-//! Questions about topics and their settings.
+//! Requests for topics and their configs.
 
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::messages::alter_configs::{self, AlterConfigsRequest};
@@ -18,20 +18,20 @@ use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic
 use fastrand::Rng;
 
 use super::{TOPICS, any_topic, name, pick, several, some};
-use crate::question::Question;
-use crate::world::World;
+use crate::namespace::Namespace;
+use crate::template::RequestTemplate;
 
 const TOPIC: i8 = 2;
-/// No type of resources.
+/// An invalid resource type.
 const NO_TYPE: i8 = 3;
-/// Before this version Metadata creates every topic that is missing.
-const CREATION_IS_ASKED_FROM: i16 = 4;
+/// Before this version, Metadata always creates missing topics.
+const OPTIONAL_CREATION_FROM: i16 = 4;
 const METADATA_BY_ID_FROM: i16 = 12;
 const DELETE_BY_ID_FROM: i16 = 6;
-/// The node's own id, and one that no node has.
+/// The broker's id, and an unknown one.
 const NODES: [i32; 4] = [1, 1, 1, 2];
 
-/// Settings of topics, right and wrong.
+/// Valid and invalid topic configs.
 const SETTINGS: &[(&str, &str)] = &[
     ("retention.ms", "-1"),
     ("retention.ms", "900000000000"),
@@ -73,7 +73,7 @@ fn setting(random: &mut Rng) -> (&'static str, Option<&'static str>) {
     (name, (random.u8(..15) > 0).then_some(value))
 }
 
-pub fn create(random: &mut Rng) -> Question {
+pub fn create(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let assignments = if random.u8(..6) == 0 {
             several(random, 2, |random| (random.i32(0..2), several(random, 2, |random| pick(random, &NODES))))
@@ -87,11 +87,11 @@ pub fn create(random: &mut Rng) -> Question {
         (any_topic(random), partitions, replicas, assignments, settings)
     });
     let validate_only = random.u8(..8) == 0;
-    let make = move |world: &World| CreateTopicsRequest {
+    let make = move |namespace: &Namespace| CreateTopicsRequest {
         topics: topics
             .iter()
             .map(|(name, partitions, replicas, assignments, settings)| CreatableTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 num_partitions: *partitions,
                 replication_factor: *replicas,
                 assignments: assignments
@@ -113,42 +113,42 @@ pub fn create(random: &mut Rng) -> Question {
         timeout_ms: 10_000,
         validate_only,
     };
-    Question::new(ANY_VERSION, make, |answer, world| {
-        answer.topics.iter().for_each(|topic| world.learn_topic(&topic.name, topic.topic_id));
+    RequestTemplate::new(ANY_VERSION, make, |response, namespace| {
+        response.topics.iter().for_each(|topic| namespace.learn_topic(&topic.name, topic.topic_id));
     })
 }
 
-pub fn delete(random: &mut Rng) -> Question {
+pub fn delete(random: &mut Rng) -> RequestTemplate {
     let names = several(random, 2, |random| name(random, &TOPICS));
     let by_id = random.u8(..3) == 0;
     let both = random.u8(..10) == 0;
     let versions = if by_id || both { DELETE_BY_ID_FROM..=i16::MAX } else { ANY_VERSION };
-    let make = move |world: &World| DeleteTopicsRequest {
+    let make = move |namespace: &Namespace| DeleteTopicsRequest {
         topics: names
             .iter()
             .map(|name| DeleteTopicState {
-                name: (!by_id || both).then(|| world.name(name)),
-                topic_id: if by_id || both { world.topic_id(name) } else { Default::default() },
+                name: (!by_id || both).then(|| namespace.name(name)),
+                topic_id: if by_id || both { namespace.topic_id(name) } else { Default::default() },
             })
             .collect(),
-        topic_names: names.iter().map(|name| world.name(name)).collect(),
+        topic_names: names.iter().map(|name| namespace.name(name)).collect(),
         timeout_ms: 10_000,
     };
-    Question::new(versions, make, |_, _| {})
+    RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn create_partitions(random: &mut Rng) -> Question {
+pub fn create_partitions(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let assignments = (random.u8(..4) == 0)
             .then(|| several(random, 2, |random| several(random, 2, |random| pick(random, &NODES))));
         (name(random, &TOPICS), pick(random, &[1, 2, 3, 3, 4, 0, -1]), assignments)
     });
     let validate_only = random.u8(..5) == 0;
-    let make = move |world: &World| CreatePartitionsRequest {
+    let make = move |namespace: &Namespace| CreatePartitionsRequest {
         topics: topics
             .iter()
             .map(|(name, count, assignments)| CreatePartitionsTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 count: *count,
                 assignments: assignments.as_ref().map(|all| {
                     all.iter()
@@ -160,20 +160,20 @@ pub fn create_partitions(random: &mut Rng) -> Question {
         timeout_ms: 10_000,
         validate_only,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn metadata(random: &mut Rng) -> Question {
+pub fn metadata(random: &mut Rng) -> RequestTemplate {
     let names = several(random, 3, any_topic);
     let by_id = random.u8(..3) == 0;
     let operations = random.bool();
-    let make = move |world: &World| MetadataRequest {
+    let make = move |namespace: &Namespace| MetadataRequest {
         topics: Some(
             names
                 .iter()
                 .map(|name| MetadataRequestTopic {
-                    name: (!by_id).then(|| world.name(name)),
-                    topic_id: if by_id { world.topic_id(name) } else { Default::default() },
+                    name: (!by_id).then(|| namespace.name(name)),
+                    topic_id: if by_id { namespace.topic_id(name) } else { Default::default() },
                 })
                 .collect(),
         ),
@@ -181,36 +181,36 @@ pub fn metadata(random: &mut Rng) -> Question {
         include_cluster_authorized_operations: operations,
         include_topic_authorized_operations: operations,
     };
-    let first = if by_id { METADATA_BY_ID_FROM } else { CREATION_IS_ASKED_FROM };
-    Question::new(first..=i16::MAX, make, |_, _| {})
+    let first = if by_id { METADATA_BY_ID_FROM } else { OPTIONAL_CREATION_FROM };
+    RequestTemplate::new(first..=i16::MAX, make, |_, _| {})
 }
 
-pub fn describe_partitions(random: &mut Rng) -> Question {
-    // Without names it would be about all topics, also those of other histories.
+pub fn describe_partitions(random: &mut Rng) -> RequestTemplate {
+    // An empty list would match all topics, including those of other histories.
     let names = some(random, 3, any_topic);
     let limit = pick(random, &[2000, 2000, 1, 2, 0, -1]);
     let cursor = (random.u8(..4) == 0).then(|| (name(random, &TOPICS), pick(random, &[0, 0, 1, 5, -1])));
-    let make = move |world: &World| DescribeTopicPartitionsRequest {
-        topics: names.iter().map(|topic| TopicRequest { name: world.name(topic) }).collect(),
+    let make = move |namespace: &Namespace| DescribeTopicPartitionsRequest {
+        topics: names.iter().map(|topic| TopicRequest { name: namespace.name(topic) }).collect(),
         response_partition_limit: limit,
         cursor: cursor
-            .map(|(topic, partition_index)| Cursor { topic_name: world.name(topic), partition_index }),
+            .map(|(topic, partition_index)| Cursor { topic_name: namespace.name(topic), partition_index }),
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn alter_configs_in_part(random: &mut Rng) -> Question {
+pub fn incremental_alter_configs(random: &mut Rng) -> RequestTemplate {
     let resources = several(random, 2, |random| {
         let changes = several(random, 3, |random| (setting(random), pick(random, &[0, 0, 0, 1, 2, 3, 4])));
         (pick(random, &[TOPIC, TOPIC, TOPIC, TOPIC, NO_TYPE]), name(random, &TOPICS), changes)
     });
     let validate_only = random.u8(..6) == 0;
-    let make = move |world: &World| IncrementalAlterConfigsRequest {
+    let make = move |namespace: &Namespace| IncrementalAlterConfigsRequest {
         resources: resources
             .iter()
             .map(|(resource_type, name, changes)| incremental_alter_configs::AlterConfigsResource {
                 resource_type: *resource_type,
-                resource_name: world.name(name),
+                resource_name: namespace.name(name),
                 configs: changes
                     .iter()
                     .map(|((name, value), operation)| incremental_alter_configs::AlterableConfig {
@@ -223,18 +223,18 @@ pub fn alter_configs_in_part(random: &mut Rng) -> Question {
             .collect(),
         validate_only,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn alter_configs(random: &mut Rng) -> Question {
+pub fn alter_configs(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| (name(random, &TOPICS), several(random, 3, setting)));
     let validate_only = random.u8(..6) == 0;
-    let make = move |world: &World| AlterConfigsRequest {
+    let make = move |namespace: &Namespace| AlterConfigsRequest {
         resources: topics
             .iter()
             .map(|(topic, settings)| alter_configs::AlterConfigsResource {
                 resource_type: TOPIC,
-                resource_name: world.name(topic),
+                resource_name: namespace.name(topic),
                 configs: settings
                     .iter()
                     .map(|(name, value)| alter_configs::AlterableConfig {
@@ -246,26 +246,26 @@ pub fn alter_configs(random: &mut Rng) -> Question {
             .collect(),
         validate_only,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_configs(random: &mut Rng) -> Question {
+pub fn describe_configs(random: &mut Rng) -> RequestTemplate {
     let resources = several(random, 2, |random| {
         (pick(random, &[TOPIC, TOPIC, TOPIC, TOPIC, TOPIC, TOPIC, NO_TYPE]), name(random, &TOPICS))
     });
     let keys = (random.u8(..4) > 0).then(|| several(random, 4, |random| setting(random).0));
     let include_synonyms = random.bool();
-    let make = move |world: &World| DescribeConfigsRequest {
+    let make = move |namespace: &Namespace| DescribeConfigsRequest {
         resources: resources
             .iter()
             .map(|(resource_type, name)| DescribeConfigsResource {
                 resource_type: *resource_type,
-                resource_name: world.name(name),
+                resource_name: namespace.name(name),
                 configuration_keys: keys.as_ref().map(|keys| keys.iter().map(|key| (*key).into()).collect()),
             })
             .collect(),
         include_synonyms,
         include_documentation: false,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }

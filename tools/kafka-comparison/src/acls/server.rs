@@ -1,4 +1,4 @@
-//! A server that takes part: its users, topics and groups, and how it is asked.
+//! A server under comparison, with its users, topics and groups.
 
 use std::time::{Duration, Instant};
 
@@ -18,21 +18,21 @@ use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_protocol::messages::metadata::MetadataResponseTopic;
 use chronik_protocol::{ApiKey, Str};
 
-use crate::case::{Case, Seen};
-use crate::cases::{ASKED, NEW, THERE, VICTIM, commit, init_producer_id};
-use crate::lists::{self, Lists};
+use crate::acl_set::{self, AclSet};
+use crate::case::{Case, Outcome};
+use crate::cases::{EXISTING, NEW, REQUESTED, VICTIM, commit, init_producer_id};
 
-/// Who may do everything.
+/// The superuser.
 pub const ADMIN: &str = "admin";
-/// Who may do what the lists say.
+/// The users that are subject to ACLs.
 pub const USERS: [&str; 2] = ["alice", "bob"];
-/// How long a change may take to reach the whole server.
-const PATIENCE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(1);
-/// Partitions of each topic. The groups have offsets of the first one only.
+/// How long a change may take to propagate within a server.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Partitions per topic. The groups have offsets only for the first.
 const PARTITIONS: i32 = 2;
 
-pub struct Side {
+pub struct Server {
     pub name: &'static str,
     admin: Client,
     users: Vec<(&'static str, Client)>,
@@ -40,15 +40,15 @@ pub struct Side {
     topics: Topics,
 }
 
-/// Where a server is and how to get in.
-pub struct Door<'a> {
+/// A server's address and credentials.
+pub struct Endpoint<'a> {
     pub address: &'a str,
     pub mechanism: Mechanism,
     pub password: &'a Secret,
 }
 
-impl Door<'_> {
-    async fn enter(&self, user: &str) -> Result<Client> {
+impl Endpoint<'_> {
+    async fn connect(&self, user: &str) -> Result<Client> {
         let login = Login::new(self.mechanism, user, self.password.clone());
         let security = Security::new(None, Some(login))?;
         let options =
@@ -57,43 +57,47 @@ impl Door<'_> {
     }
 }
 
-impl Side {
-    /// Connects as every user, and makes the topics and groups that are asked for. With `makes_users`, it
-    /// makes the users as well.
-    pub async fn open(name: &'static str, door: Door<'_>, makes_users: bool) -> Result<Self> {
-        let admin = door.enter(ADMIN).await?;
-        if makes_users {
+impl Server {
+    /// Connects as every user, and creates the topics and groups that the cases use. With `creates_users`, also creates
+    /// the users.
+    pub async fn open(name: &'static str, endpoint: Endpoint<'_>, creates_users: bool) -> Result<Self> {
+        let admin = endpoint.connect(ADMIN).await?;
+        if creates_users {
             for user in USERS {
-                make_user(&admin, user, door.password).await?;
+                create_user(&admin, user, endpoint.password).await?;
             }
         }
         let mut users = Vec::new();
         for user in USERS {
-            users.push((user, door.enter(user).await?));
+            users.push((user, endpoint.connect(user).await?));
         }
-        let versions = Versions::ask(name, &admin).await?;
-        let mut side = Self { name, admin, users, versions, topics: Topics::default() };
-        side.make_topics(None).await?;
-        side.make_groups().await?;
-        side.begin_producer_ids().await?;
-        side.begin_transactions().await?;
-        Ok(side)
+        let versions = Versions::send(name, &admin).await?;
+        let mut server = Self { name, admin, users, versions, topics: Topics::default() };
+        server.create_topics(None).await?;
+        server.create_groups().await?;
+        server.begin_producer_ids().await?;
+        server.begin_transactions().await?;
+        Ok(server)
     }
 
-    /// The first producer has to wait for the server's first block of ids.
+    /// Waits until the server has allocated its first block of producer ids.
     async fn begin_producer_ids(&self) -> Result<()> {
         let started = Instant::now();
         while self.admin.send(To::Any, &init_producer_id()).await?.error_code != 0 {
-            ensure!(started.elapsed() < PATIENCE, "{} has no ids for producers", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(
+                started.elapsed() < TIMEOUT,
+                "timed out waiting for {} to allocate producer ids",
+                self.name
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// The first question for a coordinator of transactions makes their topic.
+    /// Waits for the transaction state topic, which the first coordinator lookup creates.
     async fn begin_transactions(&self) -> Result<()> {
         const OF_TRANSACTIONS: i8 = 1;
-        let ids: Vec<Str> = ASKED.map(Str::from_static).into();
+        let ids: Vec<Str> = REQUESTED.map(Str::from_static).into();
         let find = FindCoordinatorRequest {
             key_type: OF_TRANSACTIONS,
             coordinator_keys: ids.clone(),
@@ -110,16 +114,20 @@ impl Side {
             {
                 return Ok(());
             }
-            ensure!(started.elapsed() < PATIENCE, "{} has no coordinators of transactions", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(
+                started.elapsed() < TIMEOUT,
+                "timed out waiting for the transaction coordinators of {}",
+                self.name
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Makes the topics that are missing, and learns the ids of all. `deleted` is the id of one that is gone,
-    /// which parts of the server may not know yet.
-    async fn make_topics(&mut self, deleted: Option<Uuid>) -> Result<()> {
-        let names: Vec<&str> = THERE.into_iter().chain([VICTIM]).collect();
-        // The records are old, and should stay.
+    /// Creates missing topics and records all topic ids. `deleted` is the id of a deleted topic that the server may
+    /// still report.
+    async fn create_topics(&mut self, deleted: Option<Uuid>) -> Result<()> {
+        let names: Vec<&str> = EXISTING.into_iter().chain([VICTIM]).collect();
+        // The records have old timestamps and must not expire.
         let retention = CreatableTopicConfig {
             name: Str::from_static("retention.ms"),
             value: Some(Str::from_static("-1")),
@@ -142,7 +150,7 @@ impl Side {
         Ok(())
     }
 
-    /// Waits until Metadata shows all of these topics as they are wanted.
+    /// Waits until `is_ready` holds for the metadata of all named topics.
     async fn wait_for_topics(
         &self,
         names: &[&str],
@@ -154,12 +162,12 @@ impl Side {
             if topics.iter().all(&is_ready) {
                 return Ok(topics);
             }
-            ensure!(started.elapsed() < PATIENCE, "{} still has {topics:?}", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(started.elapsed() < TIMEOUT, "{} still has {topics:?}", self.name);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Deletes the topic that a question has created.
+    /// Deletes the topic that a case created.
     async fn delete_new(&self) -> Result<()> {
         self.wait_for_topics(&[NEW], |topic| topic.error_code == 0).await?;
         let named = DeleteTopicState { name: Some(Str::from_static(NEW)), ..Default::default() };
@@ -169,62 +177,62 @@ impl Side {
         self.wait_for_topics(&[NEW], |topic| topic.error_code == missing).await.map(drop)
     }
 
-    /// Gives each group offsets of every topic.
-    async fn make_groups(&self) -> Result<()> {
-        for group in THERE {
+    /// Commits offsets for every topic in each group.
+    async fn create_groups(&self) -> Result<()> {
+        for group in EXISTING {
             let started = Instant::now();
             loop {
                 self.admin.coordinator(group).await?;
-                let answer = self.admin.send(To::Any, &commit(group, &self.topics)).await?;
-                let done = answer.topics.iter().flat_map(|topic| &topic.partitions);
-                if done.filter(|partition| partition.error_code == 0).count() == THERE.len() {
+                let response = self.admin.send(To::Any, &commit(group, &self.topics)).await?;
+                let done = response.topics.iter().flat_map(|topic| &topic.partitions);
+                if done.filter(|partition| partition.error_code == 0).count() == EXISTING.len() {
                     break;
                 }
-                ensure!(started.elapsed() < PATIENCE, "{} commits no offsets: {answer:?}", self.name);
-                tokio::time::sleep(POLL).await;
+                ensure!(started.elapsed() < TIMEOUT, "{} failed to commit offsets: {response:?}", self.name);
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
     }
 
-    /// Replaces all access control lists, and waits until they hold.
-    pub async fn apply(&self, lists: &Lists) -> Result<()> {
-        self.admin.send(To::Any, &lists::deletion()).await?;
-        let created = self.admin.send(To::Any, &lists.creation()).await?;
+    /// Replaces all ACLs and waits until they take effect.
+    pub async fn apply(&self, acls: &AclSet) -> Result<()> {
+        self.admin.send(To::Any, &acl_set::delete_all()).await?;
+        let created = self.admin.send(To::Any, &acls.creation()).await?;
         if let Some(refused) = created.results.iter().find(|result| result.error_code != 0) {
-            bail!("{} refuses a list of {lists}: {refused:?}", self.name);
+            bail!("{} rejected an ACL of {acls}: {refused:?}", self.name);
         }
         let started = Instant::now();
         loop {
-            let there = lists::shown(&self.admin.send(To::Any, &lists::everything()).await?);
-            if there == lists.shown() {
+            let there = acl_set::describe(&self.admin.send(To::Any, &acl_set::describe_all()).await?);
+            if there == acls.describe() {
                 return Ok(());
             }
-            ensure!(started.elapsed() < PATIENCE, "{} has {there:?} instead of {lists}", self.name);
-            tokio::time::sleep(POLL).await;
+            ensure!(started.elapsed() < TIMEOUT, "{} has {there:?} instead of {acls}", self.name);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Asks as `user`, and puts right what the question changed.
-    pub async fn ask(&mut self, user: &str, case: &Case, version: i16) -> Result<Seen> {
+    /// Runs a case as `user`, and undoes its changes.
+    pub async fn send(&mut self, user: &str, case: &Case, version: i16) -> Result<Outcome> {
         let own = self.users.iter().find(|(name, _)| *name == user);
         let client = own.map_or(&self.admin, |(_, client)| client);
-        let seen = case.ask(client, &self.topics, version).await;
-        let says = |line: &str| seen.0.iter().any(|seen| seen == line);
+        let outcome = case.send(client, &self.topics, version).await;
+        let says = |line: &str| outcome.0.iter().any(|outcome| outcome == line);
         match case.key {
             ApiKey::DeleteTopics
                 if says(&format!("{VICTIM}: NONE")) || says(&format!("id of {VICTIM}: NONE")) =>
             {
-                self.make_topics(Some(self.topics.id(VICTIM))).await?;
+                self.create_topics(Some(self.topics.id(VICTIM))).await?;
             }
             ApiKey::Metadata if says(&format!("{NEW}: not denied")) => self.delete_new().await?,
             _ => {}
         }
-        Ok(seen)
+        Ok(outcome)
     }
 }
 
-async fn make_user(admin: &Client, user: &'static str, password: &Secret) -> Result<()> {
+async fn create_user(admin: &Client, user: &'static str, password: &Secret) -> Result<()> {
     let (mechanism, salt) = (ScramMechanism::Sha256, random_salt());
     let salted = salted_password(password.expose(), mechanism, DEFAULT_ITERATIONS, &salt)?;
     let upsertion = ScramCredentialUpsertion {
@@ -235,7 +243,10 @@ async fn make_user(admin: &Client, user: &'static str, password: &Secret) -> Res
         salted_password: salted.expose().to_vec().into(),
     };
     let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![upsertion] };
-    let answer = admin.send(To::Any, &request).await?;
-    ensure!(answer.results.iter().all(|result| result.error_code == 0), "no user {user}: {answer:?}");
+    let response = admin.send(To::Any, &request).await?;
+    ensure!(
+        response.results.iter().all(|result| result.error_code == 0),
+        "failed to create user {user}: {response:?}"
+    );
     Ok(())
 }

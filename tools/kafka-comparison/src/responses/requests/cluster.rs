@@ -1,4 +1,4 @@
-//! Questions about quotas, and about where partitions are.
+//! Requests for quotas, reassignments and leader elections.
 
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
@@ -16,19 +16,20 @@ use chronik_protocol::messages::list_partition_reassignments::{
 use fastrand::Rng;
 
 use super::{TOPICS, name, pick, several, some};
-use crate::question::Question;
-use crate::world::World;
+use crate::namespace::Namespace;
+use crate::template::RequestTemplate;
 
 const KINDS: [&str; 5] = ["user", "user", "client-id", "ip", "other"];
 const NAMES: [&str; 2] = ["alice", "bob"];
 const PARTITIONS: [i32; 5] = [0, 0, 1, 2, -1];
 
-/// Whom a quota is for. Kafka would ask the network for the address of anything else than an address.
-fn entity_name(world: &World, kind: &str, name: &str) -> Str {
-    if kind == "ip" { Str::from_static("10.9.8.7") } else { world.name(name) }
+/// Returns the name of a quota entity. For `ip` it is a literal address, because Kafka would resolve anything else
+/// through DNS.
+fn entity_name(namespace: &Namespace, kind: &str, name: &str) -> Str {
+    if kind == "ip" { Str::from_static("10.9.8.7") } else { namespace.name(name) }
 }
 
-pub fn alter_quotas(random: &mut Rng) -> Question {
+pub fn alter_quotas(random: &mut Rng) -> RequestTemplate {
     let entries = several(random, 2, |random| {
         let entity = several(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
         let changes = several(random, 2, |random| QuotaChange {
@@ -50,7 +51,7 @@ pub fn alter_quotas(random: &mut Rng) -> Question {
         (entity, changes)
     });
     let validate_only = random.u8(..5) == 0;
-    let make = move |world: &World| AlterClientQuotasRequest {
+    let make = move |namespace: &Namespace| AlterClientQuotasRequest {
         entries: entries
             .iter()
             .map(|(entity, changes)| QuotaChanges {
@@ -58,7 +59,7 @@ pub fn alter_quotas(random: &mut Rng) -> Question {
                     .iter()
                     .map(|(kind, name)| QuotaEntity {
                         entity_type: (*kind).into(),
-                        entity_name: Some(entity_name(world, kind, name)),
+                        entity_name: Some(entity_name(namespace, kind, name)),
                     })
                     .collect(),
                 ops: changes.clone(),
@@ -66,29 +67,29 @@ pub fn alter_quotas(random: &mut Rng) -> Question {
             .collect(),
         validate_only,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_quotas(random: &mut Rng) -> Question {
+pub fn describe_quotas(random: &mut Rng) -> RequestTemplate {
     const EXACT: i8 = 0;
-    // Without any it would be about the quotas of all histories.
+    // An empty filter would match the quotas of all histories.
     let components = some(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
     let strict = random.bool();
-    let make = move |world: &World| DescribeClientQuotasRequest {
+    let make = move |namespace: &Namespace| DescribeClientQuotasRequest {
         components: components
             .iter()
             .map(|(kind, name)| QuotaComponent {
                 entity_type: (*kind).into(),
                 match_type: EXACT,
-                match_name: Some(entity_name(world, kind, name)),
+                match_name: Some(entity_name(namespace, kind, name)),
             })
             .collect(),
         strict,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn reassign(random: &mut Rng) -> Question {
+pub fn reassign(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| ReassignablePartition {
             partition_index: pick(random, &PARTITIONS),
@@ -100,48 +101,47 @@ pub fn reassign(random: &mut Rng) -> Question {
         (name(random, &TOPICS), partitions)
     });
     let allow_replication_factor_change = random.bool();
-    let make = move |world: &World| AlterPartitionReassignmentsRequest {
+    let make = move |namespace: &Namespace| AlterPartitionReassignmentsRequest {
         allow_replication_factor_change,
         topics: topics
             .iter()
             .map(|(name, partitions)| ReassignableTopic {
-                name: world.name(name),
+                name: namespace.name(name),
                 partitions: partitions.clone(),
             })
             .collect(),
         ..Default::default()
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn reassignments(random: &mut Rng) -> Question {
+pub fn reassignments(random: &mut Rng) -> RequestTemplate {
     let topics = (random.u8(..4) > 0).then(|| {
         several(random, 2, |random| {
             (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
         })
     });
-    let topic = |world: &World, (name, partitions): &(&str, Vec<i32>)| ListPartitionReassignmentsTopics {
-        name: world.name(name),
-        partition_indexes: partitions.clone(),
+    let topic = |namespace: &Namespace, (name, partitions): &(&str, Vec<i32>)| {
+        ListPartitionReassignmentsTopics { name: namespace.name(name), partition_indexes: partitions.clone() }
     };
-    let make = move |world: &World| ListPartitionReassignmentsRequest {
-        topics: topics.as_ref().map(|topics| topics.iter().map(|one| topic(world, one)).collect()),
+    let make = move |namespace: &Namespace| ListPartitionReassignmentsRequest {
+        topics: topics.as_ref().map(|topics| topics.iter().map(|one| topic(namespace, one)).collect()),
         ..Default::default()
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn elect(random: &mut Rng) -> Question {
+pub fn elect(random: &mut Rng) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
     });
     let election_type = pick(random, &[0, 0, 1, 2]);
-    let make = move |world: &World| ElectLeadersRequest {
+    let make = move |namespace: &Namespace| ElectLeadersRequest {
         topic_partitions: Some(
             topics
                 .iter()
                 .map(|(topic, partitions)| TopicPartitions {
-                    topic: world.name(topic),
+                    topic: namespace.name(topic),
                     partitions: partitions.clone(),
                 })
                 .collect(),
@@ -149,5 +149,5 @@ pub fn elect(random: &mut Rng) -> Question {
         timeout_ms: 10_000,
         election_type,
     };
-    Question::new(ANY_VERSION, make, |_, _| {})
+    RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }

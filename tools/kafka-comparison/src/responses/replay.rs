@@ -1,0 +1,144 @@
+//! Replays histories of requests on both servers.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use chronik_protocol::ApiKey;
+
+use crate::departures::Departure;
+use crate::differences::{Difference, differences};
+use crate::namespace::Namespace;
+use crate::server::Server;
+use crate::template::{Exchange, RequestTemplate};
+
+/// How long to wait until both servers report the same topics.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Kafka creates a topic's logs and applies its configs slightly after it reports them.
+const SETTLE_DELAY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
+
+pub struct Replayer {
+    kafka: Server,
+    chronik: Server,
+    /// The number of histories so far. Each uses its own resource names.
+    histories: u64,
+}
+
+/// A request whose responses differ.
+#[derive(Clone)]
+pub struct Mismatch {
+    /// Descriptions of all requests, ending with this one.
+    pub history: Vec<String>,
+    /// The ways in which the responses differ.
+    pub kinds: BTreeSet<Difference>,
+    pub kafka: Exchange,
+    pub chronik: Exchange,
+}
+
+/// The result of replaying a history.
+#[derive(Default)]
+pub struct Replayed {
+    /// The number of requests sent, up to and including the first mismatch.
+    pub sent: usize,
+    /// The documented departures that occurred.
+    pub on_purpose: Vec<&'static Departure>,
+    pub found: Option<Mismatch>,
+}
+
+impl Replayer {
+    /// Connects to both servers, each given as HOST:PORT.
+    pub async fn open(kafka: &str, chronik: &str) -> Result<Self> {
+        let kafka = Server::open("Kafka", kafka).await?;
+        Ok(Self { kafka, chronik: Server::open("Chronik", chronik).await?, histories: 0 })
+    }
+
+    /// Sends the requests to both servers. Stops at the first difference, after which their states may diverge.
+    pub async fn replay(&mut self, history: &[&RequestTemplate]) -> Result<Replayed> {
+        self.histories += 1;
+        for server in [&mut self.kafka, &mut self.chronik] {
+            server.namespace = Namespace::new(format!("h{}.", self.histories));
+        }
+        let mut replayed = Replayed::default();
+        let mut descriptions = Vec::new();
+        for template in history {
+            let RequestTemplate { key, versions, choice, records, .. } = template;
+            let version = self.kafka.versions.common(&self.chronik.versions, *key, versions, *choice)?;
+            let (kafka, chronik) =
+                tokio::join!(self.kafka.send(template, version), self.chronik.send(template, version));
+            let request = kafka.request.iter().filter(|line| line.field != "records");
+            let request: Vec<String> = request.map(ToString::to_string).collect();
+            descriptions.push(format!("{} (version {version}) {}{records}", key.name(), request.join(", ")));
+            replayed.sent += 1;
+            let mut kinds = differences(*key, &kafka.response, &chronik.response);
+            let mut parts = false;
+            kinds.retain(|kind| {
+                let departure = Departure::of(kind);
+                parts |= departure.is_some_and(|departure| departure.parts);
+                replayed.on_purpose.extend(departure);
+                departure.is_none()
+            });
+            if !kinds.is_empty() {
+                replayed.found = Some(Mismatch { history: descriptions, kinds, kafka, chronik });
+                break;
+            }
+            if parts {
+                break;
+            }
+            self.settle(*key).await?;
+        }
+        Ok(replayed)
+    }
+
+    /// Waits for work that the servers finish after responding.
+    async fn settle(&mut self, after: ApiKey) -> Result<()> {
+        match after {
+            ApiKey::CreateTopics
+            | ApiKey::DeleteTopics
+            | ApiKey::CreatePartitions
+            | ApiKey::AlterConfigs
+            | ApiKey::IncrementalAlterConfigs => {
+                let started = Instant::now();
+                while self.kafka.topics().await? != self.chronik.topics().await?
+                    && started.elapsed() < SETTLE_TIMEOUT
+                {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                tokio::time::sleep(SETTLE_DELAY).await;
+            }
+            ApiKey::EndTxn | ApiKey::InitProducerId => {
+                tokio::try_join!(self.kafka.end_transactions(), self.chronik.end_transactions())?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Shrinks `history`, which produced `found`, to as few requests as still show the same kind of difference.
+    pub async fn shrink(
+        &mut self,
+        history: &[&RequestTemplate],
+        found: Mismatch,
+        kind: &Difference,
+    ) -> Result<Mismatch> {
+        let (mut fewest, mut shrunk) = (history.to_vec(), found);
+        let mut size = fewest.len() / 2;
+        while size > 0 {
+            let mut at = 0;
+            while at < fewest.len() {
+                let mut fewer = fewest.clone();
+                fewer.drain(at..(at + size).min(fewest.len()));
+                let replayed = self.replay(&fewer).await?;
+                match replayed.found.filter(|found| found.kinds.contains(kind)) {
+                    Some(found) => {
+                        fewer.truncate(replayed.sent);
+                        (fewest, shrunk) = (fewer, found);
+                    }
+                    None => at += size,
+                }
+            }
+            size /= 2;
+        }
+        Ok(shrunk)
+    }
+}

@@ -1,0 +1,76 @@
+//! A request that is sent to both servers.
+
+use std::fmt::Debug;
+use std::future::Future;
+use std::ops::RangeInclusive;
+use std::pin::Pin;
+
+use chronik_client::{Client, To};
+use chronik_kafka_comparison::{describe_failure, versions_of};
+use chronik_protocol::{ApiKey, Request};
+
+use crate::lines::{Line, flatten};
+use crate::namespace::Namespace;
+
+/// A request and its response.
+#[derive(Clone)]
+pub struct Exchange {
+    pub request: Vec<Line>,
+    pub response: Vec<Line>,
+}
+
+type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Exchange> + 'a>>;
+type SendFn = dyn for<'a> Fn(&'a Client, &'a mut Namespace, i16) -> ResponseFuture<'a>;
+
+/// A request that can be sent repeatedly to any server. Names and ids are filled in when it is sent.
+pub struct RequestTemplate {
+    pub key: ApiKey,
+    /// The versions that can express the request.
+    pub versions: RangeInclusive<i16>,
+    /// Selects one of the versions that both servers support. Half of the values select the latest.
+    pub choice: u64,
+    /// A description of the request's record batches.
+    pub records: String,
+    send: Box<SendFn>,
+}
+
+impl RequestTemplate {
+    /// Creates a template for the request that `make` returns. `normalize` records the ids that later requests need, and
+    /// removes from the response what may legitimately differ.
+    pub fn new<R>(
+        versions: RangeInclusive<i16>,
+        make: impl Fn(&Namespace) -> R + 'static,
+        normalize: fn(&mut R::Response, &mut Namespace),
+    ) -> Self
+    where
+        R: Request + Debug + 'static,
+        R::Response: Debug + 'static,
+    {
+        Self {
+            key: R::KEY,
+            versions: versions_of::<R>(&versions),
+            choice: 0,
+            records: String::new(),
+            send: Box::new(move |client, namespace, version| {
+                let made = make(namespace);
+                Box::pin(async move {
+                    let request = flatten(&made, namespace);
+                    let response = match client.send_up_to(To::Any, version, |_| made).await {
+                        Ok(mut response) => {
+                            normalize(&mut response, namespace);
+                            flatten(&response, namespace)
+                        }
+                        // A missing response is compared too.
+                        Err(error) => vec![Line::missing_response(describe_failure(&error))],
+                    };
+                    Exchange { request, response }
+                })
+            }),
+        }
+    }
+
+    /// Sends the request in a version that the server supports.
+    pub async fn send(&self, client: &Client, namespace: &mut Namespace, version: i16) -> Exchange {
+        (self.send)(client, namespace, version).await
+    }
+}
