@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CallError, ErrorCode, NodeId, Transport};
+use chronik_base::{CallError, ErrorCode, LogLimiter, NodeId, Transport};
 use chronik_meta::Command;
 use chronik_peer::Peers;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -24,7 +24,6 @@ use crate::node_calls::APPEND_AUDIT;
 use crate::replicas::{Acks, ProduceCompletion, ProduceWait, Replicas};
 use crate::settings::NodeSettings;
 use crate::util::random;
-use crate::util::rate_limit::RateLimit;
 
 /// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;
@@ -77,7 +76,7 @@ impl AuditWriter {
 impl AuditTopic {
     async fn run(self, name: &str) {
         let Some(outbox) = self.audit.outbox() else { return };
-        let (line, mut wait, mut most) = (RateLimit::default(), RETRY_MIN, usize::MAX);
+        let (line, mut wait, mut most) = (LogLimiter::default(), RETRY_MIN, usize::MAX);
         while let Some(mut records) = outbox.next(|| self.node.now_ms()).await {
             records.truncate(most);
             match self.write(name, &records).await {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use chronik_base::LogLimiter;
 use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_protocol::ApiKey;
 use prometheus_client::metrics::counter::Counter;
@@ -18,7 +19,6 @@ use crate::call::Responder;
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::{STAGES, Stages};
-use crate::util::rate_limit::RateLimit;
 
 /// Receives traces of produce requests.
 pub trait TraceSink: Send + Sync + 'static {
@@ -43,7 +43,7 @@ pub(crate) struct Requests {
     by_key: Vec<Option<ApiMetrics>>,
     /// The slow request threshold in microseconds. 0 disables logging.
     slow_us: u64,
-    log_line: RateLimit,
+    log_line: LogLimiter,
     traces: OnceLock<TraceSampler>,
 }
 
@@ -78,7 +78,7 @@ impl Requests {
             });
         }
         let slow_us = slow_ms.saturating_mul(1_000);
-        Self { node, by_key, slow_us, log_line: RateLimit::default(), traces: OnceLock::new() }
+        Self { node, by_key, slow_us, log_line: LogLimiter::default(), traces: OnceLock::new() }
     }
 
     /// Starts tracing one in `every` produce requests. Only the first call has an effect.

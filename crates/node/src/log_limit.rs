@@ -1,47 +1,30 @@
 //! Rate-limits log lines about bad input: one per reason every five seconds, with the number of suppressed lines.
 
-use std::collections::HashMap;
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use chronik_base::{KeyedLogLimiter, LogKeyOverflow};
 
-/// The minimum interval between lines with the same reason, in milliseconds.
-const INTERVAL_MS: u64 = 5_000;
+/// The minimum interval between lines with the same reason.
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The number of reasons tracked. Additional ones share one entry.
 const REASONS_MAX: usize = 64;
 
 /// Decides which lines are logged. Reasons are fixed strings, so a client cannot create new ones.
-#[derive(Debug, Default)]
-pub struct LogLimit {
-    reasons: Mutex<HashMap<&'static str, Reason>>,
-}
-
 #[derive(Debug)]
-struct Reason {
-    logged_at_ms: u64,
-    suppressed: u64,
+pub struct LogLimit(KeyedLogLimiter);
+
+impl Default for LogLimit {
+    fn default() -> Self {
+        Self(KeyedLogLimiter::new(INTERVAL, REASONS_MAX, LogKeyOverflow::Share))
+    }
 }
 
 impl LogLimit {
     /// Checks whether a line about `reason` may be logged at `now_ms`. If so, returns the number of lines suppressed
     /// since the last one.
     pub fn admit(&self, reason: &'static str, now_ms: u64) -> Option<u64> {
-        let mut reasons = self.reasons.lock();
-        let key = if reasons.len() < REASONS_MAX || reasons.contains_key(reason) { reason } else { "other" };
-        match reasons.get_mut(key) {
-            Some(entry) if now_ms.saturating_sub(entry.logged_at_ms) < INTERVAL_MS => {
-                entry.suppressed += 1;
-                None
-            }
-            Some(entry) => {
-                entry.logged_at_ms = now_ms;
-                Some(std::mem::take(&mut entry.suppressed))
-            }
-            None => {
-                reasons.insert(key, Reason { logged_at_ms: now_ms, suppressed: 0 });
-                Some(0)
-            }
-        }
+        self.0.allow(reason, "", Duration::from_millis(now_ms))
     }
 
     /// Logs `text()` as a warning, unless the rate limit for `reason` suppresses it at `now_ms`.

@@ -1,9 +1,8 @@
 //! Rate-limits log lines about peers: one when the message changes, then one every 30 seconds while it stays the same.
 
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use chronik_base::{KeyedLogLimiter, LogKeyOverflow};
 
 /// How long a repeated line about the same subject is suppressed: 30 s.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -12,41 +11,24 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const SUBJECTS_MAX: usize = 256;
 
 /// Decides which lines are written.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct PeerLogLimiter {
-    subjects: Mutex<HashMap<String, Logged>>,
+    subjects: KeyedLogLimiter,
+    started: Instant,
 }
 
-#[derive(Debug)]
-struct Logged {
-    line: String,
-    at: Instant,
-    suppressed: u64,
+impl Default for PeerLogLimiter {
+    fn default() -> Self {
+        let subjects = KeyedLogLimiter::new(INTERVAL, SUBJECTS_MAX, LogKeyOverflow::EvictOldest);
+        Self { subjects, started: Instant::now() }
+    }
 }
 
 impl PeerLogLimiter {
     /// Decides whether `line` may be logged for `subject` at `now`. If so, returns how many repeats were suppressed
     /// since the last time.
     pub(crate) fn admit(&self, subject: &str, line: &str, now: Instant) -> Option<u64> {
-        let mut subjects = self.subjects.lock();
-        if let Some(logged) = subjects.get_mut(subject) {
-            if logged.line == line && now.saturating_duration_since(logged.at) < INTERVAL {
-                logged.suppressed += 1;
-                return None;
-            }
-            let suppressed = if logged.line == line { logged.suppressed } else { 0 };
-            *logged = Logged { line: line.to_owned(), at: now, suppressed: 0 };
-            return Some(suppressed);
-        }
-        if subjects.len() >= SUBJECTS_MAX {
-            let oldest =
-                subjects.iter().min_by_key(|(_, logged)| logged.at).map(|(subject, _)| subject.clone());
-            if let Some(oldest) = oldest {
-                subjects.remove(&oldest);
-            }
-        }
-        subjects.insert(subject.to_owned(), Logged { line: line.to_owned(), at: now, suppressed: 0 });
-        Some(0)
+        self.subjects.allow(subject, line, now.saturating_duration_since(self.started))
     }
 
     /// Logs `line` for `subject` as a warning, unless it is suppressed.
@@ -62,7 +44,7 @@ impl PeerLogLimiter {
 
     /// Resets `subject`, so that its next problem is logged immediately.
     pub(crate) fn forget(&self, subject: &str) {
-        self.subjects.lock().remove(subject);
+        self.subjects.forget(subject);
     }
 }
 
@@ -88,8 +70,10 @@ mod tests {
         let limit = PeerLogLimiter::default();
         let start = Instant::now();
         for i in 0..2 * SUBJECTS_MAX {
-            limit.admit(&i.to_string(), "line", start);
+            limit.admit(&i.to_string(), "line", start + Duration::from_millis(i as u64));
         }
-        assert_eq!(limit.subjects.lock().len(), SUBJECTS_MAX);
+        let now = start + Duration::from_secs(1);
+        assert_eq!(limit.admit(&SUBJECTS_MAX.to_string(), "line", now), None);
+        assert_eq!(limit.admit(&(SUBJECTS_MAX - 1).to_string(), "line", now), Some(0));
     }
 }

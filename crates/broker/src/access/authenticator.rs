@@ -11,7 +11,7 @@ use chronik_auth::{
     AuthError, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, MockCredentials,
     PasswordProblem, SaslServer, SaslStep, Secret, check_password, credential_of,
 };
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
@@ -26,7 +26,6 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::settings::NodeSettings;
 use crate::tokens::Tokens;
-use crate::util::rate_limit::BurstLimit;
 
 /// The error from a node that is shutting down.
 const UNCHECKED: &str = "Authentication failed: the credentials could not be verified. Retry";
@@ -110,7 +109,7 @@ pub(crate) struct Authenticator {
     peers: Peers,
     /// Limits concurrent password checks, which take milliseconds of CPU each, so that other work is not starved.
     checks: Arc<Semaphore>,
-    refused_line: BurstLimit,
+    refused_line: LogLimiter,
     accepted: Counter,
     refused: Counter,
 }
@@ -213,7 +212,7 @@ impl Authenticator {
             settings: settings.clone(),
             peers: proofs.peers,
             checks: Arc::new(Semaphore::new((processors / 2).max(1))),
-            refused_line: BurstLimit::new(REFUSED_LINES),
+            refused_line: LogLimiter::with_burst(REFUSED_LINES),
             accepted: Counter::default(),
             refused: Counter::default(),
         }

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind};
+use chronik_base::LogLimiter;
 use chronik_config::{Protocol, SecurityMode};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
@@ -22,7 +23,6 @@ use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::outcome::CloseReason;
 use crate::settings::NodeSettings;
-use crate::util::rate_limit::BurstLimit;
 
 pub use authenticator::{Administrator, Passwords, mock_credentials};
 pub(crate) use authenticator::{Authenticator, CredentialSources};
@@ -48,7 +48,7 @@ pub(crate) struct Access {
     rules: AuthorizerRules,
     authenticator: Authenticator,
     audit: Arc<Audit>,
-    unknown: BurstLimit,
+    unknown: LogLimiter,
 }
 
 /// The principal of a request, with methods to authorize it.
@@ -95,7 +95,7 @@ impl Access {
             },
             authenticator,
             audit,
-            unknown: BurstLimit::new(UNKNOWN_LINES),
+            unknown: LogLimiter::with_burst(UNKNOWN_LINES),
         })
     }
 

@@ -13,13 +13,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{Operation, Principal, ResourceKind};
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, LogLimiter};
 use chronik_metrics::MetricsPage;
 use parking_lot::Mutex;
 
 use crate::metric_families as families;
 use crate::node::Node;
-use crate::util::rate_limit::BurstLimit;
 pub(crate) use change::AuditEntry;
 pub(crate) use outbox::{EncodedAuditRecord, Outbox};
 use record::AuditRecord;
@@ -35,8 +34,8 @@ const UNAUTHENTICATED_LINES: u64 = 20;
 /// The audit log.
 pub(crate) struct Audit {
     node: Arc<Node>,
-    refused: BurstLimit,
-    unauthenticated: BurstLimit,
+    refused: LogLimiter,
+    unauthenticated: LogLimiter,
     routine: Mutex<Routine>,
     outbox: Option<Outbox>,
 }
@@ -85,8 +84,8 @@ impl Audit {
     pub(crate) fn new(node: Arc<Node>, has_topic: bool) -> Arc<Self> {
         Arc::new(Self {
             node,
-            refused: BurstLimit::new(REFUSED_LINES),
-            unauthenticated: BurstLimit::new(UNAUTHENTICATED_LINES),
+            refused: LogLimiter::with_burst(REFUSED_LINES),
+            unauthenticated: LogLimiter::with_burst(UNAUTHENTICATED_LINES),
             routine: Mutex::default(),
             outbox: has_topic.then(Outbox::default),
         })

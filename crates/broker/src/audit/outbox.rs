@@ -4,12 +4,11 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use chronik_base::Timestamp;
+use chronik_base::{LogLimiter, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::record::AuditRecord;
-use crate::util::rate_limit::RateLimit;
 
 /// The queue's capacity: 8 MiB.
 const BYTES_MAX: usize = 8 << 20;
@@ -44,7 +43,7 @@ pub(crate) struct Outbox {
     is_closed: AtomicBool,
     written: AtomicU64,
     dropped: AtomicU64,
-    drop_line: RateLimit,
+    drop_line: LogLimiter,
 }
 
 /// The queued records, oldest first.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_base::{Capacity, ErrorCode};
+use chronik_base::{Capacity, ErrorCode, LogLimiter};
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 
 use super::{CoordinatorKind, Coordinators, RecordOrigin, ShardAction};
 use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait};
-use crate::util::rate_limit::RateLimit;
 
 /// How long a request waits for its coordinator to load. It then gets `COORDINATOR_LOAD_IN_PROGRESS`, and the client
 /// retries.
@@ -40,7 +39,7 @@ pub(crate) struct Shard<K: CoordinatorKind> {
     /// When the next tick is due, on the monotonic clock.
     deadline: AtomicU64,
     loaded: AtomicBool,
-    log_line: RateLimit,
+    log_line: LogLimiter,
 }
 
 struct ShardState<K: CoordinatorKind> {
@@ -95,7 +94,7 @@ impl<K: CoordinatorKind> Shard<K> {
             }),
             deadline: AtomicU64::new(NEVER),
             loaded: AtomicBool::new(false),
-            log_line: RateLimit::default(),
+            log_line: LogLimiter::default(),
         })
     }
 

@@ -5,6 +5,7 @@ mod session;
 
 use std::sync::Arc;
 
+use chronik_base::LogLimiter;
 use chronik_metrics::MetricsPage;
 
 use crate::cluster::Cluster;
@@ -13,7 +14,6 @@ use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
 use crate::util::random;
-use crate::util::rate_limit::RateLimit;
 pub(crate) use fetch::{Fetch, FetchClient, FetchLimits};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
@@ -26,7 +26,7 @@ pub(crate) struct Fetches {
     cluster: Arc<Cluster>,
     replicas: Arc<Replicas>,
     /// Rate-limits log lines about failed fetches, since consumers retry immediately.
-    failures: RateLimit,
+    failures: LogLimiter,
 }
 
 impl Fetches {
@@ -38,7 +38,7 @@ impl Fetches {
     ) -> Self {
         let slots = settings.fixed.max_incremental_fetch_session_cache_slots;
         let sessions = SessionCache::new(slots, random::u64());
-        Self { node, settings, sessions, cluster, replicas, failures: RateLimit::default() }
+        Self { node, settings, sessions, cluster, replicas, failures: LogLimiter::default() }
     }
 
     pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {

@@ -1,12 +1,12 @@
 //! Logs and counts members that leave their groups.
 
+use chronik_base::LogLimiter;
 use chronik_coordinator::{DepartureReason, MemberDeparture};
 use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
 use super::Groups;
 use crate::metric_families as families;
-use crate::util::rate_limit::BurstLimit;
 
 /// Burst limit for log lines. A node shutdown removes many members, and clients can join and leave indefinitely.
 const LINES: u64 = 100;
@@ -14,12 +14,12 @@ const LINES: u64 = 100;
 /// Counts of departed members, by reason.
 pub(super) struct Departures {
     counts: [Counter; DepartureReason::KINDS.len()],
-    lines: BurstLimit,
+    lines: LogLimiter,
 }
 
 impl Default for Departures {
     fn default() -> Self {
-        Self { counts: Default::default(), lines: BurstLimit::new(LINES) }
+        Self { counts: Default::default(), lines: LogLimiter::with_burst(LINES) }
     }
 }
 

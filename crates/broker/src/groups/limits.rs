@@ -1,12 +1,12 @@
 //! The limits that the group and transaction coordinators of a node share: settings, metrics and log line.
 
+use chronik_base::LogLimiter;
 use chronik_config::NodeConfig;
 use chronik_coordinator::{CoordinatorResource, LimitExceeded, ResourceLimits};
 use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::metric_families as families;
-use crate::util::rate_limit::RateLimit;
 
 /// How a resource appears to operators.
 struct ResourceLabels {
@@ -43,7 +43,7 @@ fn names(resource: CoordinatorResource) -> ResourceLabels {
 #[derive(Default)]
 pub(crate) struct CoordinatorLimits {
     pub(crate) shared: ResourceLimits,
-    rejections: [(Counter, RateLimit); CoordinatorResource::ALL.len()],
+    rejections: [(Counter, LogLimiter); CoordinatorResource::ALL.len()],
 }
 
 impl CoordinatorLimits {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use chronik_base::{Capacity, Chunk, NodeId};
+use chronik_base::{Capacity, Chunk, LogLimiter, NodeId};
 use chronik_log::{PartitionKey, ReadError};
 use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
@@ -21,7 +21,6 @@ use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::throttle::ReplicationThrottle;
 use super::wire::{self, AppendHead, LeaderOffsets};
-use crate::util::rate_limit::RateLimit;
 
 /// The record bytes per frame. A larger batch is sent alone.
 const FRAME_BYTES: Capacity = Capacity::new(256 << 10, 200);
@@ -33,7 +32,7 @@ pub(super) struct Feed {
     replicas: Weak<Replicas>,
     state: Mutex<FeedState>,
     /// Rate-limits log lines, since a follower keeps resubscribing to a partition that cannot be sent.
-    problem_lines: RateLimit,
+    problem_lines: LogLimiter,
     /// A timer will wake the connection for the balancer's throttle.
     has_timer: Arc<AtomicBool>,
 }
@@ -200,7 +199,7 @@ impl Feed {
             link,
             replicas,
             state: Mutex::default(),
-            problem_lines: RateLimit::default(),
+            problem_lines: LogLimiter::default(),
             has_timer: Arc::default(),
         })
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::{Chunk, NodeId};
+use chronik_base::{Chunk, LogLimiter, NodeId};
 use chronik_log::PartitionKey;
 use chronik_peer::{Peers, SendError};
 use chronik_replica::{StreamId, SubscriptionRequest};
@@ -19,7 +19,6 @@ use super::Replicas;
 use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::wire::{self, PartitionAck};
-use crate::util::rate_limit::RateLimit;
 
 /// This node's state as a follower.
 #[derive(Default)]
@@ -35,7 +34,7 @@ pub(super) struct Subscriptions {
     unable_notified_ms: AtomicU64,
     /// The partitions to include in the next such notification.
     unable_pending: Mutex<HashSet<PartitionKey>>,
-    log_line: RateLimit,
+    log_line: LogLimiter,
 }
 
 /// The interval between those notifications, in milliseconds.

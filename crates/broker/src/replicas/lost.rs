@@ -11,14 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
-use chronik_base::NodeId;
+use chronik_base::{LogLimiter, NodeId};
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_quorum::Host;
 use parking_lot::Mutex;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::util::rate_limit::BurstLimit;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
 /// Enough for a million replicas.
@@ -61,7 +60,7 @@ pub(super) struct LostRecords {
     written: Mutex<WatermarkEntries>,
     /// Held while the report is written.
     report: Mutex<()>,
-    log_lines: BurstLimit,
+    log_lines: LogLimiter,
 }
 
 impl LostRecords {
@@ -77,7 +76,7 @@ impl LostRecords {
             written: Mutex::new(marks.clone()),
             marks: Mutex::new(marks),
             report: Mutex::default(),
-            log_lines: BurstLimit::new(LOGGED),
+            log_lines: LogLimiter::with_burst(LOGGED),
         }
     }
 

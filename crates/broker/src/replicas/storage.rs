@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
-use chronik_base::NodeId;
+use chronik_base::{LogLimiter, NodeId};
 use chronik_log::{LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
 use chronik_replica::StreamId;
 use parking_lot::Mutex;
@@ -16,7 +16,6 @@ use super::appends::Flushed;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::wire::PartitionAck;
-use crate::util::rate_limit::RateLimit;
 
 /// The listener for log events.
 #[derive(Default)]
@@ -28,7 +27,7 @@ pub(crate) struct Storage {
     /// The replicas to notify, once they exist.
     replicas: OnceLock<Weak<Replicas>>,
     state: Mutex<Option<StorageState>>,
-    failed_appends: RateLimit,
+    failed_appends: LogLimiter,
 }
 
 impl Storage {

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::LogLimiter;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -12,7 +13,6 @@ use chronik_replica::{WaitCause, WaitingOn};
 use super::Replicas;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
-use crate::util::rate_limit::RateLimit;
 
 /// The sweep interval, which bounds how late a timeout is reported.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct Waits {
     partitions: Mutex<Vec<Weak<Partition>>>,
     added: Notify,
-    log_line: RateLimit,
+    log_line: LogLimiter,
 }
 
 impl Waits {
