@@ -5,11 +5,12 @@ use std::fs::{File, OpenOptions};
 use std::io::{IoSlice, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::links;
@@ -47,7 +48,7 @@ pub struct Acks {
 impl Acks {
     /// Records that `node` has persisted all writes up to `number`.
     pub fn advance(acks: &Mutex<Self>, node: usize, number: u64) {
-        let mut acks = acks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut acks = acks.lock();
         if let Some(flushed) = acks.flushed.get_mut(node) {
             *flushed = number;
         }
@@ -122,7 +123,7 @@ fn run(
         }
         if !waiters.is_empty() {
             number += 1;
-            acks.lock().unwrap_or_else(PoisonError::into_inner).waiting.push_back((number, waiters));
+            acks.lock().waiting.push_back((number, waiters));
             let header = links::header(number, own.iter().map(Bytes::len).sum());
             for follower in followers {
                 write_all(

@@ -3,12 +3,13 @@
 
 use std::io::{BufReader, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use chronik_records::Batches;
+use parking_lot::Mutex;
 
 use crate::disk::{Acks, Append, Log};
 

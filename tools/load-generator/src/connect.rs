@@ -15,9 +15,10 @@ use crate::{hlog, interrupt, server, session, verdict};
 use anyhow::{Context, Result};
 use chronik_client::{ClientOptions, greet};
 use clap::Args;
+use parking_lot::Mutex;
 use serde::Serialize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Backoff after a failed connection, because the next attempt would fail too.
@@ -136,7 +137,7 @@ impl Load {
         if let Some(early) = due.checked_sub(now) {
             tokio::time::sleep(Duration::from_nanos(early)).await;
             let late = self.window.now().saturating_sub(due);
-            self.lag.lock().unwrap_or_else(PoisonError::into_inner).record(late);
+            self.lag.lock().record(late);
         }
         (self.window.now() < self.window.end()).then_some(due)
     }
@@ -199,7 +200,7 @@ fn measure(args: &ConnectArgs, load: &Arc<Load>) -> Result<ScenarioResult> {
     for worker in workers {
         runtime.block_on(worker).context("opening connections")?;
     }
-    let lag = load.lag.lock().unwrap_or_else(PoisonError::into_inner);
+    let lag = load.lag.lock();
     let (loop_kind, latency_from) = match args.rate {
         Some(_) => ("rate", "when a connection was due"),
         None => (

@@ -18,12 +18,13 @@ use crate::tally::{Completion, LoadCounters};
 use crate::transactions::{self, Commits, Delivered, Transactions};
 use crate::window::{Window, nanos};
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, Producer, ProducerContext, PurgeConfig};
 use rdkafka::{ClientConfig, ClientContext};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -95,7 +96,7 @@ pub struct Handle {
 impl Handle {
     /// Queues one message that was due at `due` nanoseconds.
     pub(crate) fn send(&self, producer: &BaseProducer<Handle>, due: u64) -> Result<(), KafkaError> {
-        let mut maker = self.maker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut maker = self.maker.lock();
         maker.send(producer, &self.window, due)
     }
 
@@ -289,7 +290,7 @@ impl Producers {
     pub fn lag(&self) -> Result<crate::histogram::Latencies> {
         let mut all = crate::histogram::Latencies::new()?;
         for producer in &self.handles {
-            all.merge(&producer.context().lag.lock().unwrap_or_else(PoisonError::into_inner))?;
+            all.merge(&producer.context().lag.lock())?;
         }
         Ok(all)
     }
@@ -379,7 +380,7 @@ fn send_at_rate(producer: &BaseProducer<Handle>, per_second: f64, offset: f64) {
             }
         }
         if !held_up && window.counts(due) {
-            handle.lag.lock().unwrap_or_else(PoisonError::into_inner).record(late);
+            handle.lag.lock().record(late);
         }
     }
 }

@@ -7,14 +7,15 @@ use crate::topic::{Topic, with_retries};
 use crate::transactions::Commits;
 use crate::window::Window;
 use anyhow::{Context, Result, anyhow, bail};
+use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, ClientContext};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -190,7 +191,7 @@ impl Group {
                 return Ok(());
             }
             if started.elapsed() > JOIN || crate::interrupt::requested() {
-                let errors = self.shared.errors.lock().unwrap_or_else(PoisonError::into_inner).join("; ");
+                let errors = self.shared.errors.lock().join("; ");
                 bail!(
                     "{assigned} of {} partitions have a consumer after {} s {errors}",
                     self.partitions,
@@ -231,7 +232,7 @@ impl Group {
         if let Some(name) = &self.name {
             topic.forget_group(name);
         }
-        let errors = std::mem::take(&mut *self.shared.errors.lock().unwrap_or_else(PoisonError::into_inner));
+        let errors = std::mem::take(&mut *self.shared.errors.lock());
         Ok(GroupResult {
             seen,
             first_message_ms: slowest.map(|first| first.saturating_sub(self.started_ns) as f64 / 1e6),
@@ -300,7 +301,7 @@ impl Shared {
                         member.seen.corrupt(-1, -1);
                     }
                     let reason = format!("reading {}: {error}", self.topic);
-                    let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut errors = self.errors.lock();
                     if !errors.contains(&reason) && errors.len() < 10 {
                         errors.push(reason);
                     }

@@ -5,8 +5,8 @@ use crate::ledger::{Acknowledged, Lane};
 use crate::result::{Counts, Second};
 use crate::window::Window;
 use anyhow::Result;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The number of locks shared by the handles of a load. More would only cost memory.
 const SHARDS: usize = 16;
@@ -121,11 +121,11 @@ impl LoadCounters {
         // There is at least one shard, so the index is in range.
         #[allow(clippy::indexing_slicing, reason = "the modulus keeps the index in range")]
         let shard = &self.shards[handle % self.shards.len()];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        shard.lock()
     }
 
     fn all(&self) -> impl Iterator<Item = MutexGuard<'_, Tally>> {
-        self.shards.iter().map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner))
+        self.shards.iter().map(|shard| shard.lock())
     }
 
     /// Returns the counts of the measurement and of the whole run.

@@ -6,11 +6,12 @@ use crate::ledger::Lane;
 use crate::producers::{Handle, give_up_at};
 use crate::window::Window;
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, Producer};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -34,13 +35,13 @@ pub struct Commits(Mutex<BTreeMap<(u32, u64), u64>>);
 impl Commits {
     /// Returns when the producer received the commit response for a message, or `None` if it has not yet.
     pub fn committed_at(&self, producer: u32, due_ns: u64) -> Option<u64> {
-        let commits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let commits = self.0.lock();
         let (_, &record) = commits.range((producer, 0)..=(producer, due_ns)).next_back()?;
         (record >= due_ns).then_some(record)
     }
 
     fn add(&self, producer: u32, begun_ns: u64, committed_ns: u64) {
-        let mut commits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commits = self.0.lock();
         commits.insert((producer, begun_ns), committed_ns);
     }
 }
@@ -74,7 +75,7 @@ impl Transactions {
 
     /// Records a delivery report; `None` means that the message failed.
     pub fn record_delivery(&self, delivered: Option<Delivered>) {
-        self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner).extend(delivered);
+        self.uncommitted.lock().extend(delivered);
         if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1
             && let Some(sender) = self.sender.get()
         {
@@ -84,7 +85,7 @@ impl Transactions {
 
     /// Adds the latencies of the measured transactions to `all`.
     pub fn add_to(&self, all: &mut Latencies) -> Result<()> {
-        all.merge(&self.latencies.lock().unwrap_or_else(PoisonError::into_inner))
+        all.merge(&self.latencies.lock())
     }
 
     fn committed(&self, begun_ns: u64, window: &Window) {
@@ -93,7 +94,7 @@ impl Transactions {
             commits.add(self.producer, begun_ns, now);
         }
         if window.counts(begun_ns) {
-            self.latencies.lock().unwrap_or_else(PoisonError::into_inner).record(now - begun_ns);
+            self.latencies.lock().record(now - begun_ns);
         }
     }
 }
@@ -160,8 +161,7 @@ fn wait_for_deliveries(producer: &BaseProducer<Handle>, transactions: &Transacti
 
 /// Counts the messages of a transaction according to the outcome of its commit.
 fn settle(handle: &Handle, transactions: &Transactions, committed: &Result<(), KafkaError>) {
-    let delivered =
-        std::mem::take(&mut *transactions.uncommitted.lock().unwrap_or_else(PoisonError::into_inner));
+    let delivered = std::mem::take(&mut *transactions.uncommitted.lock());
     let now = handle.window.now();
     for message in delivered {
         match committed {
