@@ -19,7 +19,7 @@ import (
 
 // Bootstrap is the address of the broker that all tests of this binary share.
 //
-// It ends when this process does: that closes the pipe to its standard input.
+// The broker exits with this process, which closes the pipe to its standard input.
 func Bootstrap(t testing.TB) string {
 	t.Helper()
 	if running := os.Getenv("BOOTSTRAP"); running != "" {
@@ -44,7 +44,7 @@ var shared = sync.OnceValues(func() (*Broker, error) {
 	return Start(os.Getenv("BROKER"), log)
 })
 
-// Broker is a broker on a free port, with data that goes with it; it ends when this process does, or before by Close.
+// Broker is a broker on a free port, with ephemeral data. It exits with this process, or earlier on Close.
 type Broker struct {
 	Bootstrap string `json:"bootstrap"`
 
@@ -74,16 +74,16 @@ func Start(binary string, log io.Writer) (*Broker, error) {
 	return broker, nil
 }
 
-// Close closes the broker's standard input, which ends it, and waits for that.
+// Close closes the broker's standard input, which shuts it down, and waits for it to exit.
 func (b *Broker) Close() error {
 	_ = b.input.Close()
 	return b.process.Wait()
 }
 
-// Secured is a broker with TLS where clients must sign in.
+// Secured is a TLS broker that requires authentication.
 type Secured struct {
 	Bootstrap string
-	// TLS trusts the broker, and shows the certificate of User:CN=client.
+	// TLS trusts the broker, and presents the certificate of User:CN=client.
 	TLS *tls.Config
 }
 

@@ -6,7 +6,7 @@ const { randomBytes } = require('node:crypto')
 const fs = require('node:fs')
 const readline = require('node:readline')
 
-/** Starts a broker and resolves to its address. Its data goes with it, and it ends when this process does. */
+/** Starts a broker and resolves to its address. Its data is ephemeral, and it exits with this process. */
 async function start(binary, log = 'inherit') {
   const broker = spawn(binary, ['standalone', '--ephemeral', '--listen', '127.0.0.1:0', '--until-stdin-closes'], {
     stdio: ['pipe', 'pipe', log]

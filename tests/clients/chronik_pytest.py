@@ -13,7 +13,7 @@ import pytest
 
 
 class Chronik:
-    """A broker on a free port, with data that goes with it; it ends when this process does."""
+    """A broker on a free port, with ephemeral data. It exits with this process."""
 
     def __init__(self, binary, log=None, listen="127.0.0.1:0", flags=()):
         self.process = subprocess.Popen(
@@ -45,7 +45,7 @@ def bootstrap():
 
 @pytest.fixture(scope="session")
 def secured():
-    """The address of a broker where clients must sign in, and the folder with the certificates."""
+    """The address of a broker that requires authentication, and the folder with the certificates."""
     if "SECURED_BOOTSTRAP" not in os.environ:
         pytest.skip("run by run.sh, without BOOTSTRAP: it starts the broker that this needs")
     return os.environ["SECURED_BOOTSTRAP"], os.environ["SECURED_FOLDER"]

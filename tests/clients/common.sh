@@ -32,10 +32,10 @@ if [ -z "${BOOTSTRAP:-}" ]; then
   BROKER=$(cd "$(dirname "$CHRONIK_BIN")" && pwd)/$(basename "$CHRONIK_BIN")
   export BROKER
 fi
-# The broker takes every CHRONIK_… in its environment for a setting.
+# The broker treats every CHRONIK_… environment variable as a setting.
 export -n CHRONIK_BIN CHRONIK_CLIENTS_DIR CHRONIK_SUITE_TIMEOUT
 
-# secured   starts a second broker, with TLS, where clients must sign in. Its tests find in their environment
+# secured   starts a second broker, with TLS, that requires authentication. Its tests find in their environment
 #   SECURED_BOOTSTRAP  its address
 #   SECURED_FOLDER     ca.pem, client.pem and client.key; a test may write jwks.json, the keys of an identity provider (audience chronik)
 # User alice (password alice-secret) and the client of the certificate (User:CN=client) may use the topics and groups whose names begin with "alice-".
@@ -46,7 +46,7 @@ secured() {
   "$BROKER" tls dev --out "$SECURED_FOLDER" >/dev/null
   echo admin-secret >"$SECURED_FOLDER/admin.pw"
   echo alice-secret >"$SECURED_FOLDER/alice.pw"
-  # The broker ends when this shell does, because then the coprocess' standard input closes.
+  # The broker exits with this shell, because then the coprocess' standard input closes.
   coproc SECURED {
     exec "$BROKER" standalone --ephemeral --listen 127.0.0.1:0 --until-stdin-closes --security required \
       --tls-certificate "$SECURED_FOLDER/node.pem" --tls-key "$SECURED_FOLDER/node.key" --tls-required \

@@ -38,7 +38,7 @@ func newAdmin(t *testing.T) *kadm.Client {
 	return kadm.NewClient(newClient(t))
 }
 
-// create makes a topic; configs are name, value, name, value …
+// create creates a topic; configs are name, value, name, value …
 func create(t *testing.T, partitions int32, configs ...string) string {
 	t.Helper()
 	topic := chronik.Name(t)

@@ -29,7 +29,7 @@ func newRegistry(t *testing.T, options ...sr.ClientOpt) *sr.Client {
 	return client
 }
 
-// must is for calls that give something and an error.
+// must unwraps a call that returns a value and an error.
 func must[T any](t *testing.T) func(found T, err error) T {
 	return func(found T, err error) T {
 		t.Helper()
@@ -47,7 +47,7 @@ func same(t *testing.T, what string, expected, found any) {
 	}
 }
 
-func refused(t *testing.T, expected *sr.Error, err error) {
+func assert_rejected(t *testing.T, expected *sr.Error, err error) {
 	t.Helper()
 	response := new(sr.ResponseError)
 	if !errors.As(err, &response) || response.SchemaError() != expected {
@@ -83,11 +83,11 @@ func TestRegistrySchemas(t *testing.T) {
 	same(t, "the latest of all", second, must[[]sr.SubjectSchema](t)(registry.AllSchemas(latest))[0].ID)
 
 	_, err := registry.SchemaByVersion(ctx, subject, 9)
-	refused(t, sr.ErrVersionNotFound, err)
+	assert_rejected(t, sr.ErrVersionNotFound, err)
 	_, err = registry.LookupSchema(ctx, subject, sr.Schema{Schema: orderOther})
-	refused(t, sr.ErrSchemaNotFound, err)
+	assert_rejected(t, sr.ErrSchemaNotFound, err)
 	_, err = registry.CreateSchema(ctx, subject, sr.Schema{Schema: "{"})
-	refused(t, sr.ErrInvalidSchema, err)
+	assert_rejected(t, sr.ErrInvalidSchema, err)
 }
 
 func TestRegistryReferences(t *testing.T) {
@@ -110,7 +110,7 @@ func TestRegistryReferences(t *testing.T) {
 		same(t, "what it refers to", references, created.References)
 		referrers := must[[]sr.SubjectSchema](t)(registry.SchemaReferences(ctx, money, -1))
 		same(t, "what refers to it", []sr.SubjectSchema{created}, referrers)
-		refused(t, sr.ErrReferenceExists, registry.DeleteSchema(ctx, money, 1, sr.SoftDelete))
+		assert_rejected(t, sr.ErrReferenceExists, registry.DeleteSchema(ctx, money, 1, sr.SoftDelete))
 	}
 }
 
@@ -135,14 +135,14 @@ func TestRegistryDataContracts(t *testing.T) {
 	same(t, "rules between versions", "JSONATA", created.SchemaRuleSet.MigrationRules[0].Type)
 	contract.SchemaRuleSet.DomainRules[0].Name = ""
 	_, err := registry.CreateSchema(ctx, subject, contract)
-	refused(t, sr.ErrInvalidRuleset, err)
+	assert_rejected(t, sr.ErrInvalidRuleset, err)
 }
 
 func TestRegistryCompatibility(t *testing.T) {
 	ctx, registry, subject := within(t), newRegistry(t), chronik.Name(t)
 	must[sr.SubjectSchema](t)(registry.CreateSchema(ctx, subject, sr.Schema{Schema: order}))
 	same(t, "the level of all", sr.CompatBackward, registry.Compatibility(ctx)[0].Level)
-	refused(t, sr.ErrSubjectLevelCompatibilityNotConfigured, registry.Compatibility(ctx, subject)[0].Err)
+	assert_rejected(t, sr.ErrSubjectLevelCompatibilityNotConfigured, registry.Compatibility(ctx, subject)[0].Err)
 	same(t, "with the default", sr.CompatBackward, registry.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0].Level)
 
 	for _, version := range []int{1, -1, -2} {
@@ -165,20 +165,20 @@ func TestRegistryCompatibility(t *testing.T) {
 	same(t, "found again", set, registry.Compatibility(ctx, subject)[0])
 	must[sr.SubjectSchema](t)(registry.CreateSchema(ctx, subject, sr.Schema{Schema: orderOther}))
 	mustBe(t, "reset", nil, registry.ResetCompatibility(ctx, subject)[0].Err)
-	refused(t, sr.ErrSubjectLevelCompatibilityNotConfigured, registry.Compatibility(ctx, subject)[0].Err)
+	assert_rejected(t, sr.ErrSubjectLevelCompatibilityNotConfigured, registry.Compatibility(ctx, subject)[0].Err)
 }
 
 func TestRegistryModes(t *testing.T) {
 	ctx, registry, subject := within(t), newRegistry(t), chronik.Name(t)
 	same(t, "the mode of all", sr.ModeReadWrite, registry.Mode(ctx)[0].Mode)
-	refused(t, sr.ErrSubjectLevelModeNotConfigured, registry.Mode(ctx, subject)[0].Err)
+	assert_rejected(t, sr.ErrSubjectLevelModeNotConfigured, registry.Mode(ctx, subject)[0].Err)
 	mustBe(t, "import", nil, registry.SetMode(ctx, sr.ModeImport, subject)[0].Err)
 	imported := must[sr.SubjectSchema](t)(registry.CreateSchemaWithIDAndVersion(ctx, subject, sr.Schema{Schema: `"bytes"`}, 4_000_000, 7))
 	same(t, "the id and version", []int{4_000_000, 7}, []int{imported.ID, imported.Version})
 	mustBe(t, "only reading", nil, registry.SetMode(ctx, sr.ModeReadOnly, subject)[0].Err)
 	same(t, "found again", sr.ModeReadOnly, registry.Mode(ctx, subject)[0].Mode)
 	_, err := registry.CreateSchema(ctx, subject, sr.Schema{Schema: order})
-	refused(t, sr.ErrOperationNotPermitted, err)
+	assert_rejected(t, sr.ErrOperationNotPermitted, err)
 	mustBe(t, "reset", nil, registry.ResetMode(ctx, subject)[0].Err)
 	same(t, "with the default", sr.ModeReadWrite, registry.Mode(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0].Mode)
 }
@@ -188,7 +188,7 @@ func TestRegistryDelete(t *testing.T) {
 	for _, text := range []string{order, orderNoted} {
 		must[sr.SubjectSchema](t)(registry.CreateSchema(ctx, subject, sr.Schema{Schema: text}))
 	}
-	refused(t, sr.ErrSchemaVersionNotSoftDeleted, registry.DeleteSchema(ctx, subject, 1, sr.HardDelete))
+	assert_rejected(t, sr.ErrSchemaVersionNotSoftDeleted, registry.DeleteSchema(ctx, subject, 1, sr.HardDelete))
 	mustBe(t, "a version", nil, registry.DeleteSchema(ctx, subject, 1, sr.SoftDelete))
 	same(t, "what is left", []int{2}, must[[]int](t)(registry.SubjectVersions(ctx, subject)))
 	same(t, "with the deleted", []int{1, 2}, must[[]int](t)(registry.SubjectVersions(sr.WithParams(ctx, sr.ShowDeleted), subject)))
@@ -196,14 +196,14 @@ func TestRegistryDelete(t *testing.T) {
 	mustBe(t, "for good", nil, registry.DeleteSchema(ctx, subject, 1, sr.HardDelete))
 
 	_, err := registry.DeleteSubject(ctx, subject, sr.HardDelete)
-	refused(t, sr.ErrSubjectNotSoftDeleted, err)
+	assert_rejected(t, sr.ErrSubjectNotSoftDeleted, err)
 	same(t, "the subject", []int{2}, must[[]int](t)(registry.DeleteSubject(ctx, subject, sr.SoftDelete)))
 	if subjects := must[[]string](t)(registry.Subjects(ctx)); slices.Contains(subjects, subject) {
 		t.Fatalf("%s is still among %v", subject, subjects)
 	}
 	same(t, "for good", []int{2}, must[[]int](t)(registry.DeleteSubject(ctx, subject, sr.HardDelete)))
 	_, err = registry.DeleteSubject(ctx, subject, sr.SoftDelete)
-	refused(t, sr.ErrSubjectNotFound, err)
+	assert_rejected(t, sr.ErrSubjectNotFound, err)
 }
 
 func TestRegistryContexts(t *testing.T) {
@@ -215,7 +215,7 @@ func TestRegistryContexts(t *testing.T) {
 	if contexts := must[[]string](t)(registry.Contexts(ctx)); !slices.Contains(contexts, name) {
 		t.Fatalf("%s is not among %v", name, contexts)
 	}
-	refused(t, sr.ErrContextNotEmpty, registry.DeleteContext(ctx, name))
+	assert_rejected(t, sr.ErrContextNotEmpty, registry.DeleteContext(ctx, name))
 	for _, how := range []sr.DeleteHow{sr.SoftDelete, sr.HardDelete} {
 		must[[]int](t)(lab.DeleteSubject(ctx, "orders-value", how))
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// Clients sign in, or show their certificate.
+// Clients authenticate with SASL or a client certificate.
 func TestSecuredRecordsPass(t *testing.T) {
 	alice := scram.Auth{User: "alice", Pass: "alice-secret"}
 	ways := map[string]sasl.Mechanism{

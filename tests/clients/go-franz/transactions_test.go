@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// numbers reads so many records and gives their values in order.
+// numbers reads the given number of records and returns their values in order.
 func numbers(t *testing.T, topic string, count int, level kgo.IsolationLevel) []string {
 	t.Helper()
 	client := newClient(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level),
@@ -52,7 +52,7 @@ func TestOnlyWhatIsCommittedIsRead(t *testing.T) {
 	}
 }
 
-// Each round of a transactional session reads, writes on and commits; every other one is aborted.
+// Each round of a transactional session consumes, produces and commits; every other one is aborted.
 func TestEachInputCountsOnce(t *testing.T) {
 	input := create(t, 3)
 	output := input + "-output"

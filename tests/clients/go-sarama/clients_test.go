@@ -60,7 +60,7 @@ func newProducer(t *testing.T, config *sarama.Config) sarama.SyncProducer {
 	return producer
 }
 
-// create makes a topic; configs are name, value, name, value …
+// create creates a topic; configs are name, value, name, value …
 func create(t *testing.T, partitions int32, configs ...string) string {
 	t.Helper()
 	topic := chronik.Name(t)

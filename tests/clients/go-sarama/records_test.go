@@ -153,7 +153,7 @@ func TestSeekByTimestamp(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Without such a record the answer is -1; newer versions of sarama give the end instead.
+		// Without such a record the result is -1; newer versions of sarama return the end offset instead.
 		if offset != expected && !(expected == 4 && offset == -1) {
 			t.Fatalf("at %d: offset %d instead of %d", at, offset, expected)
 		}
@@ -204,7 +204,7 @@ func TestTopicCreatedByFirstUse(t *testing.T) {
 	sameValues(t, sent, readFrom(t, newConfig(), topic, 0, 0, 1))
 }
 
-// The oldest versions of the protocol that sarama still speaks when it is told of an old broker.
+// The oldest protocol versions that sarama uses when it is configured for an old broker.
 func TestOldProtocolVersions(t *testing.T) {
 	for _, version := range []sarama.KafkaVersion{sarama.V0_11_0_0, sarama.V1_0_0_0, sarama.V2_0_0_0, sarama.V2_8_0_0} {
 		t.Run(version.String(), func(t *testing.T) {

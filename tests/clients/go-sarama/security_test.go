@@ -8,7 +8,7 @@ import (
 	"github.com/IBM/sarama"
 )
 
-// Clients sign in, or show their certificate.
+// Clients authenticate with SASL or a client certificate.
 func TestSecuredRecordsPass(t *testing.T) {
 	for _, password := range []string{"", "alice-secret", "wrong"} {
 		way := map[string]string{"": "certificate", "alice-secret": "plain", "wrong": "refused"}[password]

@@ -61,7 +61,7 @@ func TestOffsetsCountWithTheirTransaction(t *testing.T) {
 		offsets := map[string][]*sarama.PartitionOffsetMetadata{topic: {{Partition: 0, Offset: round.offset}}}
 		must(t, producer.AddOffsetsToTxn(offsets, topic))
 		must(t, round.end())
-		// The answer to a commit comes before the offsets' own partition has heard of it.
+		// The commit response arrives before the marker reaches the offsets partition.
 		chronik.Until(t, fmt.Sprintf("offset %d counts", round.counts), func() bool {
 			committed, err := admin.ListConsumerGroupOffsets(topic, map[string][]int32{topic: {0}})
 			return err == nil && committed.GetBlock(topic, 0).Offset == round.counts

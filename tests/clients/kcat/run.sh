@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# kcat, the command line client over librdkafka, from Debian's packages unless it is there already.
+# kcat, the command line client over librdkafka, from Debian's packages unless it is installed.
 source "$(dirname "$0")/../common.sh"
 
 packages=$work/packages

@@ -5,7 +5,7 @@ work=$(mktemp -d "$1/run-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
 if [ -z "${BOOTSTRAP:-}" ]; then
-  # The broker ends when this shell does, because then the coprocess' standard input closes.
+  # The broker exits with this shell, because then the coprocess' standard input closes.
   coproc BROKER { exec "$BROKER" standalone --ephemeral --listen 127.0.0.1:0 --until-stdin-closes 2>>"$BROKER_LOG"; }
   read -r -t 30 ready <&"${BROKER[0]}" || { echo "the broker did not become ready"; exit 1; }
   BOOTSTRAP=$(sed -n 's/.*"bootstrap": *"\([^"]*\)".*/\1/p' <<<"$ready")
@@ -14,7 +14,7 @@ fi
 produce() { kcat -b "$BOOTSTRAP" -P -X message.timeout.ms=20000 "$@"; }
 consume() { timeout 30 kcat -b "$BOOTSTRAP" -C -q -e "$@"; }
 
-# A topic comes into being when somebody asks for its metadata.
+# A metadata request auto-creates the topic.
 topic() {
   local name=$1-$$-$RANDOM
   for _ in $(seq 200); do
@@ -53,7 +53,7 @@ round_trip() {
   t=$(topic compression)
   head -c 6000 /dev/urandom | base64 -w 100 >"$work/sent"
   produce -t "$t" -z "$1" -X "acks=$2" -l "$work/sent"
-  # With acks=0 nothing says when the records are there.
+  # With acks=0, no response confirms the write.
   arrived() { consume -t "$t" -o beginning >"$work/found" && cmp -s "$work/sent" "$work/found"; }
   until_true arrived
 }
@@ -130,7 +130,7 @@ test_read_committed() {
 member() { # NAME GROUP TOPIC...: a group member in the background; its values go to $work/NAME
   local name=$1 group=$2
   shift 2
-  # kcat leaves the group when it is asked to end, and a time limit ends it in any case.
+  # kcat leaves the group when it is signalled, and a timeout stops it in any case.
   timeout 90 kcat -b "$BOOTSTRAP" -G "$group" -u -X auto.offset.reset=earliest -X session.timeout.ms=6000 \
     -X heartbeat.interval.ms=200 -X partition.assignment.strategy=roundrobin -X auto.commit.interval.ms=100 \
     "$@" >"$work/$name" 2>"$work/$name.log" &
@@ -158,7 +158,7 @@ test_group_of_three() {
   member three "$group" "${topics[@]}"
   until_true eval 'has one 1 && has two 1 && has three 1'
   for t in "${topics[@]}"; do seq -f "$t-%g" 20 | produce -t "$t"; done
-  # Once in a while kcat begins a partition that it takes over anew, with Apache Kafka as well (1 of 60 times): each record counts once.
+  # Occasionally kcat rereads a newly assigned partition from the start, with Apache Kafka as well (1 of 60 times): each record counts once.
   found() { cat "$work/one" "$work/two" "$work/three" | sort -u; }
   total() { [ "$(found | wc -l)" -ge "$1" ]; }
   until_true total 60

@@ -23,7 +23,7 @@ registry.CelFieldExecutor.register()
 registry.JsonataExecutor.register()
 
 /**
- * A client without schemas in its memory, as every program has in the beginning.
+ * A client with an empty schema cache.
  * @param {{ address: string }} client
  */
 const connect = (client) => new registry.SchemaRegistryClient({ baseURLs: [`http://${client.address}`] })
@@ -44,7 +44,7 @@ async function through(client, value, serializer, deserializer) {
   return plain(await deserializer.deserialize(topic, message.value, message.headers))
 }
 
-/** Leaves out the classes that decoders make for their records. */
+/** Strips the classes that decoders create for their records. */
 const plain = (/** @type {object} */ value) => JSON.parse(JSON.stringify(value))
 
 /** @returns {SchemaInfo} */
@@ -203,7 +203,7 @@ module.exports = function (withClient) {
     }
   })
 
-  withClient('registry: what its client asks for', async (client) => {
+  withClient('registry: the calls of its client', async (client) => {
     const subject = `${client.name} value`
     const [first, second] = [avro([]), avro([{ name: 'id', type: 'string', default: '' }])]
     const schemas = connect(client)

@@ -8,7 +8,7 @@ const { bootstrap, unique, until } = require('../chronik.js')
 
 const { CompressionTypes, ErrorCodes, Kafka, PartitionAssigners, logLevel } = KafkaJS
 
-/** Makes clients of one broker; they are disconnected when the test is over. */
+/** Creates clients of one broker; they are disconnected when the test is over. */
 class Client {
   constructor(address, name) {
     this.kafka = new Kafka({ kafkaJS: { brokers: [address], logLevel: logLevel.NOTHING } })

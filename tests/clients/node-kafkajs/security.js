@@ -1,5 +1,5 @@
 'use strict'
-// Clients that sign in, or show their certificate.
+// Authentication with SASL or a client certificate.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -11,7 +11,7 @@ const { SECURED_BOOTSTRAP, SECURED_FOLDER } = process.env
 const options = { skip: !SECURED_BOOTSTRAP && 'run by run.sh, without BOOTSTRAP: it starts the broker that this needs' }
 const read = (name) => fs.readFileSync(`${SECURED_FOLDER}/${name}`)
 
-/** Connects with TLS; `sasl` signs in, without it the certificate says who it is. */
+/** Connects with TLS; authenticates with `sasl` if given, and otherwise with the client certificate. */
 function kafka(sasl) {
   const ssl = sasl ? { ca: [read('ca.pem')] } : { ca: [read('ca.pem')], cert: read('client.pem'), key: read('client.key') }
   return new Kafka({ brokers: [SECURED_BOOTSTRAP], ssl, sasl, logLevel: logLevel.NOTHING, retry: { retries: 1 } })
@@ -20,7 +20,7 @@ function kafka(sasl) {
 const alice = (mechanism, password = 'alice-secret') => ({ mechanism, username: 'alice', password })
 
 for (const mechanism of ['scram-sha-256', 'scram-sha-512', 'plain', 'certificate']) {
-  test(`records pass when a client signs in: ${mechanism}`, options, async () => {
+  test(`records pass after authentication: ${mechanism}`, options, async () => {
     const client = kafka(mechanism === 'certificate' ? undefined : alice(mechanism))
     const topic = `alice-${unique(mechanism)}`
     const admin = client.admin()

@@ -8,7 +8,7 @@ const { bootstrap, unique, until } = require('../chronik.js')
 require('./codecs.js')
 require('./security.js')
 
-/** Makes clients of one broker; they are disconnected when the test is over. */
+/** Creates clients of one broker; they are disconnected when the test is over. */
 class Client {
   constructor(address, name) {
     this.kafka = new Kafka({
@@ -329,7 +329,7 @@ withClient('admin: delete records', async (client) => {
   const topic = await client.create()
   const admin = await client.admin()
   await client.produce(topic, numbered(0, 10))
-  // kafkajs wants to have seen the topic's leaders before.
+  // kafkajs must have loaded the topic's leaders first.
   await admin.fetchTopicMetadata({ topics: [topic] })
   await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '4' }] })
   const [{ low, high }] = await admin.fetchTopicOffsets(topic)

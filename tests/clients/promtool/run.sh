@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The metrics of a running node, the alert rules and the dashboard in deploy/, as Prometheus sees them: its promtool, and Prometheus
-# itself, from Debian's package unless they are there already.
+# itself, from Debian's package unless they are installed.
 source "$(dirname "$0")/../common.sh"
 
 if ! command -v promtool >/dev/null; then

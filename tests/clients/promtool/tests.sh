@@ -5,13 +5,13 @@ work=$(mktemp -d "$1/run-XXXXXX")
 rules=$repo/deploy/prometheus
 
 if [ -z "${BOOTSTRAP:-}" ]; then
-  # The broker ends when this shell does, because then the coprocess' standard input closes.
+  # The broker exits with this shell, because then the coprocess' standard input closes.
   coproc BROKER { exec "$BROKER" standalone --ephemeral --listen 127.0.0.1:0 --until-stdin-closes 2>>"$BROKER_LOG"; }
   read -r -t 60 ready <&"${BROKER[0]}" || { echo "the broker did not become ready"; exit 1; }
   BOOTSTRAP=$(sed -n 's/.*"bootstrap": *"\([^"]*\)".*/\1/p' <<<"$ready")
 fi
 
-# Prometheus scrapes the node and evaluates the rules, each second. It takes a free port, which it tells in its log.
+# Prometheus scrapes the node and evaluates the rules, each second. It picks a free port, and logs it.
 cat >"$work/prometheus.yml" <<END
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [$rules/alerts.yml]
@@ -37,7 +37,7 @@ server() { # the address that Prometheus listens at
   sed -n 's/.*msg="Listening on" address=\([0-9.:]*\).*/\1/p' "$work/prometheus.log" | head -n 1
 }
 
-ask() { # PATH: an answer of Prometheus
+prometheus_get() { # PATH: prints the response of Prometheus
   local address
   address=$(server)
   [ -n "$address" ] && curl -sSf --max-time 20 "http://$address$1"
@@ -63,28 +63,28 @@ test_the_page_is_valid() {
 
 test_prometheus_scrapes_open_metrics() {
   page application/openmetrics-text | tail -n 1 | grep -qx '# EOF'
-  up() { ask '/api/v1/query?query=up' | grep -q '"value":\[[0-9.]*,"1"\]'; }
+  up() { prometheus_get '/api/v1/query?query=up' | grep -q '"value":\[[0-9.]*,"1"\]'; }
   until_true up
 }
 
 test_rules_are_evaluated_without_errors() {
   evaluated() {
-    ask /api/v1/rules >"$work/rules" && ! grep -q '"health":"unknown"' "$work/rules"
+    prometheus_get /api/v1/rules >"$work/rules" && ! grep -q '"health":"unknown"' "$work/rules"
   }
   until_true evaluated
   ! grep -o '"lastError":"[^"]*"' "$work/rules"
   [ "$(grep -o '"health":"ok"' "$work/rules" | wc -l)" -eq "$(grep -c 'alert:' "$rules/alerts.yml")" ]
 }
 
-test_a_healthy_node_alerts_nobody() {
-  evaluated() { ask /api/v1/rules | grep -q '"health":"ok"'; }
+test_a_healthy_node_fires_no_alerts() {
+  evaluated() { prometheus_get /api/v1/rules | grep -q '"health":"ok"'; }
   until_true evaluated
-  ask /api/v1/alerts >"$work/alerts"
+  prometheus_get /api/v1/alerts >"$work/alerts"
   grep -q '"alerts":\[\]' "$work/alerts" || { cat "$work/alerts"; return 1; }
 }
 
 test_queries_of_the_dashboard_are_valid() {
-  up() { ask '/api/v1/query?query=up' >/dev/null; }
+  up() { prometheus_get '/api/v1/query?query=up' >/dev/null; }
   until_true up
   grep -o '"expr": "\([^"\\]\|\\.\)*"' "$repo/deploy/grafana/chronik.json" |
     sed -e 's/^"expr": "//' -e 's/"$//' -e 's/\\"/"/g' -e 's/\$job/chronik/g' -e 's/\$instance/.*/g' -e 's/\$__rate_interval/1m/g' |

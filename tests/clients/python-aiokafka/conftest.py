@@ -1,4 +1,4 @@
-"""What the tests of this suite share: an event loop for each test, and clients with short timeouts."""
+"""Shared fixtures: an event loop for each test, and clients with short timeouts."""
 
 import asyncio
 import inspect
@@ -35,7 +35,7 @@ def client(bootstrap):
 
 
 class Client:
-    """Makes clients of one broker; they are stopped when the test is over."""
+    """Creates clients of one broker; they are stopped when the test is over."""
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

@@ -1,4 +1,4 @@
-"""Consumer groups: members come and go, and nothing is lost or read twice."""
+"""Consumer groups: members join and leave, and nothing is lost or read twice."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Records go in and come out unchanged."""
+"""Records round-trip unchanged."""
 
 import os
 

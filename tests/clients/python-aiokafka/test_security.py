@@ -1,4 +1,4 @@
-"""Clients that sign in."""
+"""SASL authentication."""
 
 import asyncio
 import ssl
@@ -33,10 +33,10 @@ def test_records_pass(secured, name, mechanism):
     asyncio.run(asyncio.wait_for(pass_a_record(secured, mechanism, f"alice-{name}"), 60))
 
 
-def test_a_wrong_password_is_refused(secured):
-    async def sign_in():
+def test_a_wrong_password_is_rejected(secured):
+    async def authenticate():
         async with AIOKafkaProducer(**options(secured, "SCRAM-SHA-512", "wrong")):
             pass
 
     with pytest.raises(KafkaError):
-        asyncio.run(asyncio.wait_for(sign_in(), 60))
+        asyncio.run(asyncio.wait_for(authenticate(), 60))

@@ -1,4 +1,4 @@
-"""Transactions: what belongs together is there as a whole, or not at all."""
+"""Transactions are atomic."""
 
 import pytest
 from aiokafka import TopicPartition
@@ -49,5 +49,5 @@ async def test_offsets_count_with_their_transaction(client, name):
         async def is_committed(expected=counts):
             return await consumer.committed(partition) == expected
 
-        # The answer to a commit comes before the offsets' own partition has heard of it.
+        # The commit response arrives before the marker reaches the offsets partition.
         await until(f"offset {counts} counts", is_committed)

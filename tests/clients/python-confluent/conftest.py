@@ -1,4 +1,4 @@
-"""What the tests of this suite share: clients with short timeouts, and loops that end."""
+"""Shared fixtures: clients with short timeouts, and bounded loops."""
 
 import pytest
 from chronik_pytest import until
@@ -9,7 +9,7 @@ SESSION = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 200}
 
 
 class Client:
-    """Makes clients of one broker, and closes them when the test is over."""
+    """Creates clients of one broker, and closes them when the test is over."""
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

@@ -1,4 +1,4 @@
-"""Admin calls, and what they answer to nonsense."""
+"""Admin calls, and their errors for invalid input."""
 
 import pytest
 from chronik_pytest import until
@@ -143,11 +143,11 @@ def test_groups(client, name):
     listed = client.admin.list_consumer_groups().result(20)
     assert not listed.errors and name in [g.group_id for g in listed.valid]
 
-    ask = [ConsumerGroupTopicPartitions(name, [TopicPartition(topic, 0)])]
-    assert client.admin.list_consumer_group_offsets(ask)[name].result(20).topic_partitions[0].offset == 5
+    query = [ConsumerGroupTopicPartitions(name, [TopicPartition(topic, 0)])]
+    assert client.admin.list_consumer_group_offsets(query)[name].result(20).topic_partitions[0].offset == 5
     to_two = [ConsumerGroupTopicPartitions(name, [TopicPartition(topic, 0, 2)])]
     until("offsets altered", lambda: altered(client.admin, to_two, name))
-    assert client.admin.list_consumer_group_offsets(ask)[name].result(20).topic_partitions[0].offset == 2
+    assert client.admin.list_consumer_group_offsets(query)[name].result(20).topic_partitions[0].offset == 2
 
     client.admin.delete_consumer_groups([name])[name].result(20)
     assert code(client.admin.delete_consumer_groups([name])[name]) == KafkaError.GROUP_ID_NOT_FOUND

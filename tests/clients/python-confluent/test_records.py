@@ -1,4 +1,4 @@
-"""Records go in and come out unchanged."""
+"""Records round-trip unchanged."""
 
 import os
 import time
@@ -106,8 +106,8 @@ def test_seek_by_timestamp(client, name):
     for i in range(10):
         client.produce(topic, [b"%d" % i], producer, timestamp=1_700_000_000_000 + i * 1000)
     consumer = client.consumer()
-    ask = [TopicPartition(topic, 0, 1_700_000_000_000 + 4500)]
-    (found,) = consumer.offsets_for_times(ask, timeout=20)
+    query = [TopicPartition(topic, 0, 1_700_000_000_000 + 4500)]
+    (found,) = consumer.offsets_for_times(query, timeout=20)
     assert found.offset == 5
     (late,) = consumer.offsets_for_times([TopicPartition(topic, 0, 1_800_000_000_000)], timeout=20)
     assert late.offset == -1

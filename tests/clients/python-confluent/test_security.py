@@ -1,4 +1,4 @@
-"""Clients that sign in: what they may do, and what they are told if they may not."""
+"""Authentication and authorization, and the errors that clients receive."""
 
 import json
 import time
@@ -54,7 +54,7 @@ def test_records_pass(secured, name, way):
     consumer.close()
 
 
-def test_a_token_of_an_identity_provider_signs_in(secured, name):
+def test_a_token_of_an_identity_provider_authenticates(secured, name):
     bootstrap, folder = secured
     key = ec.generate_private_key(ec.SECP256R1())
     public = {**json.loads(ECAlgorithm.to_jwk(key.public_key())), "kid": "k", "use": "sig"}
@@ -80,15 +80,15 @@ def test_a_token_of_an_identity_provider_signs_in(secured, name):
     assert delivered == [None]
 
 
-def test_what_is_not_allowed_is_refused(secured, name):
+def test_what_is_not_allowed_is_rejected(secured, name):
     admin = AdminClient(by_password(secured))
     with pytest.raises(KafkaException) as refused:
         done(admin.create_topics([NewTopic(name, 1, 1)]))
     assert refused.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
 
-def test_a_wrong_password_is_told(secured):
+def test_a_wrong_password_is_reported(secured):
     problems = []
     admin = AdminClient({**by_password(secured, password="wrong"), "error_cb": problems.append})
-    until("the client is told", lambda: admin.poll(0.1) or problems)
+    until("the client gets an error", lambda: admin.poll(0.1) or problems)
     assert problems[0].code() == KafkaError._AUTHENTICATION, problems

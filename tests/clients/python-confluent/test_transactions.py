@@ -1,4 +1,4 @@
-"""Transactions: what belongs together is there as a whole, or not at all."""
+"""Transactions are atomic."""
 
 import contextlib
 import os
@@ -90,9 +90,9 @@ def test_no_record_is_lost_after_an_abort_with_a_request_that_timed_out(name: st
     with contextlib.closing(Chronik(os.environ["BROKER"])) as broker:
         client = Client(broker.bootstrap)
         topic = client.create(name, partitions=3)
-        # What has timed out is not sent again before the abort.
-        patience = {"socket_timeout_ms": 1000, "retry_backoff_ms": 15000, "retry_backoff_max_ms": 15000}
-        producer = client.producer(transactional_id=name, **patience)
+        # A request that has timed out is not retried before the abort.
+        timeouts = {"socket_timeout_ms": 1000, "retry_backoff_ms": 15000, "retry_backoff_max_ms": 15000}
+        producer = client.producer(transactional_id=name, **timeouts)
         producer.init_transactions(30)
         producer.begin_transaction()
         client.produce(topic, [b"1"], producer, partition=0)

@@ -25,7 +25,7 @@ def logs(bootstrap: str, client: Elasticsearch) -> str:
     chronik = [os.environ.get("BROKER", "chronik")]
     server = ["--bootstrap-server", bootstrap]
     subprocess.run([*chronik, "topic", "create", topic, "--partitions", "3", "--search", *server], check=True)
-    values = [{"n": n, "level": LEVELS[n % 3], "message": f"request number {n} was answered at last"} for n in range(COUNT)]
+    values = [{"n": n, "level": LEVELS[n % 3], "message": f"request number {n} was completed at last"} for n in range(COUNT)]
     lines = "".join(json.dumps(value) + "\n" for value in values)
     subprocess.run([*chronik, "produce", topic, *server], input=lines, text=True, check=True)
 

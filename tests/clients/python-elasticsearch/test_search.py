@@ -1,4 +1,4 @@
-"""What the client asks for is what it gets, or an error that names what is not served."""
+"""Each query returns correct results, or an error that names the unsupported feature."""
 
 import pytest
 from elasticsearch import BadRequestError, Elasticsearch, NotFoundError
@@ -63,7 +63,7 @@ def test_fields_are_described(client: Elasticsearch, logs: str) -> None:
         ({"routing": "a"}, "routing"),
     ],
 )
-def test_what_is_not_served_is_refused(client: Elasticsearch, logs: str, options: dict[str, object], name: str) -> None:
+def test_what_is_not_served_is_rejected(client: Elasticsearch, logs: str, options: dict[str, object], name: str) -> None:
     with pytest.raises(BadRequestError, match=name):
         client.search(index=logs, **options)
 

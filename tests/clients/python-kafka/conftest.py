@@ -1,4 +1,4 @@
-"""What the tests of this suite share: clients with short timeouts, and loops that end."""
+"""Shared fixtures: clients with short timeouts, and bounded loops."""
 
 import pytest
 from chronik_pytest import until
@@ -12,7 +12,7 @@ POLL_MS = 2000
 
 
 class Client:
-    """Makes clients of one broker, and closes them when the test is over."""
+    """Creates clients of one broker, and closes them when the test is over."""
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

@@ -1,4 +1,4 @@
-"""Admin calls, and what they answer to nonsense."""
+"""Admin calls, and their errors for invalid input."""
 
 import uuid
 

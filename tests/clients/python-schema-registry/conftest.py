@@ -1,4 +1,4 @@
-"""What the tests of this suite share: a client of the registry, and a way through a topic."""
+"""Shared fixtures: a client of the registry, and a way through a topic."""
 
 import pytest
 from chronik_pytest import until

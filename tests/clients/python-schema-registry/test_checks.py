@@ -1,4 +1,4 @@
-"""Topics that take only records whose schema is theirs."""
+"""Broker-side schema validation."""
 
 import json
 
@@ -9,17 +9,17 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 
 
 def send(bootstrap, topic, values, **settings):
-    """The answers to values, in their order."""
-    answers = []
+    """Produces `values`, and returns their delivery results in order."""
+    results = []
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 0, **settings})
     for value in values:
-        producer.produce(topic, value, on_delivery=lambda error, sent: answers.append((error, sent.offset())))
+        producer.produce(topic, value, on_delivery=lambda error, sent: results.append((error, sent.offset())))
         producer.poll(0)
     assert producer.flush(30) == 0
-    return answers
+    return results
 
 
-def test_records_without_a_schema_of_the_topic_are_refused(registry, bootstrap, name):
+def test_records_without_a_schema_of_the_topic_are_rejected(registry, bootstrap, name):
     settings = {"schema.validation.value": "true"}
     admin = AdminClient({"bootstrap.servers": bootstrap})
     admin.create_topics([NewTopic(name, 1, config=settings)])[name].result(30)
@@ -28,8 +28,8 @@ def test_records_without_a_schema_of_the_topic_are_refused(registry, bootstrap, 
     schemas = [{"type": "record", "name": "R", "fields": [{"name": f"f{at}", "type": "int", "default": 0}]} for at in range(5)]
     serializers = [AvroSerializer(registry, json.dumps(schema)) for schema in schemas]
     values = (serializers[at // 100]({f"f{at // 100}": at}, context) for at in range(500))
-    answers = send(bootstrap, name, values, **{"enable.idempotence": True})
-    assert answers == [(None, at) for at in range(500)]
+    results = send(bootstrap, name, values, **{"enable.idempotence": True})
+    assert results == [(None, at) for at in range(500)]
 
     ((error, _),) = send(bootstrap, name, [b"text"])
     assert error.code() == KafkaError.INVALID_RECORD, error

@@ -98,7 +98,7 @@ def test_a_protobuf_message_within_another_one(registry, consumers_registry, thr
     assert found == Line(count=7)
 
 
-def test_an_incompatible_version_is_refused(registry, consumers_registry, through, name):
+def test_an_incompatible_version_is_rejected(registry, consumers_registry, through, name):
     field = descriptor_pb2.FieldDescriptorProto
     settings = {"use.deprecated.format": False}
     for kind, fits in [(field.TYPE_STRING, True), (field.TYPE_BYTES, True), (field.TYPE_DOUBLE, False)]:
@@ -126,7 +126,7 @@ def test_a_schema_named_in_a_header(registry, bootstrap, name, kind):
     if kind == "avro":
         value, serializer = {"id": "a", "count": 2}, AvroSerializer(registry, json.dumps(AVRO), conf=in_header)
     else:
-        # Which message of the schema it is stands in the header as well.
+        # The header also holds the message indexes.
         _, Line = order_types("shop")
         value, serializer = Line(count=2), ProtobufSerializer(Line, registry, {"use.deprecated.format": False, **in_header})
     headers, errors = [], []

@@ -1,4 +1,4 @@
 #!/usr/bin/env bash
-# Schemathesis: what a running node answers to thousands of requests made from its own OpenAPI document, checked against that document.
+# Schemathesis: generates thousands of requests from a running node's OpenAPI document, and validates the responses against it.
 source "$(dirname "$0")/../common.sh"
 python_tests "$@"

@@ -38,7 +38,7 @@ import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.junit.jupiter.api.Test;
 
-/** Admin calls, and what they answer to nonsense. */
+/** Admin calls, and their errors for invalid input. */
 class AdminTest extends Clients {
   private KafkaFuture<Void> createWith(String topic, int partitions, int replicas, Map<String, String> config) {
     return admin.createTopics(List.of(new NewTopic(topic, partitions, (short) replicas).configs(config))).all();

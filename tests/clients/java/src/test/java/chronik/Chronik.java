@@ -7,7 +7,7 @@ import java.io.InputStreamReader;
 import java.lang.ProcessBuilder.Redirect;
 import java.util.regex.Pattern;
 
-/** A broker on a free port, with data that goes with it; it ends when this process does, or before by {@link #close}. */
+/** A broker on a free port, with ephemeral data. It exits with this process, or earlier on {@link #close}. */
 public final class Chronik implements AutoCloseable {
   private static final Pattern BOOTSTRAP = Pattern.compile("\"bootstrap\"\\s*:\\s*\"([^\"]+)\"");
   private static Chronik shared;
@@ -30,7 +30,7 @@ public final class Chronik implements AutoCloseable {
     return bootstrap;
   }
 
-  /** Closes the broker's standard input, which ends it, and waits for that. */
+  /** Closes the broker's standard input, which shuts it down, and waits for it to exit. */
   @Override
   public void close() throws IOException, InterruptedException {
     process.getOutputStream().close();

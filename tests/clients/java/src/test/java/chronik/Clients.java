@@ -35,7 +35,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.TestInfo;
 import org.junit.jupiter.api.Timeout;
 
-/** What the tests share: clients of one broker, closed when the test is over, and loops that end. */
+/** Shared test helpers: clients of one broker that are closed after each test, and bounded loops. */
 @Timeout(value = 90, unit = TimeUnit.SECONDS)
 abstract class Clients {
   private final List<AutoCloseable> open = new ArrayList<>();
@@ -71,7 +71,7 @@ abstract class Clients {
     return future.get(30, TimeUnit.SECONDS);
   }
 
-  /** Checks that a future fails with this error of Kafka's. */
+  /** Checks that a future fails with this Kafka error. */
   protected static void fails(Class<? extends Throwable> with, KafkaFuture<?> future) {
     assertInstanceOf(with, assertThrows(ExecutionException.class, () -> get(future)).getCause());
   }
@@ -152,7 +152,7 @@ abstract class Clients {
     return consumer;
   }
 
-  /** Reads until there are so many records. */
+  /** Reads the given number of records. */
   protected static List<ConsumerRecord<byte[], byte[]>> read(Consumer<byte[], byte[]> consumer, int count) {
     var found = new ArrayList<ConsumerRecord<byte[], byte[]>>();
     until(
@@ -165,7 +165,7 @@ abstract class Clients {
     return found;
   }
 
-  /** Reads what there is now. */
+  /** Reads the currently available records. */
   protected static List<ConsumerRecord<byte[], byte[]>> readToEnd(Consumer<byte[], byte[]> consumer) {
     var ends = consumer.endOffsets(consumer.assignment());
     var found = new ArrayList<ConsumerRecord<byte[], byte[]>>();

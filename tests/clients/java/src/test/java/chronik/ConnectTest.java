@@ -71,7 +71,7 @@ class ConnectTest extends Clients {
         "topic", topic);
   }
 
-  /** Makes the connector, or gives it another configuration. */
+  /** Creates or reconfigures the connector. */
   private static void put(Connect<? extends Herder> worker, Map<String, String> connector) throws Exception {
     var done = new CompletableFuture<Void>();
     worker
@@ -161,8 +161,8 @@ class ConnectTest extends Clients {
 
     var killed = process(name);
     try (var orders = killed.outputWriter(StandardCharsets.UTF_8);
-        var answers = killed.inputReader(StandardCharsets.UTF_8)) {
-      assertEquals("started", answers.readLine());
+        var replies = killed.inputReader(StandardCharsets.UTF_8)) {
+      assertEquals("started", replies.readLine());
       connector.put("transaction.boundary", "poll");
       order(orders, connector);
       assertEquals(List.of("one", "two"), values(read(committed, 2)));

@@ -37,11 +37,11 @@ import org.junit.jupiter.params.provider.EnumSource;
 class FlinkTest extends Clients {
   /**
    * Fails twice: with records that are in no checkpoint, and when a checkpoint is complete whose transaction is still
-   * open. A task hears of its checkpoint, and commits, only between two records.
+   * open. A task is notified of its checkpoint, and commits, only between two records.
    */
   private static class Failing extends RichMapFunction<String, String>
       implements CheckpointedFunction, CheckpointListener {
-    // What both tasks of the job see; they run in this process.
+    // State shared by both tasks of the job, which run in this process.
     static final AtomicInteger failures = new AtomicInteger();
     static final AtomicLong complete = new AtomicLong();
     static final AtomicLong aborted = new AtomicLong();
@@ -55,7 +55,7 @@ class FlinkTest extends Clients {
       since++;
       // Slower than the records come, so that there always is one between a checkpoint's begin and its end.
       if (failures.get() < 2) Thread.sleep(5);
-      // The other task goes on, and hears what becomes of the checkpoint.
+      // The other task continues, and is notified of the checkpoint's outcome.
       if (getRuntimeContext().getTaskInfo().getIndexOfThisSubtask() == 0) {
         if (failures.get() == 0 && committed > 0 && committed == begun && since > 5) fail("between checkpoints");
         if (failures.get() == 1 && committed < begun) {

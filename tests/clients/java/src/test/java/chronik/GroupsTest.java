@@ -21,7 +21,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Consumer groups: members come and go, and nothing is lost or read twice. */
+/** Consumer groups: members join and leave, and nothing is lost or read twice. */
 class GroupsTest extends Clients {
   private final List<Consumer<byte[], byte[]>> members = new ArrayList<>();
   private final List<Integer> values = new ArrayList<>();

@@ -32,7 +32,7 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Records go in and come out unchanged. */
+/** Records round-trip unchanged. */
 class RecordsTest extends Clients {
   private final Random random = new Random(1);
 
@@ -223,7 +223,7 @@ class RecordsTest extends Clients {
     produce(topic, 0, 1);
     assertEquals(numbers(0, 1), values(read(consumer, 1)));
     var took = Duration.ofNanos(System.nanoTime() - before);
-    assertTrue(took.toSeconds() < 5, "a waiting fetch is answered when a record comes, not after " + took);
+    assertTrue(took.toSeconds() < 5, "a waiting fetch returns when a record arrives, not after " + took);
   }
 
   @Test

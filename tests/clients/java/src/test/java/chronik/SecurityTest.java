@@ -40,7 +40,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Clients that sign in, or show their certificate. */
+/** Authentication with SASL or a client certificate. */
 @Timeout(value = 90, unit = TimeUnit.SECONDS)
 class SecurityTest {
   private static final String BOOTSTRAP = System.getenv("SECURED_BOOTSTRAP");
@@ -65,7 +65,7 @@ class SecurityTest {
             "ssl.truststore.certificates", read("ca.pem")));
   }
 
-  private static Map<String, Object> signedIn(String mechanism, String user, String password) throws Exception {
+  private static Map<String, Object> authenticated(String mechanism, String user, String password) throws Exception {
     var module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
     var config = over("SASL_SSL");
     config.put("sasl.mechanism", mechanism);
@@ -86,7 +86,7 @@ class SecurityTest {
   @ParameterizedTest
   @ValueSource(strings = {"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "certificate"})
   void recordsPass(String way) throws Exception {
-    var config = way.equals("certificate") ? certified() : signedIn(way, "alice", "alice-secret");
+    var config = way.equals("certificate") ? certified() : authenticated(way, "alice", "alice-secret");
     try (var admin = Admin.create(config)) {
       admin.createTopics(List.of(new NewTopic(topic, 1, (short) 1))).all().get();
     }
@@ -108,13 +108,13 @@ class SecurityTest {
     var everything = new ResourcePattern(ResourceType.TOPIC, topic, PatternType.LITERAL);
     var may = new AccessControlEntry("User:" + name, "*", AclOperation.DESCRIBE, AclPermissionType.ALLOW);
     var binding = new AclBinding(everything, may);
-    try (var admin = Admin.create(signedIn("SCRAM-SHA-512", "admin", "admin-secret"))) {
+    try (var admin = Admin.create(authenticated("SCRAM-SHA-512", "admin", "admin-secret"))) {
       var hashed = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 8192);
       admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(name, hashed, "pw"))).all().get();
       assertEquals(
           List.of(hashed), admin.describeUserScramCredentials(List.of(name)).description(name).get().credentialInfos());
       admin.createTopics(List.of(new NewTopic(topic, 1, (short) 1))).all().get();
-      try (var user = Admin.create(signedIn("SCRAM-SHA-256", name, "pw"))) {
+      try (var user = Admin.create(authenticated("SCRAM-SHA-256", name, "pw"))) {
         var refused =
             assertThrows(ExecutionException.class, () -> user.describeTopics(List.of(topic)).allTopicNames().get());
         assertInstanceOf(TopicAuthorizationException.class, refused.getCause());
@@ -128,8 +128,8 @@ class SecurityTest {
   }
 
   @Test
-  void aWrongPasswordIsTold() throws Exception {
-    try (var admin = Admin.create(signedIn("SCRAM-SHA-512", "alice", "wrong"))) {
+  void aWrongPasswordIsReported() throws Exception {
+    try (var admin = Admin.create(authenticated("SCRAM-SHA-512", "alice", "wrong"))) {
       var refused = assertThrows(ExecutionException.class, () -> admin.listTopics().names().get());
       assertInstanceOf(SaslAuthenticationException.class, refused.getCause());
     }

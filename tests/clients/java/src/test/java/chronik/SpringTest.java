@@ -83,7 +83,7 @@ class SpringTest extends Clients {
     }
   }
 
-  /** Writes each value on, and fails once after it did. */
+  /** Forwards each value, and fails once afterwards. */
   static class Processor {
     private final KafkaTemplate<String, String> template;
     private final String output;

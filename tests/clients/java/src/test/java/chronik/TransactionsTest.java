@@ -21,7 +21,7 @@ import org.apache.kafka.common.errors.InvalidProducerEpochException;
 import org.apache.kafka.common.errors.ProducerFencedException;
 import org.junit.jupiter.api.Test;
 
-/** Transactions: what belongs together is there as a whole, or not at all. */
+/** Transactions are atomic. */
 class TransactionsTest extends Clients {
   private static final Map<String, Object> COMMITTED = Map.of("isolation.level", "read_committed");
 
