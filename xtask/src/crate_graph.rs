@@ -11,6 +11,7 @@ use std::path::PathBuf;
 pub struct Metadata {
     pub packages: Vec<Package>,
     pub workspace_members: Vec<String>,
+    pub workspace_root: PathBuf,
     pub resolve: Resolve,
 }
 
@@ -19,6 +20,7 @@ pub struct Package {
     pub id: String,
     pub name: String,
     pub version: String,
+    pub manifest_path: PathBuf,
     pub license: Option<String>,
     pub license_file: Option<PathBuf>,
     pub dependencies: Vec<Dependency>,

@@ -4,7 +4,6 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod acl_compare;
-mod answer_compare;
 mod apache_kafka;
 mod bench;
 mod chaos;
@@ -17,6 +16,7 @@ mod crate_graph;
 mod demo;
 mod guard;
 mod kafka_settings;
+mod response_compare;
 mod shell;
 mod simulate;
 mod test_run;
@@ -52,7 +52,8 @@ enum Command {
     /// Asks Chronik and Apache Kafka the same under the same access control lists, and compares the answers.
     AclCompare(acl_compare::Args),
     /// Sends the same random requests to Chronik and Apache Kafka, and compares the answers.
-    AnswerCompare(answer_compare::Args),
+    #[command(visible_alias = "answer-compare")]
+    ResponseCompare(response_compare::Args),
     /// Kills the broker at random moments under load and checks that nothing acknowledged is lost.
     Crash(demo::CrashArgs),
     /// Runs the cluster's state machines in a deterministic simulation, with faults, by seed.
@@ -80,7 +81,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => demo::demo(&args),
         Command::Bench(args) => bench::run(&args),
         Command::AclCompare(args) => acl_compare::run(&args),
-        Command::AnswerCompare(args) => answer_compare::run(&args),
+        Command::ResponseCompare(args) => response_compare::run(&args),
         Command::Crash(args) => demo::crash(&args),
         Command::Simulate(args) => simulate::run(&args),
         Command::Chaos(args) => chaos::run(&args),

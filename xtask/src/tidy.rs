@@ -31,6 +31,10 @@ pub fn run() -> Result<()> {
             offences: dependencies::arrows(&metadata),
         },
         Finding {
+            rule: "product crates depend on tools/ only for tests",
+            offences: dependencies::product_on_tools(&metadata),
+        },
+        Finding {
             rule: "pure crates have no runtime among their dependencies",
             offences: dependencies::pure(&metadata),
         },

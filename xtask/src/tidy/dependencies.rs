@@ -258,7 +258,7 @@ pub fn arrows(metadata: &Metadata) -> Vec<String> {
         for dependency in &package.dependencies {
             let ours = ARROWS.iter().any(|(name, _)| *name == dependency.name);
             // Tests may look further, except those of the tools, which must build without the broker.
-            let of_tests = dependency.kind.as_deref() == Some("dev") && !is_tool(package);
+            let of_tests = dependency.kind.as_deref() == Some("dev") && !must_build_without_broker(package);
             if ours && !of_tests && !allowed.contains(&dependency.name.as_str()) {
                 offences.push(format!("{} depends on {}", package.name, dependency.name));
             }
@@ -267,7 +267,25 @@ pub fn arrows(metadata: &Metadata) -> Vec<String> {
     offences
 }
 
-fn is_tool(package: &Package) -> bool {
+/// Finds crates in crates/ that depend on a crate in tools/, other than through a dev-dependency.
+pub fn product_on_tools(metadata: &Metadata) -> Vec<String> {
+    let members_in = |directory: &str| {
+        let directory = metadata.workspace_root.join(directory);
+        metadata.members().filter(move |package| package.manifest_path.starts_with(&directory))
+    };
+    let mut offences = Vec::new();
+    for package in members_in("crates") {
+        for dependency in &package.dependencies {
+            let is_tool = members_in("tools").any(|tool| tool.name == dependency.name);
+            if is_tool && dependency.kind.as_deref() != Some("dev") {
+                offences.push(format!("{} depends on {}, which is in tools/", package.name, dependency.name));
+            }
+        }
+    }
+    offences
+}
+
+fn must_build_without_broker(package: &Package) -> bool {
     matches!(package.name.as_str(), "chronik-bench" | "chronik-chaos-harness" | "xtask")
 }
 
@@ -317,5 +335,32 @@ pub fn count(metadata: &Metadata) -> Vec<String> {
         0 => vec!["chronik-cli is not in the workspace".to_owned()],
         n if n < CRATES_OF_A_BUILD => vec![],
         n => vec![format!("chronik-cli builds {n} crates; `cargo tree --package chronik-cli` shows them")],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn product_crates_may_use_tools_only_in_tests() {
+        let violations = |kind: Option<&str>| {
+            let package = |directory: &str, name: &str, dependency: &str| {
+                json!({
+                    "id": name, "name": name, "version": "1", "features": {},
+                    "manifest_path": format!("/repo/{directory}/{name}/Cargo.toml"),
+                    "dependencies": [{"name": dependency, "kind": kind}],
+                })
+            };
+            let metadata = json!({
+                "packages": [package("crates", "log", "disk"), package("tools", "disk", "log")],
+                "workspace_members": ["log", "disk"], "workspace_root": "/repo", "resolve": {"nodes": []},
+            });
+            product_on_tools(&serde_json::from_value(metadata).unwrap())
+        };
+        assert_eq!(violations(None), ["log depends on disk, which is in tools/"]);
+        assert_eq!(violations(Some("build")).len(), 1);
+        assert_eq!(violations(Some("dev")), [""; 0]);
     }
 }

@@ -26,7 +26,7 @@ const KAFKA_STATIC_CONFIG: [(&str, &str); 4] = [
 pub fn run(args: &Args) -> Result<()> {
     // Do not delay the first rebalance of a group.
     let settings = ["group.initial.rebalance.delay.ms=0", "quorum.append.linger.ms=0"].map(str::to_owned);
-    let mut setup = args.comparison.prepare("chronik-answer-compare", settings)?;
+    let mut setup = args.comparison.prepare("chronik-response-compare", settings)?;
     let ComparisonSetup { kafka, chronik: broker, directory, .. } = &mut setup;
     kafka.start(false)?;
     let mut command = chronik(broker.clone());
