@@ -4,7 +4,7 @@
 //! `server.properties` of the stock distribution. `JAVA`, `KAFKA_HEAP_OPTS` and `KAFKA_JVM_PERFORMANCE_OPTS`
 //! override the program and its flags.
 
-use crate::shell;
+use crate::{maven, shell};
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::{Node, free_ports};
 use std::fs;
@@ -15,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 const KAFKA_VERSION: &str = "4.4.0";
 const LOG4J_VERSION: &str = "2.25.3";
+const LOG4J_ARTIFACTS: [&str; 3] = ["log4j-core", "log4j-slf4j-impl", "log4j-1.2-api"];
 const HEAP_OPTIONS: &str = "-Xms1G -Xmx1G";
 const PERFORMANCE_OPTIONS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
@@ -61,35 +62,28 @@ impl KafkaDistribution {
     }
 
     fn download(&self) -> Result<()> {
-        ensure!(
-            shell::is_installed("mvn"),
-            "cannot download Apache Kafka: mvn is not on PATH; install Maven"
-        );
-        let libs = self.directory.join("libs");
+        let libs = self.libs();
         ensure!(
             !libs.exists(),
             "{} exists, but was not downloaded by xtask; remove it or pass another directory to --kafka",
             libs.display()
         );
         shell::step(&format!("downloading Apache Kafka {KAFKA_VERSION} to {}", self.directory.display()));
-        let staging = self.directory.join(".download");
-        remove_directory(&staging)?;
-        write(&staging.join("pom.xml"), &pom())?;
-        let mut maven = Command::new("mvn");
-        maven.current_dir(&staging).args(["-B", "-ntp", "-q", "dependency:copy-dependencies"]);
-        maven.args(["-DincludeScope=runtime", "-DoutputDirectory=libs"]);
-        // Standard output is reserved for the caller's report, which may be JSON.
-        shell::run(maven.stdout(std::io::stderr()))?;
+        let mut artifacts = vec![("org.apache.kafka", "kafka_2.13", KAFKA_VERSION)];
+        artifacts.extend(LOG4J_ARTIFACTS.map(|name| ("org.apache.logging.log4j", name, LOG4J_VERSION)));
+        maven::download(&artifacts, &libs)?;
         write(&self.directory.join("log4j2.properties"), LOG4J_PROPERTIES)?;
-        fs::rename(staging.join("libs"), &libs).with_context(|| format!("creating {}", libs.display()))?;
-        write(&self.directory.join("VERSION"), &format!("{KAFKA_VERSION}\n"))?;
-        remove_directory(&staging)
+        write(&self.directory.join("VERSION"), &format!("{KAFKA_VERSION}\n"))
+    }
+
+    /// Returns the directory of the jars.
+    pub fn libs(&self) -> PathBuf {
+        self.directory.join("libs")
     }
 
     /// Returns a `java` command with Kafka's class path and logging configuration.
     fn java(&self) -> Command {
-        let mut java = Command::new(std::env::var_os("JAVA").unwrap_or_else(|| "java".into()));
-        java.arg("-cp").arg(self.directory.join("libs/*"));
+        let mut java = java_with_jars(&self.libs());
         java.arg(format!(
             "-Dlog4j2.configurationFile={}",
             self.directory.join("log4j2.properties").display()
@@ -98,22 +92,11 @@ impl KafkaDistribution {
     }
 }
 
-fn pom() -> String {
-    let log4j = ["log4j-core", "log4j-slf4j-impl", "log4j-1.2-api"]
-        .map(|artifact| ("org.apache.logging.log4j", artifact, LOG4J_VERSION));
-    let artifacts = [("org.apache.kafka", "kafka_2.13", KAFKA_VERSION)].into_iter().chain(log4j);
-    let dependencies = artifacts.map(|(group, artifact, version)| {
-        format!(
-            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
-             <version>{version}</version></dependency>"
-        )
-    });
-    format!(
-        "<project><modelVersion>4.0.0</modelVersion><groupId>local.chronik</groupId>\
-         <artifactId>kafka</artifactId><version>1</version><packaging>pom</packaging>\
-         <dependencies>{}</dependencies></project>\n",
-        dependencies.collect::<String>()
-    )
+/// Returns a `java` command whose class path is all jars in `directory`.
+pub fn java_with_jars(directory: &Path) -> Command {
+    let mut java = Command::new(std::env::var_os("JAVA").unwrap_or_else(|| "java".into()));
+    java.arg("-cp").arg(directory.join("*"));
+    java
 }
 
 /// A Kafka cluster on free ports. Node ids start at 1. Dropping the cluster kills its processes.
@@ -214,7 +197,7 @@ impl KafkaCluster {
     /// Kills all nodes and removes their data and logs.
     pub fn stop(&mut self) -> Result<()> {
         self.kill()?;
-        remove_directory(&self.directory)
+        shell::remove_directory(&self.directory)
     }
 
     /// Kills one node with SIGKILL.
@@ -314,13 +297,6 @@ share.coordinator.state.topic.min.isr={min_isr}
 fn write(path: &Path, text: &str) -> Result<()> {
     let created = path.parent().map_or(Ok(()), fs::create_dir_all);
     created.and_then(|()| fs::write(path, text)).with_context(|| format!("writing {}", path.display()))
-}
-
-fn remove_directory(path: &Path) -> Result<()> {
-    match path.exists() {
-        true => fs::remove_dir_all(path).with_context(|| format!("removing {}", path.display())),
-        false => Ok(()),
-    }
 }
 
 #[cfg(test)]

@@ -1,31 +1,46 @@
-//! `cargo xtask kafka-settings`: compares the settings of topics and nodes with those of an Apache Kafka:
-//! names, types, ranges, defaults, and what can be altered.
+//! `cargo xtask kafka-settings`: compares the topic and broker settings with those of Apache Kafka: names, types,
+//! ranges, defaults, and whether they can be altered.
 
+use crate::apache_kafka::{self, KafkaDistribution};
 use crate::shell;
 use anyhow::{Context, Result};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What prints Kafka's list; Java runs it from its source.
+/// The program that prints Kafka's settings. Java runs it from source.
 const LISTER: &str = "xtask/src/kafka_settings/ListSettings.java";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// The folder of Kafka's jars, `libs` of its distribution.
+    /// Directory of Kafka's jars, `libs` in its distribution (default: downloaded with Maven, to CHRONIK_KAFKA or
+    /// to kafka in the target directory).
     #[arg(value_name = "LIBS")]
-    libs: PathBuf,
+    libs: Option<PathBuf>,
 }
 
-/// Prints what differs, and fails where the tables of `crates/config` don't say that it does so on purpose.
+/// Prints the differences, and fails on any that the tables in `crates/config` do not mark as intentional.
 pub fn run(args: &Args) -> Result<()> {
-    shell::step("the list of Kafka's settings");
-    let mut java = Command::new("java");
-    java.current_dir(shell::root()?).arg("-cp").arg(args.libs.canonicalize()?.join("*")).arg(LISTER);
+    let mut test = test_command(args.libs.as_deref())?;
+    shell::step("comparing the settings");
+    shell::run(test.arg("--nocapture"))
+}
+
+/// Writes Kafka's settings to a file, and returns the `cargo test` command that compares Chronik's with them.
+pub fn test_command(libs: Option<&Path>) -> Result<Command> {
+    let libs = match libs {
+        Some(libs) => libs.canonicalize().with_context(|| format!("opening {}", libs.display()))?,
+        None => {
+            let directory = std::env::var_os("CHRONIK_KAFKA").map(PathBuf::from);
+            KafkaDistribution::fetch(directory.as_deref())?.libs()
+        }
+    };
+    shell::step("listing Kafka's settings");
+    let mut java = apache_kafka::java_with_jars(&libs);
+    java.current_dir(shell::root()?).arg(LISTER);
     let list = shell::target_dir()?.join("kafka-settings.tsv");
     std::fs::write(&list, shell::output(&mut java)?).with_context(|| list.display().to_string())?;
-    shell::step("the comparison");
     let mut test = shell::cargo()?;
-    test.args(["test", "-q", "-p", "chronik-config", "--test", "it", "kafka::"]);
-    test.args(["--", "--ignored", "--nocapture"]);
-    shell::run(test.env("KAFKA_SETTINGS", &list))
+    test.args(["test", "--package", "chronik-config", "--test", "it", "kafka::", "--", "--ignored"]);
+    test.env("KAFKA_SETTINGS", &list);
+    Ok(test)
 }

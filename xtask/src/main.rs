@@ -16,6 +16,8 @@ mod crate_graph;
 mod demo;
 mod guard;
 mod kafka_settings;
+mod long_tests;
+mod maven;
 mod response_compare;
 mod shell;
 mod simulate;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
 use std::fmt::Display;
+use std::fs;
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -137,7 +138,8 @@ pub fn build_release_with(packages: &[&str], options: &[&str]) -> Result<PathBuf
     Ok(target_dir()?.join("release"))
 }
 
-fn release_build(packages: &[&str], options: &[&str]) -> Result<Command> {
+/// Returns the command that builds `packages` with the release profile.
+pub fn release_build(packages: &[&str], options: &[&str]) -> Result<Command> {
     let mut command = cargo()?;
     command.args(["build", "--quiet", "--release"]);
     for package in packages {
@@ -199,6 +201,28 @@ pub fn build_for_tests() -> Result<PathBuf> {
 pub fn is_installed(program: &str) -> bool {
     let Some(path) = std::env::var_os("PATH") else { return false };
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
+}
+
+/// Removes a directory tree, if it exists.
+pub fn remove_directory(path: &Path) -> Result<()> {
+    match path.exists() {
+        true => fs::remove_dir_all(path).with_context(|| format!("removing {}", path.display())),
+        false => Ok(()),
+    }
+}
+
+/// Creates the directory `destination` so that an interrupted run leaves no partial result there.
+///
+/// `fill` works in an empty staging directory, and returns the subdirectory that becomes `destination`.
+pub fn create_atomically(destination: &Path, fill: impl FnOnce(&Path) -> Result<PathBuf>) -> Result<()> {
+    let mut staging = destination.as_os_str().to_owned();
+    staging.push(".partial");
+    let staging = PathBuf::from(staging);
+    remove_directory(&staging)?;
+    fs::create_dir_all(&staging).with_context(|| format!("creating {}", staging.display()))?;
+    fs::rename(fill(&staging)?, destination)
+        .with_context(|| format!("creating {}", destination.display()))?;
+    remove_directory(&staging)
 }
 
 fn describe(command: &Command) -> String {

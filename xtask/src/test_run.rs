@@ -4,7 +4,7 @@
 
 use crate::client_suites::{self, ClientSuite};
 use crate::shell::BackgroundBuild;
-use crate::{demo, guard, shell, simulate, toolchains};
+use crate::{demo, guard, long_tests, shell, simulate, toolchains};
 use anyhow::{Context, Result, bail};
 use std::io::Write;
 use std::path::PathBuf;
@@ -25,6 +25,10 @@ pub struct Args {
     /// Runs the client suites against the release binary.
     #[arg(long)]
     release: bool,
+    /// Runs the checks that take too long for CI instead: the given steps, or all of them.
+    #[arg(long, value_delimiter = ',', value_name = "STEP", num_args = 0..)]
+    #[arg(conflicts_with_all = ["fast", "without", "clients", "release"])]
+    long: Option<Vec<long_tests::Step>>,
 }
 
 /// What needs an optimised build. Without default features: optimising the whole broker takes ten minutes for the
@@ -82,6 +86,10 @@ impl Outcome {
 
 /// Runs the tests; an error when one failed.
 pub fn run(args: &Args) -> Result<()> {
+    if let Some(steps) = &args.long {
+        check_toolchains(&[])?;
+        return summary(&long_tests::run(steps));
+    }
     let suites =
         if args.fast { vec![] } else { client_suites::find(&args.without, args.clients.as_deref())? };
     check_toolchains(&suites)?;
@@ -153,7 +161,7 @@ fn tiny_capacities() -> Result<Outcome> {
     let mut command = shell::cargo()?;
     command.args(["test", "--workspace", "--no-fail-fast", "--tests", "--"]).args(TINY_CAPACITY_TESTS);
     // These only check that the models find planted mistakes.
-    command.args(["--skip", "mistakes_of_those", "--skip", "a_step_that_is_left_out"]);
+    command.args(["--skip", "mutants_in_callers", "--skip", "an_omitted_step_is_detected"]);
     command.env("TINY_CAPACITIES", "1");
     follow("tiny capacities", &mut command)
 }

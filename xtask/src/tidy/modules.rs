@@ -21,7 +21,6 @@ const LOG: Arrows = &[
     ("layout", &[]),
     ("options", &[]),
     ("producers", &[]),
-    ("sync", &[]),
     ("entry", &["ids"]),
     ("error", &["disk", "ids", "producers"]),
     ("files", &["disk"]),

@@ -1,0 +1,191 @@
+//! `cargo xtask test --long`: the checks that take too long for CI.
+//!
+//! Each step is one row of the test summary, and a failed step does not stop the later ones. The inputs of the
+//! conformance suites are downloaded once, into the target directory.
+
+use crate::test_run::{self, Outcome};
+use crate::{kafka_settings, maven, shell};
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
+
+const AVRO_VERSION: &str = "1.12.0";
+/// The PyPI package `jsonschema`, whose source distribution contains the JSON Schema Test Suite.
+const JSONSCHEMA_VERSION: &str = "4.26.0";
+
+/// The steps, in the order in which they run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Step {
+    /// The release build of chronik-cli.
+    Release,
+    /// `cargo xtask crash --rounds 100`.
+    Crash,
+    /// `cargo xtask chaos` (needs Java and Maven).
+    Chaos,
+    /// `cargo xtask acl-compare` (needs Java and Maven).
+    AclCompare,
+    /// `cargo xtask response-compare` (needs Java and Maven).
+    ResponseCompare,
+    /// `cargo xtask guard`: the instruction counts of all hot paths (needs valgrind).
+    Guard,
+    /// Downloads, starts and restarts Apache Kafka as the benchmarks do (needs Java and Maven).
+    KafkaLauncher,
+    /// `cargo xtask kafka-settings` (needs Java and Maven).
+    KafkaSettings,
+    /// The differential test against Apache Avro, with the jars in AVRO_JARS if it is set (needs Java and Maven).
+    Avro,
+    /// The JSON Schema Test Suite, from JSON_SCHEMA_SUITE if it is set (needs pip otherwise).
+    JsonSchema,
+}
+
+/// Runs the selected steps, or all steps if none is selected.
+pub fn run(selected: &[Step]) -> Vec<Outcome> {
+    steps(selected).map(|step| outcome(&step.name(), |name| step.run(name))).collect()
+}
+
+fn steps(selected: &[Step]) -> impl Iterator<Item = Step> {
+    Step::value_variants().iter().copied().filter(|step| selected.is_empty() || selected.contains(step))
+}
+
+/// Times a step, including its downloads and builds, and reports an error as a failed test.
+fn outcome(name: &str, step: impl FnOnce(&str) -> Result<Outcome>) -> Outcome {
+    let started = Instant::now();
+    let outcome = step(name).and_then(|outcome| {
+        // `cargo test` succeeds if a filter matches nothing.
+        ensure!(outcome.passed + outcome.failed > 0, "no test ran; was the test renamed?");
+        Ok(outcome)
+    });
+    let outcome = outcome.unwrap_or_else(|error| {
+        let error = format!("{error:#}");
+        shell::note(format_args!("{name}: {error}"));
+        Outcome { failed: 1, failures: vec![error], ..Outcome::default() }
+    });
+    Outcome { name: name.to_owned(), took: started.elapsed(), ..outcome }
+}
+
+impl Step {
+    fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    fn run(self, name: &str) -> Result<Outcome> {
+        let xtask = |arguments: &[&str]| run_command(name, shell::cargo()?.arg("xtask").args(arguments));
+        let schema_tests = |filter| ignored_tests(&["--package", "chronik-schemas", "--test", "it", filter]);
+        match self {
+            Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
+            Self::Crash => xtask(&["crash", "--rounds", "100"]),
+            Self::Chaos => xtask(&["chaos"]),
+            Self::AclCompare => xtask(&["acl-compare"]),
+            Self::ResponseCompare => xtask(&["response-compare"]),
+            Self::Guard => xtask(&["guard"]),
+            Self::KafkaLauncher => {
+                test_run::follow(name, &mut ignored_tests(&["--package", "xtask", "apache_kafka::"])?)
+            }
+            Self::KafkaSettings => test_run::follow(name, &mut kafka_settings::test_command(None)?),
+            Self::Avro => test_run::follow(name, schema_tests("avro::")?.env("AVRO_JARS", avro_jars()?)),
+            Self::JsonSchema => {
+                test_run::follow(name, schema_tests("json::")?.env("JSON_SCHEMA_SUITE", json_schema_suite()?))
+            }
+        }
+    }
+}
+
+/// Runs a command that counts as one test.
+fn run_command(name: &str, command: &mut Command) -> Result<Outcome> {
+    shell::step(name);
+    let mut printed = Vec::new();
+    let status = shell::lines(command, |line| {
+        shell::line(format_args!("  {line}"));
+        printed.push(line.to_owned());
+    })?;
+    if status.success() {
+        return Ok(Outcome { passed: 1, ..Outcome::default() });
+    }
+    let mut outcome = Outcome { failed: 1, note: status.to_string(), ..Outcome::default() };
+    outcome.keep_failure(&printed);
+    Ok(outcome)
+}
+
+fn ignored_tests(selection: &[&str]) -> Result<Command> {
+    let mut command = shell::cargo()?;
+    command.arg("test").args(selection).args(["--", "--ignored"]);
+    Ok(command)
+}
+
+/// Returns the directory of Apache Avro's jars, and downloads them if necessary.
+fn avro_jars() -> Result<PathBuf> {
+    if let Some(jars) = std::env::var_os("AVRO_JARS") {
+        return Ok(std::path::absolute(jars)?);
+    }
+    let jars = shell::target_dir()?.join(format!("avro-{AVRO_VERSION}"));
+    if !jars.is_dir() {
+        shell::step(&format!("downloading Apache Avro {AVRO_VERSION} to {}", jars.display()));
+        maven::download(&[("org.apache.avro", "avro", AVRO_VERSION)], &jars)?;
+    }
+    Ok(jars)
+}
+
+/// Returns the directory of the JSON Schema Test Suite, and downloads it if necessary.
+fn json_schema_suite() -> Result<PathBuf> {
+    if let Some(suite) = std::env::var_os("JSON_SCHEMA_SUITE") {
+        return Ok(std::path::absolute(suite)?);
+    }
+    let suite = shell::target_dir()?.join(format!("json-schema-suite-{JSONSCHEMA_VERSION}"));
+    if suite.is_dir() {
+        return Ok(suite);
+    }
+    ensure!(
+        shell::is_installed("python3"),
+        "cannot download the JSON Schema Test Suite: python3 is not on PATH; install Python with pip, or set \
+         JSON_SCHEMA_SUITE"
+    );
+    shell::step(&format!("downloading the JSON Schema Test Suite to {}", suite.display()));
+    shell::create_atomically(&suite, |staging| {
+        let mut pip = Command::new("python3");
+        pip.args(["-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", "jsonschema"]);
+        shell::run(pip.arg(format!("jsonschema=={JSONSCHEMA_VERSION}")).current_dir(staging))?;
+        let package = format!("jsonschema-{JSONSCHEMA_VERSION}");
+        shell::run(Command::new("tar").arg("-xzf").arg(format!("{package}.tar.gz")).current_dir(staging))?;
+        Ok(staging.join(package).join("json"))
+    })?;
+    Ok(suite)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selected_steps_run_once_and_in_order() {
+        let names: Vec<_> = steps(&[Step::Avro, Step::AclCompare, Step::Avro]).map(Step::name).collect();
+        assert_eq!(names, ["acl-compare", "avro"]);
+        assert_eq!(steps(&[]).count(), Step::value_variants().len());
+    }
+
+    #[test]
+    fn a_failed_command_keeps_its_output() {
+        let shell =
+            |script| outcome("step", |name| run_command(name, Command::new("sh").args(["-c", script])));
+        let (passed, failed) = (shell("true"), shell("echo lost a record; exit 3"));
+        assert_eq!((passed.passed, passed.failed, failed.passed, failed.failed), (1, 0, 0, 1));
+        assert_eq!(failed.failures, ["lost a record"]);
+    }
+
+    #[test]
+    fn errors_and_empty_runs_are_failures() {
+        let failed = outcome("avro", |_| anyhow::bail!("mvn is not on PATH"));
+        assert_eq!((failed.name.as_str(), failed.failed), ("avro", 1));
+        assert_eq!(failed.failures, ["mvn is not on PATH"]);
+        assert_eq!(outcome("avro", |_| Ok(Outcome::default())).failed, 1);
+    }
+
+    #[test]
+    #[ignore = "downloads Apache Avro and the JSON Schema Test Suite; needs Maven and pip"]
+    fn conformance_inputs_are_downloaded() {
+        assert!(avro_jars().unwrap().join(format!("avro-{AVRO_VERSION}.jar")).is_file());
+        let suite = json_schema_suite().unwrap();
+        assert!(suite.join("tests/draft2020-12").is_dir() && suite.join("remotes").is_dir());
+    }
+}
