@@ -18,6 +18,8 @@ mod names;
 mod output;
 mod produce;
 mod reassignment;
+#[cfg(test)]
+mod reference;
 mod schema;
 mod search;
 mod setting_flags;
