@@ -2,6 +2,22 @@
 //! few hundred entries in a map of a million. Readers keep their snapshot while the writer continues.
 //!
 //! It is a B+ tree: the leaves hold the values, and each inner node stores the first key of each child.
+//!
+//! `imbl::OrdMap` is not used because its licence, MPL-2.0, is not among those that `cargo xtask tidy` allows. Neither
+//! map is faster throughout: `imbl` 7.0 builds, looks up and updates faster, and this map iterates and diffs faster and
+//! is smaller. With 1,000,000 entries inserted in random order, keyed by 16-byte ID / by name:
+//!
+//! | operation                         | this map     | `imbl`       |
+//! |-----------------------------------|--------------|--------------|
+//! | build                             | 1.1 / 3.6 s  | 0.7 / 2.1 s  |
+//! | random lookup                     | 1.3 / 4.8 µs | 1.1 / 2.6 µs |
+//! | clone and update one entry        | 4.0 / 10 µs  | 3.3 / 6.9 µs |
+//! | iterate over all entries          | 6.8 / 8.2 ms | 28 / 26 ms   |
+//! | diff after one update             | 3.7 / 5.4 µs | 10 / 13 µs   |
+//! | memory, without names and values  | 37.0 MB      | 40.5 MB      |
+//!
+//! Times are CPU time, the median of three runs of a release build on a busy two-core AMD EPYC machine. Only their
+//! ratios are meaningful.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
