@@ -166,18 +166,16 @@ impl Requests {
             counted.slow.inc();
         }
         if let Some(suppressed) = self.log_line.allow(self.node.now_ms()) {
-            let software =
-                connection.software().map(|client| format!(" ({} {})", client.name, client.version));
+            let software = connection.software().map(|client| format!("{} {}", client.name, client.version));
             tracing::warn!(
                 suppressed,
-                "slow request: {} version {} of {}{} took {}{} (slow.request.ms = {})",
-                responder.key.name(),
-                responder.version,
-                connection.peer,
-                software.unwrap_or_default(),
-                Millis(took_us),
-                spent.map(ToString::to_string).unwrap_or_default(),
-                self.slow_us / 1_000,
+                api = responder.key.name(),
+                version = responder.version,
+                client = %connection.peer,
+                software,
+                duration = format!("{}{}", Millis(took_us), spent.map(ToString::to_string).unwrap_or_default()),
+                limit_ms = self.slow_us / 1_000,
+                "slow request: it took longer than slow.request.ms"
             );
         }
     }

@@ -19,8 +19,8 @@ struct LoginQuery {
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page("/console/sign-in", "console_sign_in_page").public(), show)
-        .add(own_form("/console/sign-in", "console_sign_in").public(), log_in)
+        .add(page("/console/sign-in", "console_login_page").public(), show)
+        .add(own_form("/console/sign-in", "console_login").public(), log_in)
         .add(own_form("/console/sign-out", "console_sign_out").public(), log_out)
 }
 
@@ -30,7 +30,7 @@ async fn show(Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
 
 fn login_form(next: &str, refusal: Option<&ApiError>) -> Markup {
     html! {
-        main #main .sign-in {
+        main #main .login {
             h1 { "Chronik" }
             @if let Some(refusal) = refusal { p.failing role="alert" { (refusal.body().message) } }
             form.fields method="post" action="/console/sign-in" {

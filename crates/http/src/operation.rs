@@ -220,7 +220,7 @@ impl Operation {
         self
     }
 
-    /// Opens the operation to all authenticated callers. Its handler authorizes with the [`Asker`](crate::Asker), or
+    /// Opens the operation to all authenticated callers. Its handler authorizes with the [`Requester`](crate::Requester), or
     /// calls the cluster on the principal's behalf.
     #[must_use]
     pub fn for_authenticated(self) -> Self {
@@ -235,7 +235,7 @@ impl Operation {
     }
 
     /// Marks the operation as a data write, like a producer's, which its handler authorizes with the
-    /// [`Asker`](crate::Asker). Every listener serves it, and only `http.writes = off` rejects it.
+    /// [`Requester`](crate::Requester). Every listener serves it, and only `http.writes = off` rejects it.
     #[must_use]
     pub fn writes_data(self) -> Self {
         Self { writes: true, is_data: true, need: AccessRequirement::Entry, ..self }

@@ -73,7 +73,7 @@ pub(crate) async fn add_authentication_info(request: Request, next: Next) -> Res
 
 impl fmt::Debug for Requester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Asker({})", self.principal)
+        write!(f, "Requester({})", self.principal)
     }
 }
 

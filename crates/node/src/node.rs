@@ -123,7 +123,7 @@ impl Node {
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
         chronik_broker::check_log_exists(&path).map_err(StartError::Unusable)?;
         for warning in settings.warnings() {
-            tracing::warn!("{warning}");
+            tracing::warn!(%warning, "check the configuration");
         }
         let mut node_membership =
             NodeMembership::find(&settings, &config, &path, address_of_nodes.port(), &*clock)?;

@@ -82,7 +82,7 @@ impl Tls {
             ReloadableTls::new(settings, clock.wall_ms()).map_err(|problem| unusable(problem.to_string()))?;
         let loaded = live.current();
         for warning in &loaded.warnings {
-            tracing::warn!("{warning}");
+            tracing::warn!(%warning, "check the TLS configuration");
         }
         if let Some(problem) = &loaded.invalid {
             tracing::error!(error = %problem, "invalid TLS certificate: replace the file, and new connections use it within seconds. Until then TLS clients reject this node, and only plaintext clients are served");

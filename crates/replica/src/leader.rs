@@ -88,7 +88,7 @@ pub struct StreamStart {
     pub epoch: i32,
     /// The stream id chosen by the follower.
     pub stream: StreamId,
-    /// The offset up to which the follower's log is flushed. [`crate::answer_subscription`] has checked it against the
+    /// The offset up to which the follower's log is flushed. [`crate::respond_to_subscription`] has checked it against the
     /// leader's epochs.
     pub flushed_end: i64,
 }

@@ -1,6 +1,6 @@
 //! The REST API for topics, records and groups.
 //!
-//! Each handler calls the cluster through its own Kafka client, as the requesting principal ([`chronik_http::Asker`]).
+//! Each handler calls the cluster through its own Kafka client, as the requesting principal ([`chronik_http::Requester`]).
 //! So ACLs, quotas and the audit log work as for the Kafka protocol, and any node can serve the whole cluster.
 
 mod client;

@@ -136,6 +136,6 @@ pub trait SearchHost: Send + Sync + 'static {
         false
     }
 
-    /// Sends `payload` to another node's [`Search::answer`](crate::Search::answer). The error is a message.
+    /// Sends `payload` to another node's [`Search::handle_peer_call`](crate::Search::handle_peer_call). The error is a message.
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>>;
 }

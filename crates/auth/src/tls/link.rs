@@ -74,7 +74,7 @@ impl LinkTls {
 
     fn showing(own: Arc<SingleCertAndKey>, known: Option<PeerTrust>) -> Result<Self, TlsError> {
         let provider = Arc::new(groups::usual(provider()));
-        let anybody =
+        let accept_any =
             Arc::new(AcceptAnyCertificate { algorithms: provider.signature_verification_algorithms });
         let server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
@@ -83,10 +83,10 @@ impl LinkTls {
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
             .dangerous()
-            .with_custom_certificate_verifier(anybody.clone());
+            .with_custom_certificate_verifier(accept_any.clone());
         let (server, mut client) = if known.is_some() {
             let shown: Arc<dyn ResolvesClientCert> = own.clone();
-            (server.with_client_cert_verifier(anybody), client.with_client_cert_resolver(shown))
+            (server.with_client_cert_verifier(accept_any), client.with_client_cert_resolver(shown))
         } else {
             (server.with_no_client_auth(), client.with_no_client_auth())
         };

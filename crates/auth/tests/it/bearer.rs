@@ -115,8 +115,8 @@ fn token_claims_must_satisfy_the_rules() {
     late["exp"] = json!(NOW - 29);
     assert!(bearers.check(&provider.token("e", &late), NOW_MS).is_ok(), "clocks may differ by 30 s");
     // As in Kafka: with no expected audience, a token that has an audience is rejected.
-    let anybody = self::bearers(&provider, BearerRules::default());
-    assert!(anybody.check(&provider.token("e", &claims()), NOW_MS).is_err());
+    let unrestricted = self::bearers(&provider, BearerRules::default());
+    assert!(unrestricted.check(&provider.token("e", &claims()), NOW_MS).is_err());
     // Unless explicitly allowed. A configured audience is still enforced.
     for (audiences, is_taken) in [(Vec::new(), true), (vec!["other".to_owned()], false)] {
         let rules = BearerRules { audiences, any_audience: true, ..BearerRules::default() };

@@ -185,7 +185,7 @@ impl Subscriptions {
         error: &dyn std::fmt::Display,
     ) {
         if let Some(suppressed) = self.log_line.allow(replicas.node.now_ms()) {
-            tracing::warn!(suppressed, topic = %partition.topic, partition = partition.index, leader = from, %error, "{what}");
+            tracing::warn!(suppressed, topic = %partition.topic, partition = partition.index, leader = from, %error, cause = what, "replication from the leader failed");
         }
     }
 }
