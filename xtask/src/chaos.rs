@@ -1,4 +1,4 @@
-//! The chaos test: builds release binaries and hands over to `chronik-chaos-harness`.
+//! The chaos test: builds release binaries and runs `chronik-chaos-harness`.
 
 use crate::demo::harness;
 use crate::shell;
@@ -8,48 +8,48 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Pinned, as everything that the client suites take is.
+/// Pinned, like every dependency of the client suites.
 const CLASS_PATH_GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// How long faults are made.
+    /// Duration of fault injection, in minutes.
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// Repeats the random choices of an earlier run.
+    /// Seed of an earlier run, to repeat its random choices.
     #[arg(long)]
     seed: Option<u64>,
-    /// Nodes of the cluster: 3 or 2.
+    /// Number of nodes: 3 or 2.
     #[arg(long, default_value_t = 3)]
     nodes: u8,
-    /// What the cluster is: `raft`, or `followers` of a standalone node.
+    /// Cluster mode: `raft`, or `followers` of a standalone node.
     #[arg(long, default_value = "raft")]
     mode: String,
-    /// Only these kinds of faults, as
+    /// Injects only these faults, from
     /// kill,pause,cut-one-way,cut,isolate,slow,full-disk,wipe,term,rolling,reassign,elect,coordinators.
     #[arg(long)]
     faults: Option<String>,
-    /// What to leave out of the load: java (its clients), transactions.
+    /// Workloads to skip: java (the Java clients), transactions.
     #[arg(long, value_delimiter = ',', value_name = "NAME", value_parser = ["java", "transactions"])]
     without: Vec<String>,
-    /// Clients and nodes must sign in, a part of the load goes over TLS, and certificates, passwords and the
-    /// nodes' secret are changed all the time.
+    /// Requires clients and nodes to authenticate, sends part of the load over TLS, and continuously rotates
+    /// certificates, passwords and the cluster secret.
     #[arg(long)]
     secured: bool,
-    /// Records a second, over all producers.
+    /// Records per second, across all producers.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
-    /// Clients get short timeouts and backoffs instead of their defaults, to measure the cluster's own share of
-    /// a failover.
+    /// Gives clients short timeouts and backoffs instead of their defaults, to measure the cluster's own share of the
+    /// failover time.
     #[arg(long)]
     tuned_clients: bool,
-    /// A gap that is longer than its goal counts as a finding; only on a machine that has nothing else to do.
+    /// Fails if an availability gap exceeds its goal. Use only on an idle machine.
     #[arg(long)]
     hold_goals: bool,
-    /// One line of JSON instead of the table.
+    /// Prints one line of JSON instead of the table.
     #[arg(long)]
     json: bool,
-    /// Where the picture of the run goes; otherwise chaos.svg in the target folder.
+    /// Output file for the chart of the run (default: chaos.svg in the target directory).
     #[arg(long)]
     svg: Option<PathBuf>,
 }
@@ -85,12 +85,11 @@ pub fn run(args: &Args) -> Result<()> {
         }
     }
     shell::run(&mut command)?;
-    shell::note(format_args!("the run as a picture: {}", svg.display()));
+    shell::note(format_args!("chart of the run: {}", svg.display()));
     Ok(())
 }
 
-/// Fetches the Java clients as the client suites do, with the same versions and into the same folder, and
-/// returns the class path.
+/// Downloads the Java clients and returns the class path. Uses the same versions and directory as the client suites.
 fn java_class_path() -> Result<String> {
     if let Some(missing) = toolchains::missing_for_suite("java") {
         bail!("{missing}");
@@ -98,7 +97,7 @@ fn java_class_path() -> Result<String> {
     let project = shell::root()?.join("tests/clients/java/pom.xml");
     let clients = shell::target_dir()?.join("clients");
     let work = clients.join("chaos");
-    fs::create_dir_all(&work).with_context(|| format!("making {}", work.display()))?;
+    fs::create_dir_all(&work).with_context(|| format!("creating {}", work.display()))?;
     let (class_path, fetched_for) = (work.join("class-path"), work.join("pom.xml"));
     let wanted = fs::read(&project).with_context(|| format!("reading {}", project.display()))?;
     if !class_path.is_file() || fs::read(&fetched_for).ok().as_deref() != Some(&wanted) {

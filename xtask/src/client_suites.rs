@@ -1,4 +1,4 @@
-//! The suites under tests/clients: each a folder with a `run.sh` that closes with "N passed, N failed".
+//! Runs the suites in tests/clients. Each is a directory with a `run.sh` whose last line is "N passed, N failed".
 
 use crate::shell;
 use crate::test_run::Outcome;
@@ -10,18 +10,18 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// So many languages are tested at a time: installing waits for the network, and clients for their timeouts.
+/// Number of languages tested in parallel. Installation waits on the network, and clients wait on timeouts.
 const SIDE_BY_SIDE: usize = 2;
 
-/// One folder of tests/clients.
+/// A directory in tests/clients.
 pub struct ClientSuite {
     pub name: String,
-    /// Left out with `--without`.
+    /// Skipped with `--without`.
     pub left_out: bool,
     script: PathBuf,
 }
 
-/// Every suite; those named in `without` are marked, with `only` others are not returned at all.
+/// Returns the suites, restricted to `only` if it is given. Suites named in `without` are marked as skipped.
 pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSuite>> {
     let folder = shell::root()?.join("tests/clients");
     let mut suites = Vec::new();
@@ -36,7 +36,7 @@ pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSui
     for wanted in without.iter().chain(only.unwrap_or_default()) {
         if !suites.iter().any(|suite| names(std::slice::from_ref(wanted), &suite.name)) {
             let known: Vec<&str> = suites.iter().map(|suite| suite.name.as_str()).collect();
-            bail!("no client suite is called {wanted}; there are {}", known.join(", "));
+            bail!("unknown client suite {wanted}; the suites are {}", known.join(", "));
         }
     }
     if let Some(only) = only.filter(|only| !only.is_empty()) {
@@ -45,18 +45,16 @@ pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSui
     Ok(suites)
 }
 
-/// True when one of the wanted names is the suite's or its language's.
+/// Returns whether one of the names selects the suite or its language.
 fn names(wanted: &[String], suite: &str) -> bool {
     wanted.iter().any(|name| name == suite || name == language(suite))
 }
 
-/// Runs the suites against a broker binary. Those of a language share what they install, and so run one after
-/// the other.
+/// Runs the suites against a broker binary. Suites of one language share installed packages, so they run sequentially.
 pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
     let mut languages: Vec<&[ClientSuite]> =
         suites.chunk_by(|a, b| language(&a.name) == language(&b.name)).collect();
-    // Taken from the end: the language with the most suites begins, so that it isn't the one to be waited
-    // for.
+    // Languages are popped from the end, so the one with the most suites starts first and does not finish last.
     languages.sort_by_key(|suites| suites.len());
     let languages = Mutex::new(languages);
     let next = || languages.lock().unwrap_or_else(PoisonError::into_inner).pop();
@@ -82,19 +80,19 @@ pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
 }
 
 impl ClientSuite {
-    /// Runs the suite against a broker binary; a suite that was left out counts as one skipped.
+    /// Runs the suite against a broker binary. A skipped suite counts as one skipped test.
     fn run(&self, broker: &Path) -> Result<Outcome> {
         if self.left_out {
             return Ok(Outcome {
                 name: self.name.clone(),
                 skipped: 1,
-                note: "left out with --without".to_owned(),
+                note: "skipped with --without".to_owned(),
                 ..Outcome::default()
             });
         }
         shell::step(&format!("client suite {}", self.name));
         let installs = shell::target_dir()?.join("clients");
-        fs::create_dir_all(&installs).with_context(|| format!("making {}", installs.display()))?;
+        fs::create_dir_all(&installs).with_context(|| format!("creating {}", installs.display()))?;
         let started = Instant::now();
         let (mut counts, mut printed) = (None, Vec::new());
         let mut command = Command::new(&self.script);
@@ -114,7 +112,8 @@ impl ClientSuite {
         };
         if counts.is_none() || (!status.success() && failed == 0) {
             outcome.failed += 1;
-            outcome.note = format!("{} ended with {status} and no count of failures", self.script.display());
+            outcome.note =
+                format!("{} exited with {status} and reported no failure count", self.script.display());
         }
         if outcome.failed > 0 {
             outcome.keep_failure(&printed);
@@ -123,7 +122,7 @@ impl ClientSuite {
     }
 }
 
-/// `12 passed, 0 failed`
+/// Parses a line such as `12 passed, 0 failed`.
 fn closing_line(line: &str) -> Option<(u64, u64)> {
     let (passed, rest) = line.trim().split_once(" passed, ")?;
     let failed =

@@ -1,4 +1,4 @@
-//! Makes the message structs of crates/protocol out of its schema tables.
+//! Generates the message structs of crates/protocol from its schema tables.
 
 mod emit;
 mod schema;
@@ -10,15 +10,18 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
 
-/// Writes the generated files; with `check` it only compares and fails if one differs.
+/// Writes the generated files. With `check`, writes nothing and fails if a file is out of date.
 pub fn run(check: bool) -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask lies in the workspace")?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask is not inside a workspace")?;
     let protocol = root.join("crates/protocol");
     let tables = protocol.join("schemas");
     let names = read_names(&tables.join("names.table"))?;
     let mut schemas = Vec::new();
     for path in sorted(&tables, "schema")? {
-        let module = path.file_stem().and_then(|stem| stem.to_str()).context("a table's name is text")?;
+        let module = path
+            .file_stem()
+            .and_then(|stem| stem.to_str())
+            .context("a schema file name is not valid UTF-8")?;
         let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         schemas.push(schema::parse(module, &text).map_err(anyhow::Error::msg)?);
     }
@@ -27,7 +30,7 @@ pub fn run(check: bool) -> anyhow::Result<()> {
     };
     let used: BTreeSet<String> = schemas.iter().flat_map(fields).collect();
     let unused: Vec<&String> = names.keys().filter(|name| !used.contains(*name)).collect();
-    ensure!(unused.is_empty(), "names.table explains what no table has: {unused:?}");
+    ensure!(unused.is_empty(), "names.table documents fields that no schema table has: {unused:?}");
     let target = protocol.join("src/messages");
     let mut files = BTreeMap::new();
     for schema in &schemas {
@@ -55,12 +58,12 @@ pub fn run(check: bool) -> anyhow::Result<()> {
         }
     }
     if check && !stale.is_empty() {
-        bail!("not what the schema tables say: {stale:?}; run `cargo xtask codegen`");
+        bail!("generated files are out of date: {stale:?}; run `cargo xtask codegen`");
     }
     Ok(())
 }
 
-/// What each field name means, where a table does not say it: lines of `name | meaning`.
+/// Reads the default documentation of fields, from lines of the form `name | meaning`.
 fn read_names(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
     let mut names = BTreeMap::new();
@@ -68,7 +71,7 @@ fn read_names(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
         let (name, meaning) =
             line.split_once('|').with_context(|| format!("{}: no `|` in {line:?}", path.display()))?;
         let old = names.insert(name.trim().to_owned(), meaning.trim().to_owned());
-        ensure!(old.is_none(), "{}: {} is there twice", path.display(), name.trim());
+        ensure!(old.is_none(), "{}: duplicate entry {}", path.display(), name.trim());
     }
     Ok(names)
 }
@@ -92,12 +95,12 @@ fn format_rust(text: &str, root: &Path) -> anyhow::Result<String> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .context("rustfmt is needed: `rustup component add rustfmt`")?;
-    let mut input = rustfmt.stdin.take().context("rustfmt has an input")?;
+        .context("cannot start rustfmt; install it with `rustup component add rustfmt`")?;
+    let mut input = rustfmt.stdin.take().context("rustfmt has no standard input")?;
     let bytes = text.as_bytes().to_vec();
     let feeder = std::thread::spawn(move || input.write_all(&bytes));
     let output = rustfmt.wait_with_output()?;
     feeder.join().map_err(|_| anyhow::anyhow!("the thread that feeds rustfmt panicked"))??;
-    ensure!(output.status.success(), "rustfmt refused the generated code:\n{text}");
+    ensure!(output.status.success(), "rustfmt rejected the generated code:\n{text}");
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -1,4 +1,4 @@
-//! Short commands: documentation and fuzzing.
+//! The `docs` and `fuzz` commands.
 
 use crate::crate_graph::Metadata;
 use crate::shell;
@@ -7,25 +7,25 @@ use std::process::Command;
 
 #[derive(clap::Args)]
 pub struct FuzzArgs {
-    /// How long each target runs.
+    /// Duration of each target's run, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Only this target.
+    /// Runs only this target.
     #[arg(long)]
     target: Option<String>,
 }
 
-/// Coverage for the fuzzer. No sanitizer: the code has no `unsafe`, and every promise is an assertion; so the
-/// project's own toolchain will do.
+/// Coverage instrumentation for the fuzzer. The code has no `unsafe` and every invariant is an assertion, so no
+/// sanitizer is needed and the project's own toolchain is enough.
 const FUZZ_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
                           -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
                           -Cllvm-args=-sanitizer-coverage-pc-table \
                           -Cllvm-args=-sanitizer-coverage-trace-compares";
 
-/// Builds the documentation of the broker's crates; a warning is an error. Without the crates that only tests and
-/// tools use, the dependencies are those of a build of the broker, with the same features.
+/// Builds the documentation of the broker's crates, with warnings as errors. Test and tool crates are excluded, so the
+/// dependencies and their features match a broker build.
 pub fn docs() -> Result<()> {
-    shell::step("documentation of the broker's crates");
+    shell::step("documenting the broker's crates");
     let metadata = Metadata::load(&[])?;
     let of_broker: Vec<&str> = metadata.built_for("chronik-cli").iter().map(|p| p.name.as_str()).collect();
     let mut flags = std::env::var("RUSTDOCFLAGS").unwrap_or_default();
@@ -38,24 +38,22 @@ pub fn docs() -> Result<()> {
     shell::run(&mut command)
 }
 
-/// Runs each fuzz target for a while; a finding stops the run and stays in fuzz/artifacts.
+/// Runs each fuzz target for a fixed time. A failure stops the run, and its input is saved in fuzz/artifacts.
 pub fn fuzz(args: &FuzzArgs) -> Result<()> {
     let fuzz = shell::root()?.join("fuzz");
     let targets = fuzz_targets(&fuzz)?;
     let wanted: Vec<&String> =
         targets.iter().filter(|name| args.target.as_ref().is_none_or(|only| only == *name)).collect();
     if wanted.is_empty() {
-        bail!("no such fuzz target; there are: {}", targets.join(", "));
+        bail!("unknown fuzz target; the targets are {}", targets.join(", "));
     }
     if !shell::is_installed("c++") {
-        bail!(
-            "c++ is missing: install a C++ compiler, the package g++ or clang; the fuzzer is built with it"
-        );
+        bail!("cannot build the fuzzer: c++ is missing; install a C++ compiler (the package g++ or clang)");
     }
     let host = shell::host()?;
     let built = shell::target_dir()?.join("fuzz");
     shell::step("building the fuzz targets");
-    // Naming the platform keeps the flags away from build scripts and macros.
+    // An explicit --target keeps the flags from applying to build scripts and proc macros.
     shell::run(
         shell::cargo()?
             .args(["build", "--quiet", "--release", "--target", &host, "--manifest-path"])
@@ -66,11 +64,11 @@ pub fn fuzz(args: &FuzzArgs) -> Result<()> {
     )?;
     for target in wanted {
         shell::step(&format!("fuzzing {target} for {} s", args.seconds));
-        // What it finds interesting goes below the target folder; the stored inputs are only read.
+        // New corpus entries go to the target directory. The checked-in inputs are read-only.
         let found = built.join("corpus").join(target);
         let artifacts = fuzz.join("artifacts").join(target);
         for folder in [&found, &artifacts] {
-            std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+            std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         }
         let mut command = Command::new(built.join(&host).join("release").join(target));
         command.arg(&found).args(
@@ -81,14 +79,14 @@ pub fn fuzz(args: &FuzzArgs) -> Result<()> {
         command.arg(format!("-max_total_time={}", args.seconds));
         command.arg(format!("-artifact_prefix={}/", artifacts.display()));
         shell::run(&mut command).with_context(|| {
-            format!("{target} found something; it lies in {} and is wanted as a test", artifacts.display())
+            format!("{target} failed; the input is in {}; add it as a regression test", artifacts.display())
         })?;
     }
     shell::line("no findings");
     Ok(())
 }
 
-/// The names of the binaries in fuzz/fuzz_targets.
+/// Returns the names of the binaries in fuzz/fuzz_targets.
 fn fuzz_targets(fuzz: &std::path::Path) -> Result<Vec<String>> {
     let folder = fuzz.join("fuzz_targets");
     let mut names = Vec::new();

@@ -1,5 +1,4 @@
-//! `cargo xtask coverage`: which lines the tests of the workspace reach, by crate. It is reported; nothing
-//! depends on it.
+//! `cargo xtask coverage`: reports the line coverage of the workspace's tests, by crate. No threshold is enforced.
 
 use crate::{shell, test_run, toolchains};
 use anyhow::{Context, Result, bail};
@@ -10,30 +9,31 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The version of cargo-llvm-cov that is installed where there is none.
+/// The version of cargo-llvm-cov to install if it is missing.
 const LLVM_COV: &str = "cargo-llvm-cov@0.9.1";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Only these packages, and only their own tests.
+    /// Covers only these packages, and runs only their own tests.
     #[arg(long, short, value_name = "NAME")]
     package: Vec<String>,
 }
 
-/// Runs the unit and integration tests with counters, prints the lines covered by crate, and leaves the
-/// table, LLVM's own figures and a page for each file in `target/coverage/`. An error when a test failed, but
-/// not before the report.
+/// Runs the unit and integration tests with instrumentation, and prints the line coverage by crate.
+///
+/// Writes the table, LLVM's summary and a page per file to `target/coverage/`. If a test failed, returns an error after
+/// the report.
 pub fn run(args: &Args) -> Result<()> {
     let missing = toolchains::missing_for_build();
     if !missing.is_empty() {
-        bail!("tool chains are missing:\n  {}", missing.join("\n  "));
+        bail!("missing toolchains:\n  {}", missing.join("\n  "));
     }
     find_llvm_tools()?;
     let program = llvm_cov()?;
     let folder = shell::target_dir()?.join("coverage");
-    fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+    fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
 
-    // What an earlier run counted, and what it built, would be mixed in.
+    // Remove the profiles and binaries of earlier runs, which would distort the result.
     shell::run(command(&program, "clean")?.arg("--workspace"))?;
     let mut tests = command(&program, "test")?;
     tests.args(["--no-report", "--no-fail-fast", "--tests"]);
@@ -42,13 +42,13 @@ pub fn run(args: &Args) -> Result<()> {
     }
     tests.args(args.package.iter().flat_map(|package| ["--package", package]));
     tests.args(["--", "--skip", test_run::CLIENT_SUITE]);
-    let name = "unit, property and end to end, built with counters";
+    let name = "unit, property and end to end, instrumented";
     let outcome = test_run::follow(name, &mut test_run::with_fast_cases(tests))?;
 
-    shell::step("reading the counters");
+    shell::step("reading the coverage profiles");
     let json = folder.join("lines.json");
     let mut report = command(&program, "report")?;
-    // A broker that a test killed while it wrote its counters leaves a file that can't be read.
+    // A broker that a test killed while writing its profile leaves a corrupt file.
     report.args(["--failure-mode", "all", "--json", "--summary-only", "--output-path"]).arg(&json);
     shell::run(&mut report)?;
     let mut pages = command(&program, "report")?;
@@ -60,7 +60,7 @@ pub fn run(args: &Args) -> Result<()> {
     fs::write(&file, &table).with_context(|| format!("writing {}", file.display()))?;
     shell::line(format_args!("\n{}", table.trim_end()));
     shell::line(format_args!(
-        "{} tests passed, {} failed, {} skipped; line by line: {}",
+        "{} tests passed, {} failed, {} skipped; coverage by line: {}",
         outcome.passed,
         outcome.failed,
         outcome.skipped,
@@ -78,7 +78,7 @@ fn command(program: &Path, subcommand: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// cargo-llvm-cov from the path, or below the target folder, where it is installed if need be.
+/// Finds cargo-llvm-cov on `PATH` or in the target directory, and installs it there if it is missing.
 fn llvm_cov() -> Result<PathBuf> {
     if shell::is_installed("cargo-llvm-cov") {
         return Ok("cargo-llvm-cov".into());
@@ -88,14 +88,12 @@ fn llvm_cov() -> Result<PathBuf> {
     if !program.is_file() {
         shell::step(&format!("installing {LLVM_COV} into {}", tools.display()));
         shell::run(shell::cargo()?.args(["install", "--quiet", "--locked", LLVM_COV, "--root"]).arg(&tools))
-            .context(
-                "cargo-llvm-cov is missing and can't be installed here: do it with `cargo install cargo-llvm-cov`",
-            )?;
+            .context("failed to install cargo-llvm-cov; install it with `cargo install cargo-llvm-cov`")?;
     }
     Ok(program)
 }
 
-/// Makes sure of rustup's component llvm-tools, which reads the counters.
+/// Installs the rustup component llvm-tools, which reads the profiles, if it is missing.
 fn find_llvm_tools() -> Result<()> {
     if ["LLVM_COV", "LLVM_PROFDATA"].iter().all(|tool| std::env::var_os(tool).is_some()) {
         return Ok(());
@@ -106,22 +104,22 @@ fn find_llvm_tools() -> Result<()> {
     let there = || ["llvm-cov", "llvm-profdata"].iter().all(|tool| tools.join(tool).is_file());
     if !there() && shell::is_installed("rustup") {
         shell::step("installing llvm-tools with rustup");
-        // Whether it worked shows below.
+        // The result is checked below.
         let mut rustup = Command::new("rustup");
         rustup.current_dir(shell::root()?).args(["component", "add", "llvm-tools"]).status()?;
     }
     if !there() {
         bail!(
-            "llvm-tools is missing (no llvm-cov and llvm-profdata in {}): install it with `rustup component add \
-             llvm-tools`, or name the two programs, of the same version of LLVM as rustc's, by LLVM_COV and \
-             LLVM_PROFDATA",
+            "llvm-tools is missing (no llvm-cov and llvm-profdata in {}); install it with `rustup \
+             component add llvm-tools`, or set LLVM_COV and LLVM_PROFDATA to programs of rustc's LLVM \
+             version",
             tools.display()
         );
     }
     Ok(())
 }
 
-/// What `llvm-cov export` says of each file.
+/// The per-file output of `llvm-cov export`.
 #[derive(Deserialize)]
 struct Export {
     data: Vec<Data>,
@@ -143,19 +141,19 @@ struct Summary {
     lines: Lines,
 }
 
-/// Lines that have code, and those of them that were run.
+/// The number of executable lines, and how many of them ran.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq)]
 struct Lines {
     count: u64,
     covered: u64,
 }
 
-/// The wire structs, which `cargo xtask codegen` writes.
+/// The message structs that `cargo xtask codegen` generates.
 const GENERATED: &str = "crates/protocol/src/messages";
 
-/// The lines of each crate, by its folder; generated code counts apart.
+/// Sums the lines by crate directory. Generated code is counted separately.
 fn by_crate(json: &str, root: &Path) -> Result<BTreeMap<String, Lines>> {
-    let export: Export = serde_json::from_str(json).context("reading what llvm-cov exported")?;
+    let export: Export = serde_json::from_str(json).context("parsing the llvm-cov export")?;
     let mut crates = BTreeMap::<String, Lines>::new();
     for file in export.data.iter().flat_map(|data| &data.files) {
         let path = file.filename.strip_prefix(root).unwrap_or(&file.filename);
@@ -181,7 +179,7 @@ fn table(crates: &BTreeMap<String, Lines>) -> String {
     let mut text = format!("{:width$}  {:>7} {:>7} {:>7}\n", "crate", "lines", "covered", "percent");
     let mut row = |name: &str, lines: Lines| {
         let percent = 100.0 * lines.covered as f64 / (lines.count as f64).max(1.0);
-        // Writing to a String can't fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{name:width$}  {:>7} {:>7} {percent:>7.1}", lines.count, lines.covered);
     };
     for (name, lines) in crates {

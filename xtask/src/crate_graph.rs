@@ -1,4 +1,4 @@
-//! What `cargo metadata` says about the workspace and its dependencies.
+//! The workspace's dependency graph, from `cargo metadata`.
 
 use crate::shell;
 use anyhow::{Context, Result};
@@ -6,7 +6,7 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// `cargo metadata`, the parts that tidy reads.
+/// The subset of `cargo metadata` that tidy reads.
 #[derive(Deserialize)]
 pub struct Metadata {
     pub packages: Vec<Package>,
@@ -56,8 +56,7 @@ pub struct EdgeKind {
 }
 
 impl Metadata {
-    /// With these features, CRATE/FEATURE, besides the default ones. Of the machine it runs on: dependencies
-    /// of other platforms are left out.
+    /// Loads the graph for the host platform, with `features` (as CRATE/FEATURE) in addition to the defaults.
     pub fn load(features: &[String]) -> Result<Self> {
         let text = shell::output(shell::cargo()?.args([
             "metadata",
@@ -67,22 +66,22 @@ impl Metadata {
             "--features",
             &features.join(","),
         ]))?;
-        serde_json::from_str(&text).context("reading what cargo metadata printed")
+        serde_json::from_str(&text).context("parsing the output of cargo metadata")
     }
 
-    /// The packages of the workspace.
+    /// Returns the workspace's packages.
     pub fn members(&self) -> impl Iterator<Item = &Package> {
         self.packages.iter().filter(|package| self.workspace_members.contains(&package.id))
     }
 
-    /// Every feature of the workspace's packages, as [`Metadata::load`] takes them.
+    /// Returns all features of the workspace's packages, in the form that [`Metadata::load`] accepts.
     pub fn features(&self) -> impl Iterator<Item = String> {
         self.members().flat_map(|package| {
             package.features.keys().map(move |feature| format!("{}/{feature}", package.name))
         })
     }
 
-    /// Every package that a build of `name` compiles, itself included: normal and build dependencies.
+    /// Returns the packages that a build of `name` compiles: itself, and its normal and build dependencies.
     pub fn built_for(&self, name: &str) -> Vec<&Package> {
         let by_id: BTreeMap<&str, &Package> = self.packages.iter().map(|p| (p.id.as_str(), p)).collect();
         let edges: BTreeMap<&str, &Node> = self.resolve.nodes.iter().map(|n| (n.id.as_str(), n)).collect();

@@ -1,4 +1,4 @@
-//! The demonstration and the crash test: both build release binaries and hand over to `chronik-chaos-harness`.
+//! The demo and the crash test. Both build release binaries and run `chronik-chaos-harness`.
 
 use crate::shell;
 use crate::test_run::Outcome;
@@ -7,40 +7,40 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-/// The npm package whose data sets the demonstration streams.
+/// The npm package whose data sets the demo streams.
 const DATA_PACKAGE: &str = "vega-datasets";
 const DATA_VERSION: &str = "3.2.1";
 const DATA_FILES: [&str; 3] = ["flights-200k.json", "movies.json", "stocks.csv"];
 
 #[derive(clap::Args)]
 pub struct DemoArgs {
-    /// Leaves the broker running at the end and prints how to talk to it.
+    /// Leaves the broker running afterwards, and prints how to connect to it.
     #[arg(long)]
     keep: bool,
-    /// One line of JSON instead of the table.
+    /// Prints one line of JSON instead of the table.
     #[arg(long)]
     json: bool,
 }
 
 #[derive(clap::Args)]
 pub struct CrashArgs {
-    /// How many times the broker is killed and checked.
+    /// Number of times that the broker is killed and verified.
     #[arg(long, default_value_t = 100)]
     rounds: u32,
-    /// Kills it while it indexes a searched topic, and compares the index with what was sent.
+    /// Kills the broker while it indexes a searchable topic, and compares the index with the produced records.
     #[arg(long)]
     search: bool,
-    /// Repeats the random choices of an earlier run.
+    /// Seed of an earlier run, to repeat its random choices.
     #[arg(long)]
     seed: Option<u64>,
-    /// One line of JSON instead of the summary.
+    /// Prints one line of JSON instead of the summary.
     #[arg(long)]
     json: bool,
 }
 
 /// `cargo xtask demo`
 pub fn demo(args: &DemoArgs) -> Result<()> {
-    // Names what is missing before a minute of compiling.
+    // Report missing tools before the slow build.
     let data = data_sets()?;
     let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
     let mut command = harness(&binaries, "demo");
@@ -68,8 +68,7 @@ pub fn crash(args: &CrashArgs) -> Result<()> {
     shell::run(&mut command)
 }
 
-/// A few rounds of the crash test with debug binaries, of the log and of the index, as one of the suites of
-/// `cargo xtask test`.
+/// Runs a few rounds of the log and index crash tests on debug binaries, as a suite of `cargo xtask test`.
 pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     const ROUNDS: [(&str, u64); 2] = [("crash", 10), ("index", 5)];
     let started = Instant::now();
@@ -87,14 +86,14 @@ pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// A command of `chronik-chaos-harness`, which starts the `chronik` beside it.
+/// Returns a `chronik-chaos-harness` command that runs the `chronik` binary in the same directory.
 pub fn harness(binaries: &Path, subcommand: &str) -> Command {
     let mut command = Command::new(binaries.join("chronik-chaos-harness"));
     command.arg(subcommand).arg("--broker").arg(binaries.join("chronik"));
     command
 }
 
-/// The folder with the data sets, installed by npm below the target folder.
+/// Returns the directory of the data sets, which npm installs in the target directory.
 fn data_sets() -> Result<PathBuf> {
     let home = shell::target_dir()?.join("datasets");
     let data = home.join("node_modules").join(DATA_PACKAGE).join("data");
@@ -103,12 +102,10 @@ fn data_sets() -> Result<PathBuf> {
         return Ok(data);
     }
     if !shell::is_installed("npm") {
-        bail!(
-            "npm is missing: install Node.js 20 or later, it brings the demonstration's data ({DATA_PACKAGE})"
-        );
+        bail!("cannot download the demo data ({DATA_PACKAGE}): npm is missing; install Node.js 20 or later");
     }
     shell::step(&format!("installing the data sets of {DATA_PACKAGE} {DATA_VERSION} with npm"));
-    std::fs::create_dir_all(&home).with_context(|| format!("making {}", home.display()))?;
+    std::fs::create_dir_all(&home).with_context(|| format!("creating {}", home.display()))?;
     shell::run(
         Command::new("npm")
             .args(["install", "--silent", "--no-save", "--ignore-scripts", "--no-audit", "--no-fund"])
@@ -117,7 +114,7 @@ fn data_sets() -> Result<PathBuf> {
             .arg(format!("{DATA_PACKAGE}@{DATA_VERSION}")),
     )?;
     if !complete(&data) {
-        bail!("{} lacks one of {}", data.display(), DATA_FILES.join(", "));
+        bail!("{} is missing one of {}", data.display(), DATA_FILES.join(", "));
     }
     Ok(data)
 }

@@ -1,6 +1,5 @@
-//! `cargo xtask guard`: counts the instructions of the hot paths under valgrind and holds them to limits in
-//! the repository. A count is the same on a busy machine as on a quiet one, so a path that came to cost more
-//! shows at once.
+//! `cargo xtask guard`: counts the instructions of the hot paths under valgrind, and checks them against limits in the
+//! repository. Counts do not depend on machine load, so a regression is visible immediately.
 
 mod atomics;
 
@@ -13,30 +12,30 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// The limits, a line for each path.
+/// The limits file, with one line per path.
 const LIMITS: &str = "tools/instruction-counts/limits.txt";
-/// What a new limit leaves above the count that it is made of.
+/// The ratio of a new limit to the measured count.
 const ROOM: f64 = 1.10;
-/// The function whose instructions, with all that it calls, are counted.
+/// The function whose instructions are counted, including its callees.
 const COUNTED: &str = "*chronik_instruction_counts::counted*";
-/// What may cost little: a path, the same without it, and by how many percent it may take more instructions.
+/// Overhead limits: a path, its baseline, and the maximum overhead in percent.
 const PRICES: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
-const MISSING: &str = "valgrind is not installed (Debian's package valgrind)";
+const MISSING: &str = "valgrind is not installed (Debian package valgrind)";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Writes what was counted, plus 10 %, as the new limits.
+    /// Writes the measured counts, plus 10 %, as the new limits.
     #[arg(long)]
     set: bool,
-    /// The binary of chronik-instruction-counts, built with the release profile (default: built here).
+    /// A release build of chronik-instruction-counts (default: built from this workspace).
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// Shows the atomic writes of each path instead, by function: what limits it on many cores.
+    /// Shows each path's atomic writes by function instead. They limit scaling across cores.
     #[arg(long, conflicts_with = "set")]
     atomics: bool,
 }
 
-/// One path with its count.
+/// The instruction count of one path.
 struct Count {
     path: String,
     instructions: u64,
@@ -50,15 +49,15 @@ impl Count {
 
     fn line(&self) -> String {
         let verdict = match self.limit {
-            None => format!("no limit in {LIMITS}: `cargo xtask guard --set`"),
-            Some(limit) if self.instructions > limit => format!("limit {limit}: TOO MANY"),
+            None => format!("no limit in {LIMITS}; run `cargo xtask guard --set`"),
+            Some(limit) if self.instructions > limit => format!("limit {limit}: EXCEEDED"),
             Some(limit) => format!("limit {limit}"),
         };
         format!("  {:16} {:>7} instructions   {verdict}", self.path, self.instructions)
     }
 }
 
-/// Counts, prints, and fails where a path is above its limit.
+/// Prints the counts, and fails if a path exceeds its limit.
 pub fn run(args: &Args) -> Result<()> {
     if !shell::is_installed("valgrind") {
         bail!("{MISSING}");
@@ -83,14 +82,15 @@ pub fn run(args: &Args) -> Result<()> {
     }
     if counts.iter().any(|count| !count.is_within()) {
         bail!(
-            "a hot path takes more instructions than {LIMITS} allows; `callgrind_annotate` on a run of chronik-instruction-counts shows where, \
-             `cargo xtask guard --set` takes the new counts where the price is meant"
+            "a hot path exceeds its instruction limit in {LIMITS}; find the cause with \
+             `callgrind_annotate` on a run of chronik-instruction-counts, or run `cargo xtask guard \
+             --set` if the increase is intended"
         );
     }
     Ok(())
 }
 
-/// The same as a suite of `cargo xtask test`: each path is a test, skipped where there is no valgrind.
+/// Runs the check as a suite of `cargo xtask test`. Each path is one test, skipped if valgrind is missing.
 pub fn suite(binaries: &Path) -> Result<Outcome> {
     shell::step("instruction counts of the hot paths");
     let started = Instant::now();
@@ -115,18 +115,18 @@ pub fn suite(binaries: &Path) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// What costs more than it may, in words.
+/// Describes the first path that exceeds its overhead limit, if any.
 fn dear(counts: &[Count]) -> Option<String> {
     let of = |path: &str| Some(counts.iter().find(|count| count.path == path)?.instructions as f64);
     PRICES.iter().find_map(|(with, without, most)| {
         let more = (of(with)? / of(without)? - 1.0) * 100.0;
         (more > *most).then(|| {
-            format!("{with} takes {more:.1} % more instructions than {without}, and may take {most} %")
+            format!("{with} takes {more:.1} % more instructions than {without}; the limit is {most} %")
         })
     })
 }
 
-/// The binary of chronik-instruction-counts: the one that was given, or a new one.
+/// Returns the given chronik-instruction-counts binary, or builds one.
 fn binary(given: Option<&Path>) -> Result<PathBuf> {
     match given {
         Some(binary) => Ok(binary.to_owned()),
@@ -134,14 +134,16 @@ fn binary(given: Option<&Path>) -> Result<PathBuf> {
     }
 }
 
-/// The paths, and how many turns of each one run takes.
+/// Returns the paths, each with its number of iterations per run.
 fn paths(binary: &Path) -> Result<Vec<(String, u64)>> {
     let list = shell::output(Command::new(binary).arg("list"))?;
     let path = |line: &str| {
         let (path, turns) = line.split_once(' ')?;
         Some((path.to_owned(), turns.parse().ok()?))
     };
-    list.lines().map(|line| path(line).context("reading the list of chronik-instruction-counts")).collect()
+    list.lines()
+        .map(|line| path(line).context("parsing the path list of chronik-instruction-counts"))
+        .collect()
 }
 
 fn count(given: Option<&Path>) -> Result<Vec<Count>> {
@@ -156,19 +158,22 @@ fn count(given: Option<&Path>) -> Result<Vec<Count>> {
     Ok(counts)
 }
 
-/// Instructions of one run's counted part.
+/// Returns the number of instructions in the measured section of one run.
 fn instructions(binary: &Path, path: &str) -> Result<u64> {
-    // The counts are in what it prints; the profile is nobody's.
+    // The count is in valgrind's output, so the profile is discarded.
     let printed = callgrind(binary, path, Path::new("/dev/null"), &[])?;
     match collected(&printed) {
         Some(0) | None => {
-            bail!("valgrind counted nothing in {COUNTED} of chronik-instruction-counts {path}:\n{printed}")
+            bail!(
+                "valgrind counted no instructions in {COUNTED} of chronik-instruction-counts \
+                 {path}:\n{printed}"
+            )
         }
         Some(instructions) => Ok(instructions),
     }
 }
 
-/// Runs a path, with a profile of its counted part, and returns what valgrind printed.
+/// Runs a path under callgrind, profiling its measured section, and returns valgrind's output.
 fn callgrind(binary: &Path, path: &str, profile: &Path, options: &[&str]) -> Result<String> {
     let mut command = Command::new("valgrind");
     command.arg("--tool=callgrind").arg(format!("--toggle-collect={COUNTED}")).args(options);
@@ -179,12 +184,12 @@ fn callgrind(binary: &Path, path: &str, profile: &Path, options: &[&str]) -> Res
         .with_context(|| format!("starting valgrind on {}", binary.display()))?;
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     if !output.status.success() {
-        bail!("valgrind on chronik-instruction-counts {path} ended with {}:\n{printed}", output.status);
+        bail!("valgrind on chronik-instruction-counts {path} exited with {}:\n{printed}", output.status);
     }
     Ok(printed)
 }
 
-/// The number in the line `==PID== Collected : N`.
+/// Parses the number in the line `==PID== Collected : N`.
 fn collected(printed: &str) -> Option<u64> {
     printed.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok())
 }
@@ -200,7 +205,8 @@ fn parse_limits(text: &str) -> Result<BTreeMap<String, u64>> {
     lines
         .map(|line| {
             let (path, limit) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-            let limit = limit.trim().parse().with_context(|| format!("{LIMITS}: no number in \"{line}\""))?;
+            let limit =
+                limit.trim().parse().with_context(|| format!("{LIMITS}: invalid limit in \"{line}\""))?;
             Ok((path.to_owned(), limit))
         })
         .collect()
@@ -208,8 +214,9 @@ fn parse_limits(text: &str) -> Result<BTreeMap<String, u64>> {
 
 fn limits_text(counts: &[Count]) -> String {
     let mut text = String::from(
-        "# Instructions that one turn of each hot path may take (release profile, x86-64), about 10 % above what was counted.\n\
-         # `cargo xtask guard` counts; `cargo xtask guard --set` writes this file.\n",
+        "# Instruction limit per iteration of each hot path (release profile, x86-64), about 10 % above \
+         the measured count.\n# `cargo xtask guard` checks the limits; `cargo xtask guard --set` writes \
+         this file.\n",
     );
     for Count { path, instructions, .. } in counts {
         let limit = (*instructions as f64 * ROOM / 10.0).ceil() as u64 * 10;
@@ -235,7 +242,7 @@ mod tests {
     fn a_path_above_its_limit_or_without_one_is_not_within() {
         let count = |limit| Count { path: "produce".to_owned(), instructions: 100, limit };
         assert!(count(Some(100)).is_within());
-        assert!(!count(Some(99)).is_within() && count(Some(99)).line().contains("TOO MANY"));
+        assert!(!count(Some(99)).is_within() && count(Some(99)).line().contains("EXCEEDED"));
         assert!(!count(None).is_within());
     }
 

@@ -1,6 +1,6 @@
-//! Every habit of the project as a command: `cargo xtask help`.
+//! Development tasks: run `cargo xtask help`.
 
-// They panic where nobody reads on, as in `… | head`: shell::line and shell::note don't.
+// `println!` and `eprintln!` panic on a closed pipe, as in `… | head`. Use `shell::line` and `shell::note`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod acl_compare;
@@ -29,7 +29,7 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", bin_name = "cargo xtask", about = "The project's habits as commands")]
+#[command(name = "cargo xtask", bin_name = "cargo xtask", about = "Chronik's development tasks")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -37,41 +37,41 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Writes the message structs of crates/protocol from its schema tables.
+    /// Generates the message structs of crates/protocol from its schema tables.
     Codegen {
-        /// Only compares; fails when a generated file differs from what would be written.
+        /// Writes nothing, and fails if a generated file is out of date.
         #[arg(long)]
         check: bool,
     },
-    /// Checks crate arrows, banned crates and calls, licences, file lengths.
+    /// Checks dependency rules, banned crates and calls, licences, file lengths, terminology and links.
     Tidy,
-    /// Runs every test: unit, property, end to end, and the client suites.
+    /// Runs the unit, property and end-to-end tests and the client suites; with --long, the checks that CI skips.
     Test(test_run::Args),
-    /// Builds the release binary and shows the main job on real data, with a kill -9 in mid-stream.
+    /// Builds the release binary and streams real data through it, with a kill -9 in mid-stream.
     Demo(demo::DemoArgs),
-    /// Measures Chronik in every mode beside Apache Kafka and the floor, and writes the benchmark report.
+    /// Benchmarks Chronik in every mode against Apache Kafka and the baseline server, and writes the report.
     Bench(bench::Args),
-    /// Asks Chronik and Apache Kafka the same under the same access control lists, and compares the answers.
+    /// Sends the same requests to Chronik and Apache Kafka under the same ACLs, and compares the responses.
     AclCompare(acl_compare::Args),
-    /// Sends the same random requests to Chronik and Apache Kafka, and compares the answers.
+    /// Sends the same random requests to Chronik and Apache Kafka, and compares the responses.
     #[command(visible_alias = "answer-compare")]
     ResponseCompare(response_compare::Args),
-    /// Kills the broker at random moments under load and checks that nothing acknowledged is lost.
+    /// Kills the broker at random times under load, and checks that no acknowledged record is lost.
     Crash(demo::CrashArgs),
-    /// Runs the cluster's state machines in a deterministic simulation, with faults, by seed.
+    /// Runs the cluster's state machines in a seeded, deterministic simulation with fault injection.
     Simulate(simulate::Args),
-    /// Puts a cluster under load, breaks its nodes, links and disks at random, and checks that nothing
-    /// acknowledged is lost.
+    /// Injects random node, network and disk faults into a cluster under load, and checks that no acknowledged record
+    /// is lost.
     Chaos(chaos::Args),
-    /// Shows by crate which lines the unit, property and end-to-end tests reach.
+    /// Reports the line coverage of the unit, property and end-to-end tests, by crate.
     Coverage(coverage::Args),
-    /// Counts the instructions of the hot paths and holds them to tools/instruction-counts/limits.txt (needs valgrind).
+    /// Checks the instruction counts of the hot paths against tools/instruction-counts/limits.txt (needs valgrind).
     Guard(guard::Args),
-    /// Compares the settings with those of an Apache Kafka.
+    /// Compares the topic and broker settings with those of Apache Kafka.
     KafkaSettings(kafka_settings::Args),
     /// Runs the fuzz targets of fuzz/ (needs a C++ compiler).
     Fuzz(commands::FuzzArgs),
-    /// Builds the documentation of the broker's crates; a warning is an error.
+    /// Builds the documentation of the broker's crates, with warnings as errors.
     Docs,
 }
 

@@ -1,4 +1,4 @@
-//! Running other programs, and where things lie.
+//! Helpers for subprocesses, progress output and workspace paths.
 
 use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The repository's top folder.
+/// Returns the repository root.
 pub fn root() -> Result<PathBuf> {
-    Ok(Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask lies in the workspace")?.to_owned())
+    Ok(Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask is not inside a workspace")?.to_owned())
 }
 
-/// Cargo's target folder: `CARGO_TARGET_DIR` or `target` of the repository.
+/// Returns Cargo's target directory: `CARGO_TARGET_DIR`, or `target` in the repository.
 pub fn target_dir() -> Result<PathBuf> {
     let root = root()?;
     Ok(match std::env::var_os("CARGO_TARGET_DIR") {
@@ -23,12 +23,12 @@ pub fn target_dir() -> Result<PathBuf> {
     })
 }
 
-/// The cargo that runs this xtask, in the repository's top folder.
+/// Returns a command for the cargo that started xtask, run from the repository root.
 pub fn cargo() -> Result<Command> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()?);
-    // Cargo describes xtask to it in variables that ring's build script reads as well. Handed on, they would have
-    // ring and half of the workspace built again.
+    // Cargo sets these variables for xtask, and ring's build script also reads them. Inheriting them would rebuild ring
+    // and half of the workspace.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"]
             .iter()
@@ -40,30 +40,30 @@ pub fn cargo() -> Result<Command> {
     Ok(command)
 }
 
-/// The platform that this runs on, as rustc names it.
+/// Returns the host's target triple.
 pub fn host() -> Result<String> {
     output(cargo()?.args(["-vV"]))?
         .lines()
         .find_map(|line| line.strip_prefix("host: ").map(str::to_owned))
-        .context("cargo -vV names no host")
+        .context("the output of cargo -vV has no host")
 }
 
-/// Something is drawn over the line of progress, which the next line has to replace.
+/// Whether a progress line is on the screen and must be cleared before the next line is printed.
 static DRAWN: AtomicBool = AtomicBool::new(false);
 
-/// Prints a line on standard output. A reader who has seen enough, as `head` has, is no error.
+/// Prints a line to standard output. Ignores a closed pipe, as after `| head`.
 pub fn line(text: impl Display) {
     undraw();
     let _ = writeln!(std::io::stdout().lock(), "{text}");
 }
 
-/// Prints a line on standard error, under the same rule.
+/// Prints a line to standard error. Ignores a closed pipe.
 pub fn note(text: impl Display) {
     undraw();
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
-/// Draws over the line of progress on a terminal.
+/// Overwrites the progress line on a terminal.
 pub fn draw(text: impl Display) {
     let mut stderr = std::io::stderr().lock();
     DRAWN.store(true, Ordering::Relaxed);
@@ -77,45 +77,44 @@ fn undraw() {
     }
 }
 
-/// A line of progress that says what comes now.
+/// Announces the next step.
 pub fn step(what: &str) {
     note(format_args!("==> {what}"));
 }
 
-/// True when progress may be drawn over itself.
+/// Returns whether the progress line can be overwritten in place.
 pub fn on_a_terminal() -> bool {
     std::io::stderr().is_terminal()
 }
 
-/// Runs to the end; an exit code other than 0 is an error that names the command.
+/// Runs a command to completion. A non-zero exit code is an error that names the command.
 pub fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("starting {}", describe(command)))?;
     if !status.success() {
-        bail!("{} ended with {status}", describe(command));
+        bail!("{} exited with {status}", describe(command));
     }
     Ok(())
 }
 
-/// Runs to the end and returns standard output; standard error goes where ours goes.
+/// Runs a command to completion and returns its standard output. Standard error is inherited.
 pub fn output(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
         .output()
         .with_context(|| format!("starting {}", describe(command)))?;
     if !output.status.success() {
-        bail!("{} ended with {}", describe(command), output.status);
+        bail!("{} exited with {}", describe(command), output.status);
     }
     String::from_utf8(output.stdout)
-        .with_context(|| format!("the output of {} is not text", describe(command)))
+        .with_context(|| format!("the output of {} is not valid UTF-8", describe(command)))
 }
 
-/// Runs to the end and hands over every line of both outputs as it comes.
+/// Runs a command to completion, and streams each line of its standard output and error to `on_line`.
 pub fn lines(command: &mut Command, mut on_line: impl FnMut(&str)) -> Result<ExitStatus> {
     let (reader, writer) = std::io::pipe()?;
     command.stdout(writer.try_clone()?).stderr(writer).stdin(Stdio::null());
     let mut child = command.spawn().with_context(|| format!("starting {}", describe(command)))?;
-    // The command keeps its ends of the pipe open until they are replaced; the reader would never see the
-    // end.
+    // `Command` keeps the write ends of the pipe open until they are replaced, which would prevent EOF.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut reader = BufReader::new(reader);
     let mut line = Vec::new();
@@ -126,12 +125,12 @@ pub fn lines(command: &mut Command, mut on_line: impl FnMut(&str)) -> Result<Exi
     Ok(child.wait()?)
 }
 
-/// Builds binaries of the workspace with the release profile and returns their folder.
+/// Builds workspace binaries with the release profile, and returns their directory.
 pub fn build_release(packages: &[&str]) -> Result<PathBuf> {
     build_release_with(packages, &[])
 }
 
-/// The same with more of cargo's options.
+/// Like [`build_release`], with additional cargo options.
 pub fn build_release_with(packages: &[&str], options: &[&str]) -> Result<PathBuf> {
     step(&format!("building {} (release)", packages.join(", ")));
     run(&mut release_build(packages, options)?)?;
@@ -149,7 +148,7 @@ pub fn release_build(packages: &[&str], options: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// The command, but it leaves the processors to everything else. Where `nice` is missing, it doesn't start.
+/// Wraps a command to run at the lowest CPU priority. The command fails to start if `nice` is missing.
 pub fn niced(command: &Command) -> Command {
     let mut niced = Command::new("nice");
     niced.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
@@ -165,15 +164,14 @@ pub fn niced(command: &Command) -> Command {
     niced
 }
 
-/// A build in the background. Who needs it calls [`build_release_with`] for the same, and waits there for what
-/// is left.
+/// A background build. To wait for its result, call [`build_release_with`] with the same arguments.
 pub struct BackgroundBuild(Option<Child>);
 
 impl BackgroundBuild {
-    /// Begins one with the release profile.
+    /// Starts a release build.
     pub fn release(packages: &[&str], options: &[&str]) -> Result<Self> {
         let mut command = niced(&release_build(packages, options)?);
-        // What is wrong with the code is told when somebody needs the build.
+        // Compile errors are reported by the foreground build that needs the result.
         Ok(Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()))
     }
 }
@@ -187,17 +185,17 @@ impl Drop for BackgroundBuild {
     }
 }
 
-/// Builds every binary and test of the workspace without optimisation and returns the folder of the binaries.
+/// Builds all binaries and tests of the workspace without optimisation, and returns the binaries' directory.
 ///
-/// Always all of them: Cargo picks the features of dependencies for what is built together, and so a binary
-/// that is built alone would have most of them compiled once more.
+/// Cargo unifies dependency features across the packages that it builds together, so building one binary alone would
+/// recompile most dependencies.
 pub fn build_for_tests() -> Result<PathBuf> {
     step("building the workspace and its tests");
     run(cargo()?.args(["test", "--quiet", "--workspace", "--all-targets", "--no-run"]))?;
     Ok(target_dir()?.join("debug"))
 }
 
-/// True when a program of that name can be started.
+/// Returns whether a program is on `PATH`.
 pub fn is_installed(program: &str) -> bool {
     let Some(path) = std::env::var_os("PATH") else { return false };
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())

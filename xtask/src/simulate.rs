@@ -1,4 +1,4 @@
-//! The cluster in a deterministic simulation: many seeds, one seed, or the known mistakes that it must find.
+//! Runs the deterministic cluster simulations: many seeds, one seed, or the mutants that they must detect.
 
 use crate::shell;
 use crate::test_run::Outcome;
@@ -8,11 +8,11 @@ use std::process::Command;
 use std::time::Instant;
 
 const SEEDS: u64 = 5_000;
-/// Within so many a mistake has to be found.
+/// Each mutant must be detected within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 
 const QUORUM_SEEDS: u64 = 2_000;
-/// The tests run so many of these with tiny capacities, which bring snapshots and purged logs.
+/// The test suite runs this many of the quorum seeds with tiny capacities, which trigger snapshots and log purges.
 const TINY_QUORUM_SEEDS: u64 = 700;
 
 #[derive(clap::Args)]
@@ -20,29 +20,29 @@ pub struct Args {
     /// Simulates the real metadata quorum, with operator actions as faults, instead of replication.
     #[arg(long)]
     quorum: bool,
-    /// How many seeds; with --mutants, within how many each mutant must be found. Without it: 5,000 seeds,
-    /// 2,000 for mutants and for --quorum.
+    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: 5,000, or 2,000
+    /// with --mutants or --quorum).
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Runs this seed only; if it fails, its faults are left out as far as it still fails.
+    /// Runs only this seed. If it fails, shrinks its faults to a minimal failing set.
     #[arg(long, conflicts_with_all = ["seeds", "mutants"])]
     seed: Option<u64>,
-    /// Prints the whole history of the seed.
+    /// Prints the seed's full history.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Plants known mistakes, one at a time, and demands that each is found.
+    /// Injects known bugs one at a time, and checks that each is detected.
     #[arg(long)]
     mutants: bool,
-    /// Plants one mistake, by its name.
+    /// Injects one known bug, by name.
     #[arg(long, conflicts_with = "mutants")]
     mutant: Option<String>,
 }
 
-/// What the tests run of both simulations, behind everything else that runs: always the same seeds, and each
-/// mistake within 2,000.
+/// Runs both simulations for `cargo xtask test`, at the lowest CPU priority. The seeds are fixed, and each mutant must
+/// be detected within 2,000 of them.
 pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     let (replication, quorum) = (binaries.join("chronik-replication-simulator"), build_quorum()?);
     let seeds = |from: u64, count: u64| {
@@ -83,10 +83,10 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-/// Builds the quorum's simulation. Its flags seed tokio and openraft and enable the mutants, so it has a target
-/// directory of its own.
+/// Builds the quorum simulator. Its flags seed tokio and openraft and enable the mutants, so it has its own target
+/// directory.
 fn build_quorum() -> Result<PathBuf> {
-    shell::step("building the quorum's simulation");
+    shell::step("building the quorum simulator");
     let target = shell::target_dir()?.join("quorum-sim");
     let mut cargo = shell::cargo()?;
     cargo
@@ -118,12 +118,12 @@ fn passed_seeds(line: &str) -> u64 {
     }
 }
 
-/// Builds the simulation with optimisation and runs it.
+/// Builds an optimised simulator and runs it.
 pub fn run(args: &Args) -> Result<()> {
     let mut command = Command::new(if args.quorum {
         build_quorum()?
     } else {
-        shell::step("building the simulation");
+        shell::step("building the replication simulator");
         shell::run(shell::cargo()?.args([
             "build",
             "--quiet",

@@ -1,6 +1,7 @@
-//! `cargo xtask test`: everything that can fail. The end-to-end tests have the machine to themselves, as clusters
-//! notice when they are kept waiting. Then the client suites run beside the rest: they wait for packages and for
-//! timeouts most of the time.
+//! `cargo xtask test`: runs all test suites and prints a summary.
+//!
+//! The end-to-end tests run first and alone, because clusters are sensitive to CPU starvation. The client suites mostly
+//! wait for downloads and timeouts, so they run in parallel with the remaining suites.
 
 use crate::client_suites::{self, ClientSuite};
 use crate::shell::BackgroundBuild;
@@ -13,13 +14,13 @@ use std::time::{Duration, Instant};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// The inner loop: no client suites, no crash test, fewer cases of each property test.
+    /// For quick iteration: skips the client suites and the crash test, and runs fewer property test cases.
     #[arg(long)]
     fast: bool,
-    /// Client suites to leave out: a language (java, node, go, python, rust, kcat) or one suite of it.
+    /// Client suites to skip: a language (java, node, go, python, rust, kcat) or a single suite.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     without: Vec<String>,
-    /// Runs only the client suites, of these names or languages; all when no name is given.
+    /// Runs only client suites: the named suites or languages, or all of them.
     #[arg(long, value_delimiter = ',', value_name = "NAME", num_args = 0.., conflicts_with = "fast")]
     clients: Option<Vec<String>>,
     /// Runs the client suites against the release binary.
@@ -31,18 +32,18 @@ pub struct Args {
     long: Option<Vec<long_tests::Step>>,
 }
 
-/// What needs an optimised build. Without default features: optimising the whole broker takes ten minutes for the
-/// few seconds in which its instructions are counted.
+/// The packages that need an optimised build. Default features are off: optimising the whole broker takes ten minutes,
+/// and counting its instructions takes only seconds.
 const OPTIMISED: (&[&str], &[&str]) =
     (&["chronik-replication-simulator", "chronik-instruction-counts"], &["--no-default-features"]);
 
 /// Property tests run this many cases with `--fast` (256 otherwise).
 const FAST_PROPERTY_CASES: &str = "32";
 
-/// So many lines of each failure are shown again at the end.
+/// Number of output lines per failure that the summary repeats.
 const SHOWN_AGAIN: usize = 60;
 
-/// What the names of the tests in tools/chaos-harness that are a client suite begin with.
+/// The name prefix of the tests in tools/chaos-harness that form a client suite.
 pub const CLIENT_SUITE: &str = "rdkafka_";
 
 /// The tests that run a second time with tiny internal capacities (`chronik_base::Capacity`): models, random
@@ -61,30 +62,30 @@ const TINY_CAPACITY_TESTS: [&str; 11] = [
     "joining::",
 ];
 
-/// How one suite went.
+/// The result of one suite.
 #[derive(Default)]
 pub struct Outcome {
     pub name: String,
     pub passed: u64,
     pub failed: u64,
     pub skipped: u64,
-    /// Simulation seeds that passed. They are reported apart from the tests.
+    /// Simulation seeds that passed. They are reported separately from the tests.
     pub seeds: u64,
     pub took: Duration,
     pub note: String,
-    /// The last lines about what failed. They are shown again at the end, where nobody has to look for them.
+    /// The last output lines of each failure, which the summary repeats.
     pub failures: Vec<String>,
 }
 
 impl Outcome {
-    /// Keeps the end of what a failed part of the suite printed.
+    /// Saves the last output lines of a failure for the summary.
     pub fn keep_failure(&mut self, printed: &[String]) {
         let end = printed.len().saturating_sub(SHOWN_AGAIN);
         self.failures.extend_from_slice(&printed[end..]);
     }
 }
 
-/// Runs the tests; an error when one failed.
+/// Runs the tests. Returns an error if any failed.
 pub fn run(args: &Args) -> Result<()> {
     if let Some(steps) = &args.long {
         check_toolchains(&[])?;
@@ -94,7 +95,7 @@ pub fn run(args: &Args) -> Result<()> {
         if args.fast { vec![] } else { client_suites::find(&args.without, args.clients.as_deref())? };
     check_toolchains(&suites)?;
     if args.fast {
-        // All at once before the first test, so that end-to-end tests find the binary.
+        // Build everything first, so that the end-to-end tests find the binary.
         shell::build_for_tests()?;
         return summary(&[unit_tests(true)?, end_to_end(true)?]);
     }
@@ -134,7 +135,7 @@ fn check_toolchains(suites: &[ClientSuite]) -> Result<()> {
     );
     missing.dedup();
     if !missing.is_empty() {
-        bail!("tool chains are missing:\n  {}", missing.join("\n  "));
+        bail!("missing toolchains:\n  {}", missing.join("\n  "));
     }
     Ok(())
 }
@@ -143,7 +144,7 @@ fn broker(release: bool) -> Result<PathBuf> {
     let binaries = if release { shell::build_release(&["chronik-cli"])? } else { shell::build_for_tests()? };
     let broker = binaries.join("chronik");
     if !broker.is_file() {
-        bail!("the build left no {}", broker.display());
+        bail!("the build did not produce {}", broker.display());
     }
     Ok(broker)
 }
@@ -152,7 +153,7 @@ fn unit_tests(fast: bool) -> Result<Outcome> {
     cargo_test("unit and property", &["--lib", "--bins"], fast)
 }
 
-/// The tests that drive whole crates and the binary from outside.
+/// Runs the tests that drive whole crates and the binary through their public interfaces.
 fn end_to_end(fast: bool) -> Result<Outcome> {
     cargo_test("end to end", &["--test", "*", "--", "--skip", CLIENT_SUITE], fast)
 }
@@ -160,7 +161,7 @@ fn end_to_end(fast: bool) -> Result<Outcome> {
 fn tiny_capacities() -> Result<Outcome> {
     let mut command = shell::cargo()?;
     command.args(["test", "--workspace", "--no-fail-fast", "--tests", "--"]).args(TINY_CAPACITY_TESTS);
-    // These only check that the models find planted mistakes.
+    // These tests only check that the models detect injected bugs.
     command.args(["--skip", "mutants_in_callers", "--skip", "an_omitted_step_is_detected"]);
     command.env("TINY_CAPACITIES", "1");
     follow("tiny capacities", &mut command)
@@ -170,20 +171,20 @@ fn documentation_examples() -> Result<Outcome> {
     cargo_test("documentation examples", &["--doc"], false)
 }
 
-/// Runs one kind of cargo's tests.
+/// Runs `cargo test` on one kind of target.
 fn cargo_test(name: &str, kind: &[&str], fast: bool) -> Result<Outcome> {
     let mut command = shell::cargo()?;
     command.args(["test", "--workspace", "--no-fail-fast"]).args(kind);
     follow(name, &mut if fast { with_fast_cases(command) } else { command })
 }
 
-/// The command with as many cases of each property test as `--fast` has.
+/// Limits a command to the number of property test cases that `--fast` uses.
 pub fn with_fast_cases(mut command: Command) -> Command {
     command.env("PROPTEST_CASES", FAST_PROPERTY_CASES);
     command
 }
 
-/// Runs a command that prints what `cargo test` prints, with a line of progress for each test binary.
+/// Runs a command with `cargo test` output, and prints a progress line per test binary.
 pub fn follow(name: &str, command: &mut Command) -> Result<Outcome> {
     shell::step(name);
     let started = Instant::now();
@@ -196,18 +197,18 @@ pub fn follow(name: &str, command: &mut Command) -> Result<Outcome> {
         reader.held.iter().for_each(shell::line);
         outcome.keep_failure(&reader.held);
         outcome.failed = 1;
-        outcome.note = format!("the tests ended with {status}");
+        outcome.note = format!("the tests exited with {status}");
     }
     Ok(outcome)
 }
 
-/// Follows the output of cargo test: counts, shows where it is, and keeps the rest for a failure.
+/// Parses `cargo test` output: counts results, shows progress, and buffers other lines in case of a failure.
 struct CargoTestReader {
     outcome: Outcome,
-    /// What the current test binary printed so far.
+    /// The output of the current test binary so far.
     held: Vec<String>,
     binary: String,
-    /// It has not said how its tests went.
+    /// Whether the current test binary has yet to report its result.
     is_running: bool,
     draws: bool,
 }
@@ -245,10 +246,10 @@ impl CargoTestReader {
         }
     }
 
-    /// A test binary that has ended without a result, by a signal for example, has failed: shows what it printed.
+    /// Counts a test binary that exited without a result, for example on a signal, as failed, and prints its output.
     fn check_ended(&mut self) {
         if std::mem::take(&mut self.is_running) {
-            self.held.push(format!("  {}: ended without a result", self.binary));
+            self.held.push(format!("  {}: exited without a result", self.binary));
             self.show_failure();
             self.outcome.failed += 1;
         }
@@ -294,7 +295,7 @@ fn summary(outcomes: &[Outcome]) -> Result<()> {
     let (mut passed, mut failed, mut skipped) = (0, 0, 0);
     let mut out = std::io::stdout().lock();
     for outcome in outcomes.iter().filter(|outcome| !outcome.failures.is_empty()) {
-        writeln!(out, "\nwhat failed in {}, once more:", outcome.name)?;
+        writeln!(out, "\nfailures in {}:", outcome.name)?;
         for line in &outcome.failures {
             writeln!(out, "  {line}")?;
         }
@@ -344,7 +345,7 @@ mod tests {
         assert_eq!(
             reader.outcome.failures,
             ["b has panicked"],
-            "of the binary that failed, without what passed"
+            "only the failed binary, without its passing tests"
         );
         assert_eq!(reader.binary, "chronik_base: unittests src/lib.rs");
         for binary in ["a", "b"] {
@@ -352,6 +353,6 @@ mod tests {
                 "     Running tests/{binary}.rs (target/debug/deps/{binary}-0123456789abcdef)"
             ));
         }
-        assert_eq!(reader.outcome.failed, 3, "one that said nothing at its end has failed");
+        assert_eq!(reader.outcome.failed, 3, "a binary that exits without a result has failed");
     }
 }

@@ -1,4 +1,4 @@
-//! The style guide as a test.
+//! `cargo xtask tidy`: checks the style guide.
 
 mod dependencies;
 mod licence;
@@ -11,13 +11,13 @@ use crate::crate_graph::Metadata;
 use crate::shell;
 use anyhow::{Result, bail};
 
-/// One rule and what breaks it.
+/// A rule and its violations.
 struct Finding {
     rule: &'static str,
     offences: Vec<String>,
 }
 
-/// Runs every check; prints each rule and what breaks it.
+/// Runs every check, and prints each rule with its violations.
 pub fn run() -> Result<()> {
     let metadata = Metadata::load(&[])?;
     let optional: Vec<String> =
@@ -26,41 +26,41 @@ pub fn run() -> Result<()> {
     let root = shell::root()?;
     let files = sources::Sources::load(&root)?;
     let findings = [
-        Finding {
-            rule: "crates depend only on what the arrows allow",
-            offences: dependencies::arrows(&metadata),
-        },
+        Finding { rule: "crates have only allowed dependencies", offences: dependencies::arrows(&metadata) },
         Finding {
             rule: "product crates depend on tools/ only for tests",
             offences: dependencies::product_on_tools(&metadata),
         },
         Finding {
-            rule: "pure crates have no runtime among their dependencies",
+            rule: "pure crates do not depend on an async runtime",
             offences: dependencies::pure(&metadata),
         },
         Finding {
-            rule: "no banned crate is in the tree, whatever features are chosen",
+            rule: "no feature pulls in a banned crate",
             offences: dependencies::banned(&with_all_features),
         },
         Finding {
-            rule: "every dependency has a licence on the list",
+            rule: "every dependency has an allowed licence",
             offences: dependencies::licences(&metadata),
         },
         Finding {
-            rule: "a build of chronik does not take more crates than is said",
+            rule: "a build of chronik stays within the crate count limit",
             offences: dependencies::count(&metadata),
         },
         Finding {
-            rule: "modules use only what the arrows within their crate allow",
+            rule: "modules have only allowed dependencies within their crate",
             offences: modules::arrows(|name| files.modules_of(name)),
         },
         Finding { rule: "pure crates do no I/O and read no clock", offences: files.impure() },
         Finding {
-            rule: "protocol, log, auth, broker and node do not panic on purpose",
+            rule: "protocol, log, auth, broker and node have no explicit panics",
             offences: files.panics(),
         },
         Finding { rule: "hand-written files stay below 800 lines", offences: files.too_long() },
-        Finding { rule: "every API file opens with the versions it serves", offences: files.api_headers() },
+        Finding {
+            rule: "every API file's header lists the supported versions",
+            offences: files.api_headers(),
+        },
         Finding { rule: "no retired word is used", offences: files.all().flat_map(words::retired).collect() },
         Finding {
             rule: "product types have specific names",
@@ -86,7 +86,7 @@ pub fn run() -> Result<()> {
     }
     shell::line(format_args!("{} passed, {failed} failed", findings.len() - failed));
     if failed > 0 {
-        bail!("{failed} of {} rules are broken; each is listed above", findings.len());
+        bail!("{failed} of {} rules are violated; see above", findings.len());
     }
     Ok(())
 }

@@ -1,25 +1,25 @@
-//! The tool chains that tests need, checked before anything is built.
+//! Checks for the toolchains that the tests need, before anything is built.
 
 use crate::shell::is_installed;
 
-/// A tool chain, the programs that stand for it, and where it comes from.
+/// A toolchain, the programs that indicate its presence, and how to install it.
 struct Toolchain {
     name: &'static str,
     programs: &'static [&'static str],
     comes_with: &'static str,
 }
 
-/// What building the workspace takes.
+/// The toolchains needed to build the workspace.
 const BUILD: &[Toolchain] = &[
     Toolchain { name: "a C compiler", programs: &["cc"], comes_with: "the package gcc or clang" },
     Toolchain {
         name: "make",
         programs: &["make"],
-        comes_with: "the package make (librdkafka is built with it)",
+        comes_with: "the package make (needed to build librdkafka)",
     },
 ];
 
-/// What client suites take; the name is the one that `--without` knows.
+/// The toolchains of the client suites, by the names that `--without` accepts.
 const CLIENTS: &[Toolchain] = &[
     Toolchain { name: "python", programs: &["python3"], comes_with: "Python 3" },
     Toolchain {
@@ -31,18 +31,18 @@ const CLIENTS: &[Toolchain] = &[
     Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.24 or later" },
 ];
 
-/// One line for each missing program of the build.
+/// Returns one message per missing build toolchain.
 pub fn missing_for_build() -> Vec<String> {
     BUILD.iter().filter_map(missing).collect()
 }
 
-/// What a client suite's tool chain lacks, if anything; the suite's name starts with the tool chain's.
+/// Returns a message if a client suite's toolchain is missing. A suite's name starts with its toolchain's name.
 pub fn missing_for_suite(suite: &str) -> Option<String> {
     let toolchain = CLIENTS.iter().find(|toolchain| toolchain.name == language(suite))?;
-    missing(toolchain).map(|line| format!("{line}; or leave it out with --without {}", toolchain.name))
+    missing(toolchain).map(|line| format!("{line}; or skip it with --without {}", toolchain.name))
 }
 
-/// `python-confluent` is a suite of `python`.
+/// Returns a suite's language: `python` for `python-confluent`.
 pub fn language(suite: &str) -> &str {
     suite.split('-').next().unwrap_or(suite)
 }

@@ -1,22 +1,22 @@
-//! Reads the schema tables of crates/protocol/schemas.
+//! Parses the schema tables in crates/protocol/schemas.
 //!
-//! A table is a text of lines. A block begins at the margin, its fields are indented by two spaces a level:
+//! A block starts in the first column, and its fields are indented by two spaces per level:
 //! ```text
 //! # comment
 //! api 1 Fetch versions 4-18 flexible 12+        the request and response of an API
 //! request                                        its struct is FetchRequest
-//!   name   type   [versions] [null [versions]] [= default] [tag N]   [| what it means]
+//!   name   type   [versions] [null [versions]] [= default] [tag N]   [| documentation]
 //!   topics [FetchTopic]                          a struct's fields follow it, one level deeper
 //!     topic string 4-12
 //! response
-//! struct Cursor                                  a struct that several fields name
-//! data OffsetCommitValue versions 0-4            a record's payload, which is no API
+//! struct Cursor                                  a struct that several fields share
+//! data OffsetCommitValue versions 0-4            a record payload, not an API
 //! ```
 //! Types: bool i8 i16 u16 i32 u32 i64 f64 uuid string bytes records, a struct's name, and `[T]` for arrays. A
-//! field without versions is there whenever its struct is. `null` allows null (from the versions after it, if
-//! there are any). `| text` documents a field; otherwise names.table, which says what each name means, does.
+//! field without versions is present in every version of its struct. `null` makes a field nullable, in the
+//! versions that follow it if any are given. `| text` documents a field; the default text is in names.table.
 
-/// A range of versions; `last` is `i16::MAX` where the table leaves it open.
+/// A version range. `last` is `i16::MAX` if the range is open-ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     pub first: i16,
@@ -62,9 +62,9 @@ pub struct Field {
     pub name: String,
     pub kind: Type,
     pub versions: Versions,
-    /// Versions in which it may be null, if any.
+    /// The versions in which the field is nullable, if any.
     pub null: Option<Versions>,
-    /// The default as written; none for zero, empty or false.
+    /// The default as written in the table. `None` means zero, empty or false.
     pub default: Option<String>,
     pub tag: Option<u32>,
     pub doc: Option<String>,
@@ -95,7 +95,7 @@ pub struct Block {
 
 #[derive(Clone, Debug)]
 pub struct Schema {
-    /// The file's name without its ending: the name of the module.
+    /// The module name, which is the file name without its extension.
     pub module: String,
     /// Key and name of the API, if the file has one.
     pub api: Option<(i16, String)>,
@@ -159,18 +159,18 @@ fn parse_field(line: &str) -> Result<Field, String> {
             "=" => field.default = Some(words.next().ok_or("`=` without a default")?.to_owned()),
             "tag" => {
                 let number = words.next().ok_or("`tag` without a number")?;
-                field.tag = Some(number.parse().map_err(|_| format!("{number:?} is no tag"))?);
+                field.tag = Some(number.parse().map_err(|_| format!("invalid tag {number:?}"))?);
             }
             versions => {
-                field.versions = Versions::parse(versions)
-                    .ok_or_else(|| format!("{versions:?} is no range of versions"))?;
+                field.versions =
+                    Versions::parse(versions).ok_or_else(|| format!("invalid version range {versions:?}"))?;
             }
         }
     }
     Ok(field)
 }
 
-/// `versions A-B [flexible C+]`.
+/// Parses `versions A-B [flexible C+]`.
 fn parse_versions(words: &[&str]) -> Result<(Versions, Option<i16>), String> {
     let versions = match words {
         ["versions", range, ..] => Versions::parse(range),
@@ -179,13 +179,13 @@ fn parse_versions(words: &[&str]) -> Result<(Versions, Option<i16>), String> {
     let versions = versions.ok_or_else(|| format!("expected `versions A-B`, got {words:?}"))?;
     let flexible = match &words[2..] {
         [] => None,
-        ["flexible", range] => Some(Versions::parse(range).ok_or("bad range after `flexible`")?.first),
+        ["flexible", range] => Some(Versions::parse(range).ok_or("invalid range after `flexible`")?.first),
         rest => return Err(format!("expected `flexible N+`, got {rest:?}")),
     };
     Ok((versions, flexible))
 }
 
-/// Reads one table. Errors name the line.
+/// Parses one table. Errors include the line number.
 pub fn parse(module: &str, text: &str) -> Result<Schema, String> {
     let mut schema = Schema { module: module.to_owned(), api: None, blocks: Vec::new() };
     let mut lines = text
@@ -201,7 +201,7 @@ pub fn parse(module: &str, text: &str) -> Result<Schema, String> {
         let api_name = schema.api.as_ref().map(|(_, name)| name.clone()).unwrap_or_default();
         let (role, name) = match words.as_slice() {
             ["api", key, name, rest @ ..] => {
-                let key = key.parse().map_err(|_| fail(format!("{key:?} is no API key")))?;
+                let key = key.parse().map_err(|_| fail(format!("invalid API key {key:?}")))?;
                 schema.api = Some((key, (*name).to_owned()));
                 range = parse_versions(rest).map_err(fail)?;
                 continue;
@@ -213,7 +213,7 @@ pub fn parse(module: &str, text: &str) -> Result<Schema, String> {
                 range = parse_versions(rest).map_err(fail)?;
                 (Role::Data, (*name).to_owned())
             }
-            _ => return Err(fail(format!("{line:?} begins no block"))),
+            _ => return Err(fail(format!("expected the start of a block, got {line:?}"))),
         };
         let mut nested = Vec::new();
         let body = parse_fields(module, name, 1, &mut lines, &mut nested)?;
@@ -225,7 +225,7 @@ pub fn parse(module: &str, text: &str) -> Result<Schema, String> {
     Ok(schema)
 }
 
-/// Reads the fields at `depth`; what lies deeper are the fields of the struct that the last field names.
+/// Parses the fields at `depth`. Deeper lines are the fields of the preceding field's struct type.
 fn parse_fields<'a>(
     module: &str,
     name: String,
@@ -245,12 +245,18 @@ fn parse_fields<'a>(
                 Some(Type::Array(element)) => match element.as_ref() {
                     Type::Struct(inner) => inner.clone(),
                     _ => {
-                        return Err(format!("{module}.schema:{number}: fields under an array of no structs"));
+                        return Err(format!(
+                            "{module}.schema:{number}: nested fields under an array of non-structs"
+                        ));
                     }
                 },
-                _ => return Err(format!("{module}.schema:{number}: fields under a field that is no struct")),
+                _ => {
+                    return Err(format!(
+                        "{module}.schema:{number}: nested fields under a field that is not a struct"
+                    ));
+                }
             };
-            // The struct goes in front of those inside it, so that the file reads from the outside in.
+            // Insert the struct before its nested structs, so that the generated file reads from the outside in.
             let at = nested.len();
             let body = parse_fields(module, inner, depth + 1, lines, nested)?;
             nested.insert(at, body);

@@ -1,6 +1,7 @@
-//! Counts atomic writes: locks that are taken, counters, and handles that are copied. One that threads on other
-//! cores do as well has to fetch its cache line from there, which takes as long as a hundred instructions and
-//! more. So these, and not the instructions, say how far a path goes on many cores.
+//! Counts atomic writes: lock acquisitions, counter updates and handle clones.
+//!
+//! A contended atomic write must fetch its cache line from another core, which costs as much as a hundred instructions
+//! or more. Atomic writes, rather than instructions, therefore limit how a path scales across cores.
 
 use super::callgrind;
 use crate::shell;
@@ -9,14 +10,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::process::Command;
 
-/// Has the profile say how often each instruction ran, with all names in full.
+/// Callgrind options that record a count per instruction, with uncompressed names.
 const EACH_INSTRUCTION: [&str; 4] =
     ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no", "--compress-strings=no"];
 
-/// Prints how many atomic writes one turn of each path does, and in which functions.
+/// Prints the atomic writes per iteration of each path, by function.
 pub fn print(binary: &Path, paths: &[(String, u64)]) -> Result<()> {
     if !shell::is_installed("objdump") {
-        bail!("objdump is not installed (Debian's package binutils)");
+        bail!("objdump is not installed (Debian package binutils)");
     }
     let profile = shell::target_dir()?.join("guard.callgrind");
     let mut atomic = HashMap::new();
@@ -49,7 +50,7 @@ pub fn print(binary: &Path, paths: &[(String, u64)]) -> Result<()> {
     Ok(())
 }
 
-/// An instruction that ran.
+/// An executed instruction.
 #[derive(Debug, PartialEq, Eq)]
 struct Executed<'a> {
     object: &'a str,
@@ -58,7 +59,7 @@ struct Executed<'a> {
     times: u64,
 }
 
-/// Reads a profile in callgrind's format.
+/// Parses a callgrind profile.
 fn executed(profile: &str) -> Vec<Executed<'_>> {
     let (mut object, mut function) = ("", "");
     let mut all = Vec::new();
@@ -69,7 +70,7 @@ fn executed(profile: &str) -> Vec<Executed<'_>> {
         } else if let Some(name) = line.strip_prefix("fn=") {
             function = name;
         } else if line.starts_with("calls=") {
-            // What the called function took stands on the next line, and with that function again.
+            // Skip the cost of the call on the next line: it is listed again under the callee.
             lines.next();
         } else if let Some((address, times)) = line.strip_prefix("0x").and_then(|cost| cost.split_once(' '))
             && let Ok(address) = u64::from_str_radix(address, 16)
@@ -81,7 +82,7 @@ fn executed(profile: &str) -> Vec<Executed<'_>> {
     all
 }
 
-/// Where the atomic writes are in code that objdump has disassembled.
+/// Returns the addresses of the atomic writes in objdump's disassembly.
 fn atomic_writes(code: &str) -> HashSet<u64> {
     let instructions = code.lines().filter_map(|line| line.trim_start().split_once(":\t"));
     // An exchange with memory is atomic without the prefix.

@@ -6,7 +6,7 @@ import org.apache.kafka.server.config.AbstractKafkaConfig;
 import org.apache.kafka.server.config.DynamicBrokerConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
-/** Prints the settings of the Kafka on the class path: scope, name, type, default, range, and whether it can be altered, separated by tabs. */
+/** Prints one tab-separated line per setting of the Kafka on the class path: scope, name, type, default, range, and whether it can be altered. */
 public final class ListSettings {
     private ListSettings() {
     }

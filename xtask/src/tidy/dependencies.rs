@@ -1,9 +1,9 @@
-//! Rules about crates: who may depend on whom, and on which of others.
+//! Dependency rules for workspace crates and third-party crates.
 
 use super::licence;
 use crate::crate_graph::{Metadata, Package};
 
-/// Which crates of ours each crate of ours may depend on.
+/// The workspace crates that each workspace crate may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-base", &[]),
     ("chronik-access", &[]),
@@ -13,7 +13,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-protocol", &["chronik-base"]),
     ("chronik-config", &["chronik-access", "chronik-base"]),
     ("chronik-log", &["chronik-base", "chronik-files", "chronik-records"]),
-    // For tests and tools: no crate of the product may use it.
+    // For tests and tools only.
     ("chronik-simulated-disk", &["chronik-files"]),
     ("chronik-replica", &["chronik-base"]),
     ("chronik-meta", &["chronik-access", "chronik-base", "chronik-files"]),
@@ -124,7 +124,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "chronik-protocol",
             "chronik-config",
             "chronik-files",
-            // For the lock of the data directory and the report of its recovery.
+            // For the data directory lock and the recovery report.
             "chronik-log",
             "chronik-broker",
             // Fetches the keys of identity providers.
@@ -161,7 +161,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "chronik-protocol",
             "chronik-log",
             "chronik-meta",
-            // For the metadata of a voter that does not run.
+            // Reads the metadata of a stopped voter.
             "chronik-raft",
             "chronik-records",
             "chronik-schemas",
@@ -220,7 +220,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("xtask", &["chronik-node-launcher"]),
 ];
 
-/// Crates whose code is a function of its input.
+/// Crates whose output depends only on their input.
 pub const PURE: &[&str] = &[
     "chronik-access",
     "chronik-protocol",
@@ -234,18 +234,17 @@ pub const PURE: &[&str] = &[
     "chronik-identity",
 ];
 
-/// What a pure crate must not be able to call.
+/// Crates that a pure crate must not depend on.
 const RUNTIMES: &[&str] = &["tokio", "mio", "hyper", "axum", "async-std", "smol"];
 
-/// Crates that are slow to build, link what we do not ship, or bring a second TLS.
+/// Crates that are slow to build, link libraries that we do not ship, or add a second TLS stack.
 const BANNED: &[&str] = &["openssl-sys", "openssl-src", "aws-lc-sys", "aws-lc-rs", "deno_core", "native-tls"];
 
-/// The one feature that may bring a banned crate: librdkafka has TLS from OpenSSL alone, and whoever measures
-/// with TLS asks for it.
+/// The only feature that may pull in a banned crate. It is opt-in, for TLS benchmarks: librdkafka needs OpenSSL for
+/// TLS.
 pub const BRINGS_OPENSSL: &str = "chronik-bench/tls";
 
-/// Of these, tantivy (search) brings about 55 that nothing else needs, reading Java's stores of keys about 70,
-/// and schemas about 40.
+/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, and about 40 for schemas.
 const CRATES_OF_A_BUILD: usize = 420;
 
 pub fn arrows(metadata: &Metadata) -> Vec<String> {
@@ -257,7 +256,7 @@ pub fn arrows(metadata: &Metadata) -> Vec<String> {
         };
         for dependency in &package.dependencies {
             let ours = ARROWS.iter().any(|(name, _)| *name == dependency.name);
-            // Tests may look further, except those of the tools, which must build without the broker.
+            // Dev-dependencies are unrestricted, except in the tools that must build without the broker.
             let of_tests = dependency.kind.as_deref() == Some("dev") && !must_build_without_broker(package);
             if ours && !of_tests && !allowed.contains(&dependency.name.as_str()) {
                 offences.push(format!("{} depends on {}", package.name, dependency.name));
@@ -322,8 +321,8 @@ pub fn licences(metadata: &Metadata) -> Vec<String> {
                     Ok(false) => Some(format!("{who}: {expression}")),
                     Err(error) => Some(format!("{who}: {expression}: {error}")),
                 },
-                (None, Some(file)) => Some(format!("{who}: only a file, {}", file.display())),
-                (None, None) => Some(format!("{who}: no licence named")),
+                (None, Some(file)) => Some(format!("{who}: has only a licence file, {}", file.display())),
+                (None, None) => Some(format!("{who}: declares no licence")),
             }
         })
         .collect()

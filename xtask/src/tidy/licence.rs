@@ -1,6 +1,6 @@
-//! Licence expressions (SPDX): `MIT OR (Apache-2.0 AND BSD-3-Clause)`.
+//! Evaluates SPDX licence expressions such as `MIT OR (Apache-2.0 AND BSD-3-Clause)`.
 
-/// Licences that may be linked into an Apache-2.0 binary without further duties than naming them.
+/// Licences that may be linked into an Apache-2.0 binary with no obligation beyond attribution.
 const ALLOWED: &[&str] = &[
     "0BSD",
     "Apache-2.0",
@@ -17,7 +17,7 @@ const ALLOWED: &[&str] = &[
     "Zlib",
 ];
 
-/// True when the expression can be satisfied with licences on the list.
+/// Returns whether allowed licences satisfy the expression.
 pub fn allowed(expression: &str) -> Result<bool, String> {
     let spaced = expression.replace('(', " ( ").replace(')', " ) ").replace('/', " OR ");
     let words: Vec<&str> = spaced.split_ascii_whitespace().collect();
@@ -64,12 +64,12 @@ impl<'a> Parser<'a> {
     fn one(&mut self) -> Result<bool, String> {
         if self.takes("(") {
             let result = self.either()?;
-            return if self.takes(")") { Ok(result) } else { Err("a bracket is not closed".to_owned()) };
+            return if self.takes(")") { Ok(result) } else { Err("unclosed parenthesis".to_owned()) };
         }
-        let name = self.peek().ok_or("it ends too early")?;
+        let name = self.peek().ok_or("unexpected end of the expression")?;
         self.at += 1;
         if self.takes("WITH") {
-            let exception = self.peek().ok_or("it ends after WITH")?;
+            let exception = self.peek().ok_or("missing exception after WITH")?;
             self.at += 1;
             return Ok(
                 ALLOWED.contains(&format!("{name} WITH {exception}").as_str()) || ALLOWED.contains(&name)

@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn references_end_before_punctuation() {
-        let page = "docs/guides/tls.md#rotate-certificates";
+        let page = concat!("docs", "/guides/page.md#some-heading");
         assert_eq!(page_references(&format!("(see {page}).")).collect::<Vec<_>>(), [page]);
     }
 

@@ -1,18 +1,17 @@
-//! Rules about the parts of one crate: which of its modules may use which others.
+//! Dependency rules for the modules within a crate.
 //!
-//! A crate that is listed here lists all of its modules, each with those that it may use. A module is a name
-//! under `src/`: a file, or a folder with everything in it. Names that `lib.rs` exports belong to the module
-//! that they come from. Tests may look further.
+//! A crate's table lists all its modules, each with the modules that it may use. A module is a file or directory
+//! directly under `src/`. Names that `lib.rs` re-exports belong to the module that defines them. Tests are exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The modules of one crate, and what each may use of the others.
+/// The modules of one crate, each with its allowed dependencies.
 type Arrows = &'static [(&'static str, &'static [&'static str])];
 
-/// Crates whose modules are held apart.
+/// The crates whose module dependencies are checked.
 const CRATES: &[(&str, Arrows)] = &[("broker", BROKER), ("log", LOG)];
 
-/// The parts of the log, from the ground floor up: each uses only what stands above it here.
+/// The log's modules, lowest layer first. Each depends only on modules listed before it.
 const LOG: Arrows = &[
     ("counters", &[]),
     ("decision", &[]),
@@ -130,7 +129,7 @@ const LOG: Arrows = &[
     ),
 ];
 
-/// The parts of the broker, each with a door of its own, and what lies between them and the requests.
+/// The broker's components, each with its own interface, and the layers between them and the requests.
 const BROKER: Arrows = &[
     ("access", &["audit", "metadata", "metric_families", "node", "outcome", "settings", "tokens", "util"]),
     ("administration", &["audit", "metadata", "node", "refusal", "settings", "topic_names", "util"]),
@@ -278,7 +277,7 @@ pub struct Source {
     pub text: String,
 }
 
-/// What breaks the rules; `sources` gives the files of a crate.
+/// Returns the violations. `sources` returns the files of a crate.
 pub fn arrows(sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
     CRATES.iter().flat_map(|(name, arrows)| offences(name, arrows, &sources(name))).collect()
 }
@@ -287,7 +286,7 @@ fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     let allowed: BTreeMap<&str, &[&str]> = arrows.iter().copied().collect();
     let mut offences = Vec::new();
     if let Some(circle) = circle(&allowed) {
-        offences.push(format!("{name}: the table itself allows a circle: {}", circle.join(" -> ")));
+        offences.push(format!("{name}: the table allows a cycle: {}", circle.join(" -> ")));
     }
     let root = sources.iter().find(|source| source.path == "lib.rs");
     let exported = root.map(|root| exports(&root.text)).unwrap_or_default();
@@ -311,8 +310,7 @@ fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     for (module, others) in arrows {
         for other in *others {
             if !used.contains_key(&(*module, (*other).to_owned())) {
-                offences
-                    .push(format!("{name}: `{module}` may use `{other}`, and does not: take the arrow away"));
+                offences.push(format!("{name}: `{module}` does not use `{other}`; remove it from the table"));
             }
         }
     }
@@ -324,12 +322,12 @@ fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     offences
 }
 
-/// The module that a file belongs to.
+/// Returns the module that a file belongs to.
 fn module_of(path: &str) -> &str {
     path.split('/').next().unwrap_or(path).trim_end_matches(".rs")
 }
 
-/// A way through the table that comes back to where it began.
+/// Finds a dependency cycle in the table.
 fn circle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
     fn walk<'a>(
         at: &'a str,
@@ -360,7 +358,7 @@ fn circle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
     })
 }
 
-/// Names that `lib.rs` takes from its modules, each with its module.
+/// Maps the names that `lib.rs` imports to their modules.
 fn exports(root: &str) -> BTreeMap<String, String> {
     let mut exports = BTreeMap::new();
     for (at, _) in root.match_indices("use ") {
@@ -373,7 +371,7 @@ fn exports(root: &str) -> BTreeMap<String, String> {
     exports
 }
 
-/// The first name of each path that begins with `prefix`, also of those in braces.
+/// Returns the first segment after `prefix` of each path, including paths in brace groups.
 fn paths_after(text: &str, prefix: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (at, _) in text.match_indices(prefix) {
@@ -451,8 +449,8 @@ mod tests {
         assert_eq!(
             offences("log", TABLE, &sources),
             [
-                "log: the table itself allows a circle: b -> c -> b",
-                "log: `c` may use `b`, and does not: take the arrow away",
+                "log: the table allows a cycle: b -> c -> b",
+                "log: `c` does not use `b`; remove it from the table",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! Rules about source text.
+//! Rules for source files.
 
 use super::modules::Source;
 use anyhow::{Context, Result};
@@ -10,7 +10,7 @@ const LINES: usize = 800;
 /// The file types that are checked.
 const EXTENSIONS: &[&str] = &["rs", "md", "js", "yml", "json"];
 
-/// Calls that only a shell around the pure crates may make.
+/// Calls that pure crates must not make.
 const IMPURE: &[&str] = &[
     "tokio::",
     "std::fs",
@@ -22,12 +22,12 @@ const IMPURE: &[&str] = &[
     "async move",
 ];
 
-/// Crates that read input, disk or network.
+/// Crates that handle untrusted input, disk or network I/O.
 const NO_PANIC: &[&str] = &["protocol", "log", "auth", "broker", "node"];
 
 const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 
-/// The pure crates; of meta everything except what keeps the image on disk.
+/// The pure crates. In meta, the code that persists the image is exempt.
 const PURE: &[&str] = &["protocol", "records", "replica", "coordinator", "config", "meta", "identity"];
 const PURE_EXCEPT: &[&str] =
     &["crates/meta/src/store", "crates/meta/src/writer.rs", "crates/meta/src/identity.rs"];
@@ -43,7 +43,7 @@ pub(super) struct File {
     /// Relative to the repository root.
     pub(super) path: String,
     pub(super) text: String,
-    /// Belongs to tests: below a tests/ folder or declared under `#[cfg(test)]`.
+    /// Whether the file is test code: in a tests/ directory, or declared under `#[cfg(test)]`.
     pub(super) is_test: bool,
 }
 
@@ -124,7 +124,7 @@ impl Sources {
             .collect()
     }
 
-    /// What the modules of a crate are made of, for the rules between them.
+    /// Returns the product code of a crate, for the module dependency rules.
     pub fn modules_of(&self, name: &str) -> Vec<Source> {
         let folder = format!("crates/{name}/src/");
         let files = self.files.iter().filter(|file| !file.is_test);
@@ -137,7 +137,7 @@ impl Sources {
             .collect()
     }
 
-    /// Files of these crates that are compiled into the product.
+    /// Returns the files of these crates that are compiled into the product.
     fn product_of<'a>(&'a self, crates: &'static [&'static str]) -> impl Iterator<Item = &'a File> {
         self.files.iter().filter(move |file| {
             !file.is_test && crates.iter().any(|name| file.path.starts_with(&format!("crates/{name}/src/")))
@@ -164,7 +164,7 @@ fn is_generated(text: &str) -> bool {
     text.lines().take(5).any(|line| line.starts_with("//") && line.contains("enerated"))
 }
 
-/// Places (without extension) of the modules that a file declares as `#[cfg(test)] mod name;`.
+/// Returns the possible paths of the modules that a file declares as `#[cfg(test)] mod name;`.
 fn test_modules(file: &File) -> Vec<PathBuf> {
     let path = Path::new(&file.path);
     let parent = path.parent().unwrap_or(Path::new(""));
@@ -185,7 +185,7 @@ fn is_test_attribute(line: &str) -> bool {
     line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(any(test")
 }
 
-/// Lines of a file, outside comments and inline test items, that contain one of the words.
+/// Returns the lines that contain one of the words, outside comments and inline test items.
 fn hits(file: &File, words: &[&str]) -> Vec<String> {
     let mut hits = Vec::new();
     for (number, code) in product_lines(&file.text) {
@@ -196,10 +196,10 @@ fn hits(file: &File, words: &[&str]) -> Vec<String> {
     hits
 }
 
-/// The code of a file line by line, with the lines' numbers: without comments and inline test items.
+/// Returns the numbered lines of code, without comments and inline test items.
 fn product_lines(text: &str) -> Vec<(usize, &str)> {
     let mut lines = Vec::new();
-    // Closing line of the test item that is being skipped; rustfmt puts it at the item's own indentation.
+    // The closing line of the test item being skipped. rustfmt gives it the item's own indentation.
     let mut skip_until: Option<String> = None;
     let mut test_attribute = false;
     for (number, line) in text.lines().enumerate() {
