@@ -219,7 +219,7 @@ struct Index {
 
 impl Index {
     fn search(&self, query: &str) -> Result<SearchResponse> {
-        search::search(&self.address, TOPIC, query)
+        search::query(&self.address, TOPIC, query)
     }
 
     /// Waits until the index says that it has all `records`.

@@ -45,14 +45,14 @@ struct Node {
     runtime: Runtime,
     listener: TcpListener,
     peers: Peers,
-    door: Arc<RecordingHandler>,
+    recorder: Arc<RecordingHandler>,
 }
 
 impl Node {
     fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).expect("a free port");
-        let door = Arc::<RecordingHandler>::default();
+        let recorder = Arc::<RecordingHandler>::default();
         let me = Hello {
             cluster_id: OWN,
             node_id: 1,
@@ -65,12 +65,12 @@ impl Node {
         let secret = ClusterSecret::new(&[Secret::from("one"), Secret::from("two")], true);
         let peers = Peers::start(PeersOptions {
             me,
-            handler: door.clone(),
+            handler: recorder.clone(),
             runtime: runtime.handle().clone(),
             settings: PeerSettings::default(),
             secret: secret.expect("two secrets"),
         });
-        Self { runtime, listener, peers, door }
+        Self { runtime, listener, peers, recorder }
     }
 
     /// Sends these bytes as another node, and gives the answer.
@@ -114,7 +114,7 @@ pub fn greeting(data: &[u8]) {
     bytes.extend([0; HEADER_BYTES]);
     let node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
     let response = node.exchange(&bytes);
-    assert!(!node.door.0.load(Ordering::SeqCst), "somebody was let in");
+    assert!(!node.recorder.0.load(Ordering::SeqCst), "somebody was let in");
     assert!(response.len() <= RESPONSE_BYTES_MAX, "{} bytes", response.len());
     assert!(!response.windows(OWN.0.len()).any(|part| part == OWN.0), "the node says who it is");
 }

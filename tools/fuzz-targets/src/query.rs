@@ -7,7 +7,7 @@ use chronik_search::Probe;
 const VALUES: [&str; 6] = [
     r#"{"level":"error","user":{"id":42,"name":"Ada Lovelace"},"took":1.5,"ok":false}"#,
     r#"{"level":"info","user":{"id":-7},"tags":["a","b c"],"at":"2026-11-25T12:00:00Z"}"#,
-    r#"{"level":"info","message":"connection reset by peer, the third time today, and nobody looked","ok":true}"#,
+    r#"{"level":"info","message":"connection reset by peer, the third time today, and none looked","ok":true}"#,
     "plain words, not JSON",
     "{}",
     "",

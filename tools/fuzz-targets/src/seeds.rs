@@ -259,7 +259,7 @@ where
     versions.dedup();
     for version in versions {
         seeds.push(frame_seed::<R>("request", version, &R::default()));
-        seeds.push(frame_seed::<R>("answer", version, &R::Response::default()));
+        seeds.push(frame_seed::<R>("response", version, &R::Response::default()));
     }
 }
 

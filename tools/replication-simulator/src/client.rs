@@ -221,7 +221,7 @@ impl World {
     }
 
     /// A node answers a client; some answers are lost.
-    pub(crate) fn answer(&mut self, id: NodeId, requester: ClientAttempt, reply: Reply) {
+    pub(crate) fn respond(&mut self, id: NodeId, requester: ClientAttempt, reply: Reply) {
         let rng = &mut self.node_mut(id).rng;
         let (delay, lost) = (rng.about(500), rng.chance(5));
         if !lost {

@@ -64,7 +64,7 @@ impl World {
     pub(crate) fn on_group_request(&mut self, id: NodeId, requester: ClientAttempt, request: GroupRequest) {
         let now = self.now_at(id);
         let Some(groups) = self.node_mut(id).groups.as_mut() else {
-            return self.answer(id, requester, Reply::Produced(Err(ErrorCode::NotCoordinator)));
+            return self.respond(id, requester, Reply::Produced(Err(ErrorCode::NotCoordinator)));
         };
         groups.requests += 1;
         let number = groups.requests;
@@ -105,7 +105,7 @@ impl World {
                 if let Action::Reply { request, response } = action
                     && let Some((requester, _)) = groups.requesters.remove(&request.0)
                 {
-                    self.answer(id, requester, Reply::Group(response));
+                    self.respond(id, requester, Reply::Group(response));
                 }
             }
         }
@@ -188,7 +188,7 @@ impl World {
             }),
             false => response,
         };
-        self.answer(id, requester, Reply::Group(response));
+        self.respond(id, requester, Reply::Group(response));
     }
 }
 

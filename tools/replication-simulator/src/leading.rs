@@ -44,7 +44,7 @@ impl World {
                 let arrived_us = self.now;
                 let waiter = |base, end| Waiter::Produce { attempt, arrived_us, all, base, end };
                 if let Err(error) = self.append(id, tp, batch, all, None, waiter) {
-                    self.answer(id, attempt, Reply::Produced(Err(error)));
+                    self.respond(id, attempt, Reply::Produced(Err(error)));
                 }
             }
         }
@@ -116,7 +116,7 @@ impl World {
                 if all {
                     self.check_wait(id, arrived_us, result);
                 }
-                self.answer(id, attempt, Reply::Produced(result));
+                self.respond(id, attempt, Reply::Produced(result));
             }
             Waiter::Ids(token, ..) => self.on_ids_persisted(id, token, result),
             Waiter::Marker { from, marker, .. } => self.on_marker_settled(id, from, marker, result),
@@ -170,13 +170,13 @@ impl World {
         };
         let (epoch_of_leader, first_offset) = (machine.epoch(), log.log_start());
         let leader_log = LeaderLog { epoch: epoch_of_leader, high_watermark, reset_below, first_offset, log };
-        let mut answer = respond_to_subscription(&subscription, leader_log);
-        if mutant == Some(Mutant::NoTruncation) && matches!(answer, SubscriptionResponse::Diverged { .. }) {
-            answer = SubscriptionResponse::Stream { high_watermark, log_start: log.log_start() };
+        let mut response = respond_to_subscription(&subscription, leader_log);
+        if mutant == Some(Mutant::NoTruncation) && matches!(response, SubscriptionResponse::Diverged { .. }) {
+            response = SubscriptionResponse::Stream { high_watermark, log_start: log.log_start() };
         }
         let before = high_watermark;
         let mut settled = Vec::new();
-        if matches!(answer, SubscriptionResponse::Stream { .. }) {
+        if matches!(response, SubscriptionResponse::Stream { .. }) {
             let (stream, flushed_end) = (subscription.stream, subscription.flushed_end);
             let start = StreamStart { node: from, epoch: subscription.epoch, stream, flushed_end };
             match machine.on_follower_subscribed(start, now_ms, |requester| {
@@ -188,13 +188,13 @@ impl World {
                     leading.streams.insert(from, outgoing);
                 }
                 Err(LeaderError::NotReplica(node)) => {
-                    answer = SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(node));
+                    response = SubscriptionResponse::Refused(SubscriptionRefusal::NotReplica(node));
                 }
                 Err(_) => return,
             }
         }
-        self.trace.line(self.now, || format!("n{id} answers n{from} {tp} {subscription:?}: {answer:?}"));
-        self.send(id, on, tp, Body::Subscribed(subscription.stream, answer));
+        self.trace.line(self.now, || format!("n{id} answers n{from} {tp} {subscription:?}: {response:?}"));
+        self.send(id, on, tp, Body::Subscribed(subscription.stream, response));
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
         self.propose(id, tp);

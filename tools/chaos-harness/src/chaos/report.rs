@@ -55,7 +55,8 @@ struct Group {
 #[derive(Serialize)]
 struct Secured {
     acknowledged: u64,
-    sign_ins: u64,
+    #[serde(rename = "sign_ins")]
+    authentications: u64,
     changed: RotationReport,
 }
 
@@ -96,8 +97,8 @@ impl Summary {
     }
 
     /// What was acknowledged over TLS, how often that client signed in, and what was changed meanwhile.
-    pub fn secured(&mut self, acknowledged: u64, sign_ins: u64, changed: RotationReport) {
-        self.secured = Some(Secured { acknowledged, sign_ins, changed });
+    pub fn secured(&mut self, acknowledged: u64, authentications: u64, changed: RotationReport) {
+        self.secured = Some(Secured { acknowledged, authentications, changed });
     }
 
     /// What a consumer group was given and committed.
@@ -195,8 +196,8 @@ impl Summary {
                 println!("  {topic:20}{records:>9}   started {starts} times");
             }
         }
-        if let Some(Secured { acknowledged, sign_ins, changed }) = &self.secured {
-            println!("  over TLS            {acknowledged:>9}   {sign_ins} times signed in");
+        if let Some(Secured { acknowledged, authentications, changed }) = &self.secured {
+            println!("  over TLS            {acknowledged:>9}   {authentications} times signed in");
             println!(
                 "  changed meanwhile   {:>9}   certificates, {} passwords, {} secrets of the nodes",
                 changed.certificates, changed.passwords, changed.secrets

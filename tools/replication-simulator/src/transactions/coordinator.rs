@@ -171,7 +171,7 @@ impl World {
             Caller::Client(requester) => {
                 self.trace
                     .line(self.now, || format!("n{id} answers client {} {response:?}", requester.client));
-                self.answer(id, requester, Reply::Transaction(response));
+                self.respond(id, requester, Reply::Transaction(response));
             }
             Caller::Node(process, number) => {
                 let result = joined(&response);

@@ -70,7 +70,7 @@ impl World {
         let (Some(ReplicaRole::Leader(_)), Some(log), Some((header, _))) =
             (node.roles.get(&tp), node.logs.get_mut(&tp), write.noted())
         else {
-            return self.answer(id, requester, Reply::Produced(Err(ErrorCode::NotLeaderOrFollower)));
+            return self.respond(id, requester, Reply::Produced(Err(ErrorCode::NotLeaderOrFollower)));
         };
         let guard = log.transactions.begin_verification(&header, within.joins, now as i64 / 1000);
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
@@ -119,7 +119,7 @@ impl World {
         let arrived_us = self.now;
         let waiter = |base, end| Waiter::Produce { requester, arrived_us, all: true, base, end };
         if let Err(error) = self.append(id, tp, batch, true, guard, waiter) {
-            self.answer(id, requester, Reply::Produced(Err(error)));
+            self.respond(id, requester, Reply::Produced(Err(error)));
         }
     }
 
@@ -143,7 +143,7 @@ impl World {
                     self.begin_write(id, requester, verification.tp, write, verification.within.clone());
                 }
                 Ok(()) => self.go_on_writing(id, requester, verification.tp, write, Some(verification.guard)),
-                Err(error) => self.answer(id, requester, Reply::Produced(Err(error))),
+                Err(error) => self.respond(id, requester, Reply::Produced(Err(error))),
             }
         }
     }

@@ -101,7 +101,7 @@ impl TransferProducer {
     }
 
     fn client(&self) -> Result<Client> {
-        Client::start(&self.clients, &format!("chaos-teller-{}", self.number))
+        Client::start(&self.clients, &format!("chaos-transfer-{}", self.number))
     }
 
     /// Makes one transfer, in one of several ways; `client` is none afterwards if it is gone.
