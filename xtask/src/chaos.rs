@@ -99,8 +99,8 @@ fn java_class_path() -> Result<String> {
     let work = clients.join("chaos");
     fs::create_dir_all(&work).with_context(|| format!("creating {}", work.display()))?;
     let (class_path, fetched_for) = (work.join("class-path"), work.join("pom.xml"));
-    let wanted = fs::read(&project).with_context(|| format!("reading {}", project.display()))?;
-    if !class_path.is_file() || fs::read(&fetched_for).ok().as_deref() != Some(&wanted) {
+    let pom = fs::read(&project).with_context(|| format!("reading {}", project.display()))?;
+    if !class_path.is_file() || fs::read(&fetched_for).ok().as_deref() != Some(&pom) {
         shell::step("fetching the Java clients");
         let mut command = Command::new("mvn");
         command.args(["-B", "-ntp", "-q", "-Dstyle.color=never", "-f"]).arg(&project);
@@ -108,7 +108,7 @@ fn java_class_path() -> Result<String> {
         command.arg(format!("-Dmaven.repo.local={}", clients.join("maven").display()));
         command.arg(CLASS_PATH_GOAL).arg(format!("-Dmdep.outputFile={}", class_path.display()));
         shell::run(&mut command)?;
-        fs::write(&fetched_for, wanted).with_context(|| format!("writing {}", fetched_for.display()))?;
+        fs::write(&fetched_for, pom).with_context(|| format!("writing {}", fetched_for.display()))?;
     }
     let text =
         fs::read_to_string(&class_path).with_context(|| format!("reading {}", class_path.display()))?;

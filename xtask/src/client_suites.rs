@@ -11,32 +11,32 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// Number of languages tested in parallel. Installation waits on the network, and clients wait on timeouts.
-const SIDE_BY_SIDE: usize = 2;
+const PARALLEL_LANGUAGES: usize = 2;
 
 /// A directory in tests/clients.
 pub struct ClientSuite {
     pub name: String,
     /// Skipped with `--without`.
-    pub left_out: bool,
+    pub is_skipped: bool,
     script: PathBuf,
 }
 
 /// Returns the suites, restricted to `only` if it is given. Suites named in `without` are marked as skipped.
 pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSuite>> {
-    let folder = shell::root()?.join("tests/clients");
+    let directory = shell::root()?.join("tests/clients");
     let mut suites = Vec::new();
-    for entry in fs::read_dir(&folder).with_context(|| format!("listing {}", folder.display()))? {
+    for entry in fs::read_dir(&directory).with_context(|| format!("listing {}", directory.display()))? {
         let path = entry?.path();
         let script = path.join("run.sh");
         if let Some(name) = path.file_name().and_then(|name| name.to_str()).filter(|_| script.is_file()) {
-            suites.push(ClientSuite { name: name.to_owned(), left_out: names(without, name), script });
+            suites.push(ClientSuite { name: name.to_owned(), is_skipped: names(without, name), script });
         }
     }
     suites.sort_by(|a, b| a.name.cmp(&b.name));
-    for wanted in without.iter().chain(only.unwrap_or_default()) {
-        if !suites.iter().any(|suite| names(std::slice::from_ref(wanted), &suite.name)) {
+    for requested in without.iter().chain(only.unwrap_or_default()) {
+        if !suites.iter().any(|suite| names(std::slice::from_ref(requested), &suite.name)) {
             let known: Vec<&str> = suites.iter().map(|suite| suite.name.as_str()).collect();
-            bail!("unknown client suite {wanted}; the suites are {}", known.join(", "));
+            bail!("unknown client suite {requested}; the suites are {}", known.join(", "));
         }
     }
     if let Some(only) = only.filter(|only| !only.is_empty()) {
@@ -46,8 +46,8 @@ pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSui
 }
 
 /// Returns whether one of the names selects the suite or its language.
-fn names(wanted: &[String], suite: &str) -> bool {
-    wanted.iter().any(|name| name == suite || name == language(suite))
+fn names(requested: &[String], suite: &str) -> bool {
+    requested.iter().any(|name| name == suite || name == language(suite))
 }
 
 /// Runs the suites against a broker binary. Suites of one language share installed packages, so they run sequentially.
@@ -69,7 +69,7 @@ pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
     };
     let mut outcomes = Vec::new();
     std::thread::scope(|scope| {
-        let lanes: Vec<_> = (0..SIDE_BY_SIDE).map(|_| scope.spawn(lane)).collect();
+        let lanes: Vec<_> = (0..PARALLEL_LANGUAGES).map(|_| scope.spawn(lane)).collect();
         for lane in lanes {
             outcomes.extend(lane.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
         }
@@ -82,7 +82,7 @@ pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
 impl ClientSuite {
     /// Runs the suite against a broker binary. A skipped suite counts as one skipped test.
     fn run(&self, broker: &Path) -> Result<Outcome> {
-        if self.left_out {
+        if self.is_skipped {
             return Ok(Outcome {
                 name: self.name.clone(),
                 skipped: 1,

@@ -76,11 +76,11 @@ fn read_names(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(names)
 }
 
-fn sorted(folder: &Path, ending: &str) -> anyhow::Result<Vec<PathBuf>> {
+fn sorted(directory: &Path, extension: &str) -> anyhow::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    for entry in std::fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for entry in std::fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let path = entry?.path();
-        if path.extension().is_some_and(|found| found == ending) {
+        if path.extension().is_some_and(|found| found == extension) {
             paths.push(path);
         }
     }

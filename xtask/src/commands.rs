@@ -42,9 +42,9 @@ pub fn docs() -> Result<()> {
 pub fn fuzz(args: &FuzzArgs) -> Result<()> {
     let fuzz = shell::root()?.join("fuzz");
     let targets = fuzz_targets(&fuzz)?;
-    let wanted: Vec<&String> =
+    let selected: Vec<&String> =
         targets.iter().filter(|name| args.target.as_ref().is_none_or(|only| only == *name)).collect();
-    if wanted.is_empty() {
+    if selected.is_empty() {
         bail!("unknown fuzz target; the targets are {}", targets.join(", "));
     }
     if !shell::is_installed("c++") {
@@ -62,13 +62,14 @@ pub fn fuzz(args: &FuzzArgs) -> Result<()> {
             .arg(&built)
             .env("RUSTFLAGS", FUZZ_FLAGS),
     )?;
-    for target in wanted {
+    for target in selected {
         shell::step(&format!("fuzzing {target} for {} s", args.seconds));
         // New corpus entries go to the target directory. The checked-in inputs are read-only.
         let found = built.join("corpus").join(target);
         let artifacts = fuzz.join("artifacts").join(target);
-        for folder in [&found, &artifacts] {
-            std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
+        for directory in [&found, &artifacts] {
+            std::fs::create_dir_all(directory)
+                .with_context(|| format!("creating {}", directory.display()))?;
         }
         let mut command = Command::new(built.join(&host).join("release").join(target));
         command.arg(&found).args(
@@ -88,9 +89,9 @@ pub fn fuzz(args: &FuzzArgs) -> Result<()> {
 
 /// Returns the names of the binaries in fuzz/fuzz_targets.
 fn fuzz_targets(fuzz: &std::path::Path) -> Result<Vec<String>> {
-    let folder = fuzz.join("fuzz_targets");
+    let directory = fuzz.join("fuzz_targets");
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(&folder).with_context(|| format!("listing {}", folder.display()))? {
+    for entry in std::fs::read_dir(&directory).with_context(|| format!("listing {}", directory.display()))? {
         if let Some(name) = entry?.path().file_stem().and_then(|stem| stem.to_str()) {
             names.push(name.to_owned());
         }

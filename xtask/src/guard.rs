@@ -15,11 +15,11 @@ use std::time::Instant;
 /// The limits file, with one line per path.
 const LIMITS: &str = "tools/instruction-counts/limits.txt";
 /// The ratio of a new limit to the measured count.
-const ROOM: f64 = 1.10;
+const HEADROOM: f64 = 1.10;
 /// The function whose instructions are counted, including its callees.
 const COUNTED: &str = "*chronik_instruction_counts::counted*";
 /// Overhead limits: a path, its baseline, and the maximum overhead in percent.
-const PRICES: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
+const OVERHEAD_LIMITS: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
 const MISSING: &str = "valgrind is not installed (Debian package valgrind)";
 
 #[derive(clap::Args)]
@@ -77,8 +77,8 @@ pub fn run(args: &Args) -> Result<()> {
         return Ok(());
     }
     counts.iter().for_each(|count| shell::line(count.line()));
-    if let Some(dear) = dear(&counts) {
-        bail!("{dear}");
+    if let Some(excess_overhead) = excess_overhead(&counts) {
+        bail!("{excess_overhead}");
     }
     if counts.iter().any(|count| !count.is_within()) {
         bail!(
@@ -102,8 +102,8 @@ pub fn suite(binaries: &Path) -> Result<Outcome> {
             outcome.passed += u64::from(count.is_within());
             outcome.failed += u64::from(!count.is_within());
         }
-        if let Some(dear) = dear(&counts) {
-            shell::line(format_args!("  {dear}"));
+        if let Some(excess_overhead) = excess_overhead(&counts) {
+            shell::line(format_args!("  {excess_overhead}"));
             outcome.failed += 1;
         }
     } else {
@@ -116,9 +116,9 @@ pub fn suite(binaries: &Path) -> Result<Outcome> {
 }
 
 /// Describes the first path that exceeds its overhead limit, if any.
-fn dear(counts: &[Count]) -> Option<String> {
+fn excess_overhead(counts: &[Count]) -> Option<String> {
     let of = |path: &str| Some(counts.iter().find(|count| count.path == path)?.instructions as f64);
-    PRICES.iter().find_map(|(with, without, most)| {
+    OVERHEAD_LIMITS.iter().find_map(|(with, without, most)| {
         let more = (of(with)? / of(without)? - 1.0) * 100.0;
         (more > *most).then(|| {
             format!("{with} takes {more:.1} % more instructions than {without}; the limit is {most} %")
@@ -138,8 +138,8 @@ fn binary(given: Option<&Path>) -> Result<PathBuf> {
 fn paths(binary: &Path) -> Result<Vec<(String, u64)>> {
     let list = shell::output(Command::new(binary).arg("list"))?;
     let path = |line: &str| {
-        let (path, turns) = line.split_once(' ')?;
-        Some((path.to_owned(), turns.parse().ok()?))
+        let (path, iterations) = line.split_once(' ')?;
+        Some((path.to_owned(), iterations.parse().ok()?))
     };
     list.lines()
         .map(|line| path(line).context("parsing the path list of chronik-instruction-counts"))
@@ -150,8 +150,8 @@ fn count(given: Option<&Path>) -> Result<Vec<Count>> {
     let binary = binary(given)?;
     let limits = limits()?;
     let mut counts = Vec::new();
-    for (path, turns) in paths(&binary)? {
-        let instructions = instructions(&binary, &path)?.div_ceil(turns);
+    for (path, iterations) in paths(&binary)? {
+        let instructions = instructions(&binary, &path)?.div_ceil(iterations);
         let limit = limits.get(&path).copied();
         counts.push(Count { path, instructions, limit });
     }
@@ -219,7 +219,7 @@ fn limits_text(counts: &[Count]) -> String {
          this file.\n",
     );
     for Count { path, instructions, .. } in counts {
-        let limit = (*instructions as f64 * ROOM / 10.0).ceil() as u64 * 10;
+        let limit = (*instructions as f64 * HEADROOM / 10.0).ceil() as u64 * 10;
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{path:16} {limit}");
     }
@@ -247,15 +247,16 @@ mod tests {
     }
 
     #[test]
-    fn what_access_control_lists_cost_is_limited() {
+    fn acl_overhead_is_limited() {
         let count = |path: &str, instructions| Count { path: path.to_owned(), instructions, limit: None };
-        let dear = |with| dear(&[count("request", 1_000), count("request-with-acls", with)]);
-        assert_eq!(dear(1_014), None);
-        assert!(dear(1_020).unwrap().contains("2.0 % more"));
+        let excess_overhead =
+            |with| excess_overhead(&[count("request", 1_000), count("request-with-acls", with)]);
+        assert_eq!(excess_overhead(1_014), None);
+        assert!(excess_overhead(1_020).unwrap().contains("2.0 % more"));
     }
 
     #[test]
-    fn the_count_is_found_in_what_valgrind_prints() {
+    fn the_count_is_parsed_from_valgrind_output() {
         assert_eq!(collected("==7== \n==7== Events    : Ir\n==7== Collected : 123456\n"), Some(123_456));
         assert_eq!(collected("==7== nothing"), None);
     }

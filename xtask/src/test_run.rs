@@ -41,7 +41,7 @@ const OPTIMISED: (&[&str], &[&str]) =
 const FAST_PROPERTY_CASES: &str = "32";
 
 /// Number of output lines per failure that the summary repeats.
-const SHOWN_AGAIN: usize = 60;
+const REPEATED_LINES: usize = 60;
 
 /// The name prefix of the tests in tools/chaos-harness that form a client suite.
 pub const CLIENT_SUITE: &str = "rdkafka_";
@@ -80,7 +80,7 @@ pub struct Outcome {
 impl Outcome {
     /// Saves the last output lines of a failure for the summary.
     pub fn keep_failure(&mut self, printed: &[String]) {
-        let end = printed.len().saturating_sub(SHOWN_AGAIN);
+        let end = printed.len().saturating_sub(REPEATED_LINES);
         self.failures.extend_from_slice(&printed[end..]);
     }
 }
@@ -130,7 +130,7 @@ fn check_toolchains(suites: &[ClientSuite]) -> Result<()> {
     missing.extend(
         suites
             .iter()
-            .filter(|suite| !suite.left_out)
+            .filter(|suite| !suite.is_skipped)
             .filter_map(|suite| toolchains::missing_for_suite(&suite.name)),
     );
     missing.dedup();
@@ -194,8 +194,8 @@ pub fn follow(name: &str, command: &mut Command) -> Result<Outcome> {
     let mut outcome = reader.outcome;
     outcome.took = started.elapsed();
     if !status.success() && outcome.failed == 0 {
-        reader.held.iter().for_each(shell::line);
-        outcome.keep_failure(&reader.held);
+        reader.buffered.iter().for_each(shell::line);
+        outcome.keep_failure(&reader.buffered);
         outcome.failed = 1;
         outcome.note = format!("the tests exited with {status}");
     }
@@ -206,7 +206,7 @@ pub fn follow(name: &str, command: &mut Command) -> Result<Outcome> {
 struct CargoTestReader {
     outcome: Outcome,
     /// The output of the current test binary so far.
-    held: Vec<String>,
+    buffered: Vec<String>,
     binary: String,
     /// Whether the current test binary has yet to report its result.
     is_running: bool,
@@ -217,7 +217,7 @@ impl CargoTestReader {
     fn new(name: &str) -> Self {
         Self {
             outcome: Outcome { name: name.to_owned(), ..Outcome::default() },
-            held: Vec::new(),
+            buffered: Vec::new(),
             binary: String::new(),
             is_running: false,
             draws: shell::on_a_terminal(),
@@ -235,30 +235,30 @@ impl CargoTestReader {
                 let crate_name = path.rsplit_once('-').map_or(path, |(name, _)| name);
                 self.binary = format!("{crate_name}: {}", self.binary);
             }
-            self.held.clear();
+            self.buffered.clear();
         } else if let Some(result) = line.strip_prefix("test result: ") {
             self.binary_done(result);
         } else {
             if line.starts_with("test ") && self.draws {
                 shell::draw(format_args!("  {}: {line}", self.binary));
             }
-            self.held.push(line.to_owned());
+            self.buffered.push(line.to_owned());
         }
     }
 
     /// Counts a test binary that exited without a result, for example on a signal, as failed, and prints its output.
     fn check_ended(&mut self) {
         if std::mem::take(&mut self.is_running) {
-            self.held.push(format!("  {}: exited without a result", self.binary));
+            self.buffered.push(format!("  {}: exited without a result", self.binary));
             self.show_failure();
             self.outcome.failed += 1;
         }
     }
 
     fn show_failure(&mut self) {
-        self.held.retain(|line| !(line.starts_with("test ") && line.ends_with(" ok")));
-        self.held.iter().for_each(shell::line);
-        self.outcome.keep_failure(&self.held);
+        self.buffered.retain(|line| !(line.starts_with("test ") && line.ends_with(" ok")));
+        self.buffered.iter().for_each(shell::line);
+        self.outcome.keep_failure(&self.buffered);
     }
 
     fn binary_done(&mut self, result: &str) {
@@ -286,7 +286,7 @@ impl CargoTestReader {
                 self.binary
             ));
         }
-        self.held.clear();
+        self.buffered.clear();
     }
 }
 

@@ -39,8 +39,8 @@ pub fn index(schemas: &[Schema]) -> String {
          pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> {\n    Some(match key {\n",
     );
     for schema in schemas {
-        if let (Some((_, name)), Some((from, place))) = (&schema.api, throttle_time_position(schema)) {
-            let _ = writeln!(out, "ApiKey::{name} => ({from}, {place}),");
+        if let (Some((_, name)), Some((from, offset))) = (&schema.api, throttle_time_position(schema)) {
+            let _ = writeln!(out, "ApiKey::{name} => ({from}, {offset}),");
         }
     }
     out.push_str("        _ => return None,\n    })\n}\n");
@@ -59,11 +59,11 @@ pub fn index(schemas: &[Schema]) -> String {
 
 fn throttle_time_position(schema: &Schema) -> Option<(i16, usize)> {
     let response = schema.blocks.iter().find(|block| block.role == Role::Response)?;
-    let mut place = 0;
+    let mut offset = 0;
     for field in &response.body.fields {
         match field.kind {
-            Type::I32 if field.name == "throttle_time_ms" => return Some((field.versions.first, place)),
-            Type::I16 if field.versions == Versions::ALL => place += 2,
+            Type::I32 if field.name == "throttle_time_ms" => return Some((field.versions.first, offset)),
+            Type::I16 if field.versions == Versions::ALL => offset += 2,
             _ => return None,
         }
     }
@@ -329,7 +329,7 @@ impl Scope<'_> {
     }
 
     /// Returns the minimum encoded size of a value, over all versions of the message.
-    fn least(&self, kind: &Type) -> usize {
+    fn min_size(&self, kind: &Type) -> usize {
         let flexible_ever = self.block.flexible.is_some();
         match kind {
             Type::Bool | Type::I8 => 1,
@@ -361,7 +361,7 @@ impl Scope<'_> {
                         .filter(|field| field.tag.is_none() && field.versions.contains(version))
                         .map(|field| match field.kind {
                             Type::Struct(_) if field.null.is_some() => 1,
-                            _ => self.least(&field.kind),
+                            _ => self.min_size(&field.kind),
                         })
                         .sum()
                 };
@@ -389,7 +389,7 @@ impl Scope<'_> {
             Type::Array(element) => {
                 format!(
                     "r.array(flexible, {}, {path:?}, {})?",
-                    self.least(element),
+                    self.min_size(element),
                     self.element(element, path)
                 )
             }
@@ -416,7 +416,7 @@ impl Scope<'_> {
             }
             Type::Array(element) => format!(
                 "r.nullable_array(flexible, {}, {path:?}, {})?",
-                self.least(element),
+                self.min_size(element),
                 self.element(element, path)
             ),
             other => return Err(format!("{path}: {other:?} cannot be null")),

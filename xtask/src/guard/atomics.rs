@@ -21,8 +21,8 @@ pub fn print(binary: &Path, paths: &[(String, u64)]) -> Result<()> {
     }
     let profile = shell::target_dir()?.join("guard.callgrind");
     let mut atomic = HashMap::new();
-    for (path, turns) in paths {
-        let per_turn = |times: u64| times as f64 / *turns as f64;
+    for (path, iterations) in paths {
+        let per_turn = |times: u64| times as f64 / *iterations as f64;
         callgrind(binary, path, &profile, &EACH_INSTRUCTION)?;
         let text =
             std::fs::read_to_string(&profile).with_context(|| format!("reading {}", profile.display()))?;
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn atomic_writes_are_told_from_others() {
+    fn atomic_writes_are_recognised() {
         let code = "0000000000000010 <push>:\n  10:\tlock cmpxchg %ecx,0x8(%rdi)\n  14:\txchg   %ax,%ax\n  \
                     18:\txchg   %eax,(%rbx)\n  1c:\tmov    %eax,(%rbx)\n  20:\tlock xadd %rax,(%rdi)\n";
         assert_eq!(atomic_writes(code), HashSet::from([0x10, 0x18, 0x20]));

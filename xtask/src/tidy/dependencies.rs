@@ -4,7 +4,7 @@ use super::licence;
 use crate::crate_graph::{Metadata, Package};
 
 /// The workspace crates that each workspace crate may depend on.
-const ARROWS: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-base", &[]),
     ("chronik-access", &[]),
     ("chronik-auth", &["chronik-access", "chronik-base"]),
@@ -242,28 +242,29 @@ const BANNED: &[&str] = &["openssl-sys", "openssl-src", "aws-lc-sys", "aws-lc-rs
 
 /// The only feature that may pull in a banned crate. It is opt-in, for TLS benchmarks: librdkafka needs OpenSSL for
 /// TLS.
-pub const BRINGS_OPENSSL: &str = "chronik-bench/tls";
+pub const OPENSSL_FEATURE: &str = "chronik-bench/tls";
 
 /// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, and about 40 for schemas.
-const CRATES_OF_A_BUILD: usize = 420;
+const MAX_CRATES_PER_BUILD: usize = 420;
 
-pub fn arrows(metadata: &Metadata) -> Vec<String> {
-    let mut offences = Vec::new();
+pub fn check_dependencies(metadata: &Metadata) -> Vec<String> {
+    let mut violations = Vec::new();
     for package in metadata.members() {
-        let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == package.name) else {
-            offences.push(format!("{} is not in the table of xtask/src/tidy/dependencies.rs", package.name));
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == package.name) else {
+            violations
+                .push(format!("{} is not in the table of xtask/src/tidy/dependencies.rs", package.name));
             continue;
         };
         for dependency in &package.dependencies {
-            let ours = ARROWS.iter().any(|(name, _)| *name == dependency.name);
+            let ours = ALLOWED_DEPENDENCIES.iter().any(|(name, _)| *name == dependency.name);
             // Dev-dependencies are unrestricted, except in the tools that must build without the broker.
             let of_tests = dependency.kind.as_deref() == Some("dev") && !must_build_without_broker(package);
             if ours && !of_tests && !allowed.contains(&dependency.name.as_str()) {
-                offences.push(format!("{} depends on {}", package.name, dependency.name));
+                violations.push(format!("{} depends on {}", package.name, dependency.name));
             }
         }
     }
-    offences
+    violations
 }
 
 /// Finds crates in crates/ that depend on a crate in tools/, other than through a dev-dependency.
@@ -272,16 +273,17 @@ pub fn product_on_tools(metadata: &Metadata) -> Vec<String> {
         let directory = metadata.workspace_root.join(directory);
         metadata.members().filter(move |package| package.manifest_path.starts_with(&directory))
     };
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for package in members_in("crates") {
         for dependency in &package.dependencies {
             let is_tool = members_in("tools").any(|tool| tool.name == dependency.name);
             if is_tool && dependency.kind.as_deref() != Some("dev") {
-                offences.push(format!("{} depends on {}, which is in tools/", package.name, dependency.name));
+                violations
+                    .push(format!("{} depends on {}, which is in tools/", package.name, dependency.name));
             }
         }
     }
-    offences
+    violations
 }
 
 fn must_build_without_broker(package: &Package) -> bool {
@@ -289,15 +291,15 @@ fn must_build_without_broker(package: &Package) -> bool {
 }
 
 pub fn pure(metadata: &Metadata) -> Vec<String> {
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for name in PURE {
         for package in metadata.built_for(name) {
             if RUNTIMES.contains(&package.name.as_str()) {
-                offences.push(format!("{name} builds {}", package.name));
+                violations.push(format!("{name} builds {}", package.name));
             }
         }
     }
-    offences
+    violations
 }
 
 pub fn banned(metadata: &Metadata) -> Vec<String> {
@@ -314,15 +316,17 @@ pub fn licences(metadata: &Metadata) -> Vec<String> {
         .packages
         .iter()
         .filter_map(|package| {
-            let who = format!("{} {}", package.name, package.version);
+            let package_id = format!("{} {}", package.name, package.version);
             match (&package.license, &package.license_file) {
                 (Some(expression), _) => match licence::allowed(expression) {
                     Ok(true) => None,
-                    Ok(false) => Some(format!("{who}: {expression}")),
-                    Err(error) => Some(format!("{who}: {expression}: {error}")),
+                    Ok(false) => Some(format!("{package_id}: {expression}")),
+                    Err(error) => Some(format!("{package_id}: {expression}: {error}")),
                 },
-                (None, Some(file)) => Some(format!("{who}: has only a licence file, {}", file.display())),
-                (None, None) => Some(format!("{who}: declares no licence")),
+                (None, Some(file)) => {
+                    Some(format!("{package_id}: has only a licence file, {}", file.display()))
+                }
+                (None, None) => Some(format!("{package_id}: declares no licence")),
             }
         })
         .collect()
@@ -332,7 +336,7 @@ pub fn count(metadata: &Metadata) -> Vec<String> {
     let built = metadata.built_for("chronik-cli").len();
     match built {
         0 => vec!["chronik-cli is not in the workspace".to_owned()],
-        n if n < CRATES_OF_A_BUILD => vec![],
+        n if n < MAX_CRATES_PER_BUILD => vec![],
         n => vec![format!("chronik-cli builds {n} crates; `cargo tree --package chronik-cli` shows them")],
     }
 }

@@ -279,14 +279,14 @@ pub struct Source {
 
 /// Returns the violations. `sources` returns the files of a crate.
 pub fn arrows(sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
-    CRATES.iter().flat_map(|(name, arrows)| offences(name, arrows, &sources(name))).collect()
+    CRATES.iter().flat_map(|(name, arrows)| violations(name, arrows, &sources(name))).collect()
 }
 
-fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
+fn violations(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     let allowed: BTreeMap<&str, &[&str]> = arrows.iter().copied().collect();
-    let mut offences = Vec::new();
-    if let Some(circle) = circle(&allowed) {
-        offences.push(format!("{name}: the table allows a cycle: {}", circle.join(" -> ")));
+    let mut violations = Vec::new();
+    if let Some(cycle) = cycle(&allowed) {
+        violations.push(format!("{name}: the table allows a cycle: {}", cycle.join(" -> ")));
     }
     let root = sources.iter().find(|source| source.path == "lib.rs");
     let exported = root.map(|root| exports(&root.text)).unwrap_or_default();
@@ -294,7 +294,7 @@ fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     for source in sources.iter().filter(|source| source.path != "lib.rs") {
         let module = module_of(&source.path);
         if !allowed.contains_key(module) {
-            offences.push(format!(
+            violations.push(format!(
                 "{name}: `{module}` is not in the table of xtask/src/tidy/modules.rs ({})",
                 source.path
             ));
@@ -310,16 +310,17 @@ fn offences(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
     for (module, others) in arrows {
         for other in *others {
             if !used.contains_key(&(*module, (*other).to_owned())) {
-                offences.push(format!("{name}: `{module}` does not use `{other}`; remove it from the table"));
+                violations
+                    .push(format!("{name}: `{module}` does not use `{other}`; remove it from the table"));
             }
         }
     }
     for ((module, target), path) in &used {
         if !allowed.get(module).is_some_and(|others| others.contains(&target.as_str())) {
-            offences.push(format!("{name}: `{module}` uses `{target}` ({path})"));
+            violations.push(format!("{name}: `{module}` uses `{target}` ({path})"));
         }
     }
-    offences
+    violations
 }
 
 /// Returns the module that a file belongs to.
@@ -328,33 +329,33 @@ fn module_of(path: &str) -> &str {
 }
 
 /// Finds a dependency cycle in the table.
-fn circle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
+fn cycle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
     fn walk<'a>(
         at: &'a str,
         allowed: &BTreeMap<&'a str, &[&'a str]>,
-        way: &mut Vec<&'a str>,
+        path: &mut Vec<&'a str>,
         done: &mut BTreeSet<&'a str>,
     ) -> bool {
-        if let Some(first) = way.iter().position(|module| *module == at) {
-            way.drain(..first);
-            way.push(at);
+        if let Some(first) = path.iter().position(|module| *module == at) {
+            path.drain(..first);
+            path.push(at);
             return true;
         }
         if !done.insert(at) {
             return false;
         }
-        way.push(at);
+        path.push(at);
         let found =
-            allowed.get(at).is_some_and(|next| next.iter().any(|next| walk(next, allowed, way, done)));
+            allowed.get(at).is_some_and(|next| next.iter().any(|next| walk(next, allowed, path, done)));
         if !found {
-            way.pop();
+            path.pop();
         }
         found
     }
     let mut done = BTreeSet::new();
     allowed.keys().find_map(|start| {
-        let mut way = Vec::new();
-        walk(start, allowed, &mut way, &mut done).then_some(way)
+        let mut path = Vec::new();
+        walk(start, allowed, &mut path, &mut done).then_some(path)
     })
 }
 
@@ -386,13 +387,13 @@ fn paths_after(text: &str, prefix: &str) -> BTreeSet<String> {
         };
         let mut depth = 0;
         let mut start = 0;
-        for (place, c) in group.char_indices() {
+        for (offset, c) in group.char_indices() {
             match c {
                 '{' => depth += 1,
                 '}' if depth > 0 => depth -= 1,
                 ',' | '}' if depth == 0 => {
-                    names.extend(first_name(&group[start..place]));
-                    start = place + 1;
+                    names.extend(first_name(&group[start..offset]));
+                    start = offset + 1;
                     if c == '}' {
                         break;
                     }
@@ -422,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_is_found_however_it_is_written() {
+    fn forbidden_dependencies_are_found_in_every_import_style() {
         const TABLE: Arrows = &[("a", &["b"]), ("b", &[]), ("c", &["a"])];
         let sources = [
             source("lib.rs", "mod a;\npub use a::{One, inner::Two};\npub use b::Three;\n"),
@@ -433,7 +434,7 @@ mod tests {
             source("d.rs", ""),
         ];
         assert_eq!(
-            offences("log", TABLE, &sources),
+            violations("log", TABLE, &sources),
             [
                 "log: `d` is not in the table of xtask/src/tidy/modules.rs (d.rs)",
                 "log: `a` uses `c` (a/inner.rs)",
@@ -443,11 +444,11 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_in_the_table_and_an_arrow_without_use_are_told() {
+    fn cycles_and_unused_entries_are_reported() {
         const TABLE: Arrows = &[("a", &["b"]), ("b", &["c"]), ("c", &["b"])];
         let sources = [source("a.rs", "use crate::b;"), source("b.rs", "use crate::c;"), source("c.rs", "")];
         assert_eq!(
-            offences("log", TABLE, &sources),
+            violations("log", TABLE, &sources),
             [
                 "log: the table allows a cycle: b -> c -> b",
                 "log: `c` does not use `b`; remove it from the table",

@@ -57,8 +57,8 @@ impl File {
 impl Sources {
     pub fn load(root: &Path) -> Result<Self> {
         let mut paths = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(|name| root.join(name)).to_vec();
-        for folder in ["crates", "tools", "xtask", "docs", "deploy"] {
-            collect(&root.join(folder), &mut paths)?;
+        for directory in ["crates", "tools", "xtask", "docs", "deploy"] {
+            collect(&root.join(directory), &mut paths)?;
         }
         paths.sort();
         let mut files = Vec::new();
@@ -126,11 +126,11 @@ impl Sources {
 
     /// Returns the product code of a crate, for the module dependency rules.
     pub fn modules_of(&self, name: &str) -> Vec<Source> {
-        let folder = format!("crates/{name}/src/");
+        let directory = format!("crates/{name}/src/");
         let files = self.files.iter().filter(|file| !file.is_test);
         files
             .filter_map(|file| {
-                let path = file.path.strip_prefix(&folder)?.to_owned();
+                let path = file.path.strip_prefix(&directory)?.to_owned();
                 let code: Vec<&str> = product_lines(&file.text).into_iter().map(|(_, code)| code).collect();
                 Some(Source { path, text: code.join("\n") })
             })
@@ -145,8 +145,8 @@ impl Sources {
     }
 }
 
-fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder).with_context(|| format!("listing {}", folder.display()))? {
+fn collect(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(directory).with_context(|| format!("listing {}", directory.display()))? {
         let path = entry?.path();
         if path.is_dir() {
             if path.file_name().is_some_and(|name| name != "target") {
