@@ -1,4 +1,4 @@
-//! Topics, and the client settings that every client of a run shares.
+//! Topic creation and the client configuration shared by all clients of a run.
 
 use anyhow::{Context, Result, bail};
 use rdkafka::ClientConfig;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Settings that make a client come back at once when its broker does.
+/// Returns a configuration that reconnects as soon as the broker is back.
 pub fn client_config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
@@ -28,14 +28,14 @@ pub struct Topic<'a> {
     pub settings: &'a [(&'a str, &'a str)],
 }
 
-/// Creates topics of one replica and waits until each partition has a leader.
+/// Creates topics with replication factor 1 and waits until each partition has a leader.
 pub fn create_topics(bootstrap: &str, topics: &[Topic<'_>]) -> Result<()> {
     create_replicated(&client_config(bootstrap), topics, 1)
 }
 
-/// Creates topics with so many replicas of each partition and waits until each partition has a leader.
+/// Creates topics with the given replication factor and waits until each partition has a leader.
 pub fn create_replicated(clients: &ClientConfig, topics: &[Topic<'_>], replicas: i32) -> Result<()> {
-    let admin: AdminClient<DefaultClientContext> = clients.create().context("making the admin client")?;
+    let admin: AdminClient<DefaultClientContext> = clients.create().context("creating the admin client")?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let wanted: Vec<NewTopic<'_>> = topics
         .iter()
@@ -54,7 +54,7 @@ pub fn create_replicated(clients: &ClientConfig, topics: &[Topic<'_>], replicas:
     for topic in topics {
         loop {
             let metadata =
-                admin.inner().fetch_metadata(Some(topic.name), TIMEOUT).context("asking for metadata")?;
+                admin.inner().fetch_metadata(Some(topic.name), TIMEOUT).context("requesting metadata")?;
             let led = metadata
                 .topics()
                 .first()

@@ -1,5 +1,4 @@
-//! The chaos test: a cluster under load, faults at random, and at the end a look at everything that was
-//! acknowledged.
+//! The chaos test: injects random faults into a cluster under load, then verifies every acknowledged record.
 
 mod cluster;
 mod compacted;
@@ -47,7 +46,7 @@ use watch::Watch;
 const TOPIC: &str = "chaos";
 const PARTITIONS: usize = 12;
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
-/// A wait for a whole cluster that is worth a line.
+/// Cluster recoveries that take longer than this are logged.
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
@@ -55,79 +54,82 @@ pub struct Args {
     /// The broker binary.
     #[arg(long)]
     broker: PathBuf,
-    /// How long faults are made.
+    /// How long to inject faults.
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
     /// Repeats the random choices of an earlier run (not the machine's timing).
     #[arg(long)]
     seed: Option<u64>,
-    /// Nodes of the cluster: 3, or 2 (fewer kinds of faults; writes stop while one is away).
+    /// Cluster size: 3, or 2 (fewer kinds of faults; writes stop while a node is down).
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=5))]
     nodes: u8,
-    /// What the cluster is.
+    /// The deployment mode of the cluster.
     #[arg(long, value_enum, default_value_t = Mode::Raft)]
     mode: Mode,
-    /// Only these kinds of faults.
+    /// Inject only these kinds of faults.
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<FaultKind>,
-    /// Records a second, over all producers.
+    /// Records per second, across all producers.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
-    /// Clients and nodes must sign in, a part of the load goes over TLS, and certificates, passwords and the
-    /// nodes' secret are changed all the time.
+    /// Require clients and nodes to authenticate, send part of the load over TLS, and continuously rotate certificates,
+    /// passwords and the cluster secret.
     #[arg(long)]
     secured: bool,
-    /// Class path of Kafka's Java clients, which then are a part of the load.
+    /// Class path of Kafka's Java clients, which then produce part of the load.
     #[arg(long, value_name = "JARS")]
     java_class_path: Option<String>,
-    /// Nobody uses transactions.
+    /// Disable the transactional workloads.
     #[arg(long)]
     without_transactions: bool,
-    /// Clients get short timeouts and backoffs instead of their defaults, to measure the cluster's own share of
-    /// a failover.
+    /// Use short client timeouts and backoffs instead of the defaults, to measure the cluster's own share of a
+    /// failover.
     #[arg(long)]
     tuned_clients: bool,
-    /// A gap that is longer than its goal counts as a finding; only on a machine that has nothing else to do.
+    /// Count an acknowledgement gap that exceeds its goal as a finding. Use only on an otherwise idle machine.
     #[arg(long)]
     hold_goals: bool,
-    /// Seconds to leave the nodes running after they failed to come into sync, for a look at them.
+    /// Seconds to leave the nodes running for inspection if they fail to get back in sync.
     #[arg(long, default_value_t = 0)]
     hold: u64,
-    /// One line of JSON instead of the table.
+    /// Print one line of JSON instead of the table.
     #[arg(long)]
     json: bool,
-    /// Where the picture of the run goes.
+    /// Output path for the SVG timeline of the run.
     #[arg(long)]
     svg: Option<PathBuf>,
 }
 
-/// How a cluster is made.
+/// The deployment mode of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Mode {
-    /// `chronik raft-cluster`: each node has a vote.
+    /// `chronik raft-cluster`: every node is a voter.
     Raft,
-    /// `chronik standalone`: the first node has the only vote, the others follow it; the last one asks to,
+    /// `chronik standalone`: the first node is the only voter and the others follow it. The last follower uses --join;
     /// the others are invited.
     Followers,
 }
 
-/// A fault that was made, and when; times are counted from the run's start.
+/// An injected fault. Times are relative to the start of the run.
 pub struct Event {
     fault: Fault,
     from: Duration,
     to: Duration,
 }
 
-/// Runs the test; false when anything promised didn't hold.
+/// Runs the test. Returns false if a guarantee was violated.
 pub fn run(args: &Args) -> Result<bool> {
     let refused = network::enter_namespaces();
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("chaos: seed {seed}, {} nodes, {:?}, {} minutes", args.nodes, args.mode, args.minutes);
-    let home = tempfile::Builder::new().prefix("chronik-chaos-").tempdir().context("making a directory")?;
+    let home = tempfile::Builder::new()
+        .prefix("chronik-chaos-")
+        .tempdir()
+        .context("creating a temporary directory")?;
     let network = match refused {
         None => Network::namespaces(args.nodes.into())?,
         Some(reason) => {
-            eprintln!("chaos: links stay whole: {reason}");
+            eprintln!("chaos: network faults are disabled: {reason}");
             Network::Loopback { first_port: free_ports(args.nodes.into())? }
         }
     };
@@ -144,7 +146,7 @@ pub fn run(args: &Args) -> Result<bool> {
     }
     summary.print(args.json)?;
     if !summary.is_clean() {
-        // The file systems inside are gone with the namespaces; images and logs stay.
+        // The mounts disappear with the namespaces; disk images and logs remain.
         eprintln!("chaos: failed, repeat with --seed {seed}; kept in {}", home.keep().display());
     }
     Ok(summary.is_clean())
@@ -175,7 +177,7 @@ impl<'a> Run<'a> {
             Cluster::new(&binary, home, network, (args.mode, count), args.secured, args.tuned_clients)?;
         let wants_disks = args.faults.is_empty() || args.faults.contains(&FaultKind::FullDisk);
         if wants_disks && let Err(error) = cluster.mount_disks(home) {
-            eprintln!("chaos: no file system for each node: {error:#}");
+            eprintln!("chaos: cannot mount per-node file systems: {error:#}");
         }
         cluster.start()?;
         wait_registered(&mut cluster)?;
@@ -183,7 +185,7 @@ impl<'a> Run<'a> {
         if let Some(secured) = &console.secured {
             secured.create_users(&console)?;
         }
-        // Two nodes have to go on with one, or a write could never survive the other's absence.
+        // A two-node cluster needs min ISR 1, or no write could succeed while a node is down.
         let min_isr = if count > 2 { "2" } else { "1" };
         let settings =
             [("min.insync.replicas", min_isr), ("segment.bytes", "1048576"), ("search.enabled", "true")];
@@ -246,17 +248,17 @@ impl<'a> Run<'a> {
         compare_digests(&self.cluster, &topic_id, summary)
     }
 
-    /// Makes faults until the time is over; the load's first second stays undisturbed.
+    /// Injects faults until the time is up, leaving the first second of the load undisturbed.
     fn faults(&mut self, summary: &mut Summary) -> Result<()> {
         if self.java.is_none() {
-            eprintln!("chaos: left out: Java clients: no --java-class-path");
+            eprintln!("chaos: skipped: Java clients: no --java-class-path");
             summary.skipped.push("Java clients: no --java-class-path".to_owned());
         }
         let mut random = fastrand::Rng::with_seed(self.seed);
         let skipped = faults::skipped(&self.cluster);
         let wanted = |kind: &FaultKind| self.args.faults.is_empty() || self.args.faults.contains(kind);
         for (kind, reason) in skipped.iter().filter(|(kind, _)| wanted(kind)) {
-            eprintln!("chaos: left out: {}: {reason}", kind.name());
+            eprintln!("chaos: skipped: {}: {reason}", kind.name());
             summary.skipped.push(format!("{}: {reason}", kind.name()));
         }
         let possible = |kind: &FaultKind| skipped.iter().all(|(out, _)| out != kind);
@@ -272,7 +274,7 @@ impl<'a> Run<'a> {
             let outcome = self.one_fault(fault, beside, summary);
             if let Err(error) = outcome {
                 if self.args.hold > 0 {
-                    eprintln!("chaos: {error:#}\nchaos: the nodes stay for {} s", self.args.hold);
+                    eprintln!("chaos: {error:#}\nchaos: leaving the nodes running for {} s", self.args.hold);
                     std::thread::sleep(Duration::from_secs(self.args.hold));
                 }
                 return Err(error);
@@ -282,7 +284,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// One fault from its begin to a whole cluster, with another one in the middle of it perhaps.
+    /// Injects one fault, optionally with a concurrent one, and waits for the cluster to recover.
     fn one_fault(&mut self, fault: Fault, beside: Option<Fault>, summary: &mut Summary) -> Result<()> {
         let from = self.started.elapsed();
         let label = fault.describe();
@@ -295,13 +297,12 @@ impl<'a> Run<'a> {
         if let Some(beside) = &beside {
             std::thread::sleep(fault.lasts / 2);
             let from = self.started.elapsed();
-            // A command may well fail while something else is broken; only the cluster's state afterwards
-            // counts.
+            // A command may fail during another fault. Only the resulting cluster state matters.
             let begun = beside.begin(&mut self.cluster);
             std::thread::sleep(beside.lasts);
             let ended = beside.end(&mut self.cluster);
             if let Err(error) = begun.and(ended) {
-                // One line is enough: a command may have one for each partition.
+                // Print only the first line: a command may print one per partition.
                 let error = format!("{error:#}");
                 eprintln!(
                     "chaos:            {}: {}",
@@ -318,7 +319,7 @@ impl<'a> Run<'a> {
         let to = self.started.elapsed();
         let whole = self.cluster.wait_in_sync(WHOLE_WITHIN);
         if beside.as_ref().is_some_and(|beside| beside.kind == FaultKind::Reassign) && whole.is_ok() {
-            // It may have been refused at the other fault's time: no partition may stay with fewer replicas.
+            // Ending it may have been rejected during the other fault, and no partition may keep a reduced replica set.
             beside.as_ref().map_or(Ok(()), |beside| beside.end(&mut self.cluster))?;
             self.cluster.wait_in_sync(WHOLE_WITHIN)?;
         }
@@ -327,7 +328,7 @@ impl<'a> Run<'a> {
             eprintln!("chaos:            in sync again after {:.1} s", (whole_at - to).as_secs_f64());
         }
         if beside.is_none() {
-            // A little longer, so that a gap that is open now has its end.
+            // Wait a little longer, so that a gap that is still open gets closed.
             std::thread::sleep(Duration::from_millis(300));
             let longest = self.acknowledgements.longest(from, to + Duration::from_secs(1));
             if let Some(goal) = fault.kind.goal(self.args.tuned_clients) {
@@ -340,7 +341,7 @@ impl<'a> Run<'a> {
         whole.map(drop).with_context(|| format!("after {label}"))
     }
 
-    /// Lets the load end, and compares every acknowledged record with what is there.
+    /// Stops the load and compares every acknowledged record with the log.
     fn settle(&mut self, summary: &mut Summary) -> Result<()> {
         for waiting in self.load.finish(SETTLE_WITHIN) {
             summary.finding(waiting);
@@ -373,15 +374,14 @@ impl<'a> Run<'a> {
         self.compacted.settle(&mut self.cluster, SETTLE_WITHIN, summary)
     }
 
-    /// What clients met that they never should.
+    /// Reports client errors that should never occur.
     fn client_failures(&self, summary: &mut Summary) {
         self.load.failures().into_iter().for_each(|failure| summary.finding(failure));
         let java = self.java.as_ref().map(Java::failures);
         java.into_iter().flatten().for_each(|failure| summary.finding(failure));
     }
 
-    /// The groups go on alone until they were given everything; what they saw, and what is found by
-    /// searching, is compared with what is there.
+    /// Lets the groups consume to the end, then compares their records and the search results with the log.
     fn groups(&mut self, summary: &mut Summary) -> Result<()> {
         let mut groups = vec![self.readers.seen().clone()];
         groups.extend(self.java.as_ref().map(|java| java.seen().clone()));
@@ -404,8 +404,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Says which partitions were without an acknowledgement for longer than they should be, to be looked up in
-/// the nodes' logs.
+/// Prints the partitions whose acknowledgement gap exceeded the goal, for correlation with the node logs.
 fn report_long_gaps(longest: &[Duration], goal: Duration) {
     let late = longest.iter().enumerate().filter(|(_, gap)| **gap > goal);
     let late: Vec<_> = late.map(|(partition, gap)| format!("{partition}: {} ms", gap.as_millis())).collect();
@@ -414,7 +413,7 @@ fn report_long_gaps(longest: &[Duration], goal: Duration) {
     }
 }
 
-/// Waits until every node is part of the cluster: a topic that comes earlier would get fewer replicas.
+/// Waits until every node has registered. A topic created earlier would get fewer replicas.
 fn wait_registered(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_in_sync(WHOLE_WITHIN).map(drop).context("starting the cluster")
 }

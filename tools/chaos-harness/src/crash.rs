@@ -1,4 +1,4 @@
-//! The crash test: load, `kill -9` at a random moment, restart, compare with what was acknowledged.
+//! The crash test: applies load, runs `kill -9` at a random moment, restarts, and verifies the acknowledged records.
 
 pub mod ledger;
 mod load;
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use verify::{Findings, Verifier};
 
-/// What the tests that kill one node again and again are told.
+/// Arguments of the tests that repeatedly kill a single node.
 #[derive(clap::Args)]
 pub struct Args {
     /// The broker binary.
@@ -27,12 +27,12 @@ pub struct Args {
     /// Repeats the random choices of an earlier run (not the machine's timing).
     #[arg(long)]
     pub seed: Option<u64>,
-    /// One line of JSON instead of the summary.
+    /// Print one line of JSON instead of the summary.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Everything that is written, in the order of [`Target`]s: small segments roll and expire indexes under way.
+/// The topics, in the order of [`Target`]s. Small segments cause rolls and index expiry during the test.
 const TOPICS: [Topic<'static>; 2] = [
     Topic { name: "crash-small-segments", partitions: 3, settings: &[("segment.bytes", "1048576")] },
     Topic { name: "crash-defaults", partitions: 3, settings: &[] },
@@ -59,11 +59,14 @@ struct Summary {
     findings: Findings,
 }
 
-/// Runs the rounds; false when something was lost, invented, duplicated or out of order.
+/// Runs the rounds. Returns false if a record was lost, invented, duplicated or reordered.
 pub fn run(args: &Args) -> Result<bool> {
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("crash: seed {seed}, {} rounds", args.rounds);
-    let home = tempfile::Builder::new().prefix("chronik-crash-").tempdir().context("making a directory")?;
+    let home = tempfile::Builder::new()
+        .prefix("chronik-crash-")
+        .tempdir()
+        .context("creating a temporary directory")?;
     let mut broker =
         Node::new(chronik(&args.broker).arg("standalone"), &free_address()?, &home.path().join("broker"))?;
     let mut summary = Summary { seed, ..Summary::default() };
@@ -107,7 +110,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
         broker.check_running()?;
         broker.kill()?;
         summary.kills += 1;
-        // Recovery has to survive being killed too, more than once in a row.
+        // Recovery must also survive being killed, repeatedly.
         while random.u8(..) < 90 {
             broker.spawn()?;
             sleep_ms(&mut random, 1..31);
@@ -127,7 +130,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
             return Ok(());
         }
     }
-    // What an earlier round found in place may have been damaged by a later recovery.
+    // A later recovery may have damaged records that an earlier round verified.
     let clients = admin::client_config(broker.address());
     Verifier::new(&targets, seed).read_new(&clients, &load.ledgers(), &mut summary.findings)?;
     bar.finish_and_clear();

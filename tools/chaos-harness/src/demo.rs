@@ -1,5 +1,4 @@
-//! The demonstration: real data through a real client, a `kill -9` in mid-stream, a count of what was lost,
-//! and a search.
+//! The demo: streams real data through a real client, runs `kill -9` mid-stream, counts lost records and runs a search.
 
 mod check;
 mod data;
@@ -23,13 +22,13 @@ pub struct Args {
     /// The broker binary.
     #[arg(long)]
     broker: PathBuf,
-    /// The folder with flights-200k.json, movies.json and stocks.csv.
+    /// The directory with flights-200k.json, movies.json and stocks.csv.
     #[arg(long)]
     data: PathBuf,
-    /// Leaves the broker running at the end and prints how to talk to it.
+    /// Leave the broker running at the end and print how to connect to it.
     #[arg(long)]
     keep: bool,
-    /// One line of JSON instead of the table.
+    /// Print one line of JSON instead of the table.
     #[arg(long)]
     json: bool,
 }
@@ -40,31 +39,34 @@ struct Summary {
     megabytes: f64,
     records_per_second: f64,
     megabytes_per_second: f64,
-    /// From sending to the acknowledgement, for records that were not on the way during the crash.
+    /// Produce latency, excluding records in flight during the crash.
     p50_ms: f64,
     p99_ms: f64,
     start_ms: f64,
-    /// Acknowledged when the broker was killed.
+    /// Records acknowledged when the broker was killed.
     killed_after: u64,
-    /// From starting again to ready.
+    /// Time from restart to readiness.
     recovery_ms: f64,
     read_by_group: u64,
     redelivered: u64,
     lost: u64,
     surplus: u64,
-    /// From switching search on for the flights, which were there, to all of them being found.
+    /// Time from enabling search on the existing flights until all are searchable.
     indexed_ms: f64,
     indexed: usize,
     search_found: usize,
     search_ms: f64,
 }
 
-/// Runs the demonstration; false when a record was lost or came twice.
+/// Runs the demo. Returns false if a record was lost or duplicated.
 pub fn run(args: &Args) -> Result<bool> {
     let source = Arc::new(data::load(&args.data)?);
     let bytes: usize =
         source.iter().map(|record| record.value.len() + record.key.as_ref().map_or(0, String::len)).sum();
-    let home = tempfile::Builder::new().prefix("chronik-demo-").tempdir().context("making a directory")?;
+    let home = tempfile::Builder::new()
+        .prefix("chronik-demo-")
+        .tempdir()
+        .context("creating a temporary directory")?;
     let make = if args.keep { Node::that_stays } else { Node::new };
     let mut broker =
         make(chronik(&args.broker).arg("standalone"), &free_address()?, &home.path().join("broker"))?;
@@ -97,7 +99,7 @@ pub fn run(args: &Args) -> Result<bool> {
     acknowledged.outage_begins();
     broker.kill()?;
     let killed_after = acknowledged.count();
-    bar.println(format!("kill -9 after {killed_after} acknowledged records; starting again"));
+    bar.println(format!("kill -9 after {killed_after} acknowledged records; restarting"));
     let recovery = broker.start()?;
     acknowledged.outage_ends();
     let away = killed.elapsed();
@@ -155,11 +157,11 @@ fn print(summary: &Summary) {
     println!("kill -9 after            {:>12} records", summary.killed_after);
     println!("ready again after        {:>12.1} ms", summary.recovery_ms);
     println!(
-        "read by a consumer group {:>12}   {} delivered again after the crash",
+        "read by a consumer group {:>12}   {} redelivered after the crash",
         summary.read_by_group, summary.redelivered
     );
     println!("lost                     {:>12}", summary.lost);
-    println!("there twice or invented  {:>12}", summary.surplus);
+    println!("duplicated or invented   {:>12}", summary.surplus);
     println!("flights made searchable  {:>12}   in {:.0} ms", summary.indexed, summary.indexed_ms);
     println!(
         "found in them            {:>12}   in {:.1} ms by: chronik search {} '{}'",
@@ -176,12 +178,12 @@ fn keep(binary: &Path, broker: Node, home: tempfile::TempDir) {
     let pid = broker.pid().unwrap_or_default();
     let home = home.keep();
     println!();
-    println!("The broker goes on serving at {bootstrap}; data in {}.", broker.data_dir().display());
+    println!("The broker is still running at {bootstrap}; data in {}.", broker.data_dir().display());
     println!("  kcat -b {bootstrap} -L");
     println!("  kcat -b {bootstrap} -t movies -C -c 3 -f '%k: %s\\n'");
     println!("  {binary} topic list --bootstrap-server {bootstrap}");
     println!("  {binary} group describe demo --bootstrap-server {bootstrap}");
     println!("  {binary} search {} '{}' --bootstrap-server {bootstrap}", search::TOPIC, search::query());
-    println!("End it with: kill {pid}; rm -r {}", home.display());
+    println!("Stop it with: kill {pid}; rm -r {}", home.display());
     broker.leave_running();
 }

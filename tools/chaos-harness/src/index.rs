@@ -1,5 +1,5 @@
-//! The index test: a searched topic under load, `kill -9` at a random moment while it is indexed, a damaged
-//! file now and then, a restart, and a comparison of the index with everything that was sent.
+//! The index test: loads a searchable topic, runs `kill -9` at a random moment during indexing, sometimes corrupts a
+//! file, restarts, and compares the index with everything that was sent.
 
 use crate::admin::{self, Topic};
 use crate::crash::Args;
@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "searched";
 const PARTITIONS: i32 = 3;
-/// Records are looked up one by one in each round: so many.
+/// The number of individual record lookups per round.
 const LOOKUPS: usize = 30;
-/// Longest time until the index has caught up, on a machine that has much else to do.
+/// The maximum time for the index to catch up on a busy machine.
 const INDEXED_WITHIN: Duration = Duration::from_secs(120);
 
 #[derive(Serialize, Default)]
@@ -32,16 +32,19 @@ struct Summary {
     damaged_files: u32,
     records: usize,
     lookups: usize,
-    /// From the start's end until everything was found again.
+    /// The longest time from the end of startup until all records were searchable.
     indexed_ms_max: u128,
     seconds: f64,
 }
 
-/// Runs the rounds; an error says where index and log differ.
+/// Runs the rounds. An error describes where the index and the log differ.
 pub fn run(args: &Args) -> Result<bool> {
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("index: seed {seed}, {} rounds", args.rounds);
-    let home = tempfile::Builder::new().prefix("chronik-index-").tempdir().context("making a directory")?;
+    let home = tempfile::Builder::new()
+        .prefix("chronik-index-")
+        .tempdir()
+        .context("creating a temporary directory")?;
     let mut broker =
         Node::new(chronik(&args.broker).arg("standalone"), &free_address()?, &home.path().join("broker"))?;
     let mut summary = Summary { seed, ..Summary::default() };
@@ -55,7 +58,8 @@ pub fn run(args: &Args) -> Result<bool> {
         println!("{}", serde_json::to_string(&summary)?);
     } else {
         println!(
-            "{} rounds, {} kills, {} damaged files: each time all {} records were found, at the latest {} ms after the start",
+            "{} rounds, {} kills, {} corrupted files: all {} records were found each time, at most {} \
+             ms after startup",
             summary.rounds, summary.kills, summary.damaged_files, summary.records, summary.indexed_ms_max
         );
     }
@@ -81,7 +85,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
         if random.u8(..) < 48 && damage(&broker.data_dir().join("search"), &mut random)? {
             summary.damaged_files += 1;
         }
-        // What was begun after a kill has to survive one, too.
+        // Recovery must also survive a kill.
         while random.u8(..) < 90 {
             broker.spawn()?;
             std::thread::sleep(Duration::from_millis(random.u64(1..600)));
@@ -114,7 +118,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
     Ok(())
 }
 
-/// Changes a byte of a file below `folder`, or removes it; false if there is none.
+/// Corrupts a byte of a file under `folder`, or removes the file. Returns false if there is no file.
 fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -138,21 +142,21 @@ fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
         bytes[at] ^= 1 << random.u8(..8);
         std::fs::write(&file, bytes)
     }
-    .with_context(|| format!("damaging {}", file.display()))?;
+    .with_context(|| format!("corrupting {}", file.display()))?;
     Ok(true)
 }
 
 /// A partition and an offset.
 type RecordLocation = (i32, i64);
 
-/// Where each record came to lie.
+/// The location of each record.
 #[derive(Default)]
 struct RecordLocations {
     places: Mutex<Vec<Option<RecordLocation>>>,
 }
 
 impl ClientContext for RecordLocations {
-    // A broker that goes away is what this test is about.
+    // Connection errors are expected in this test.
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
@@ -168,7 +172,7 @@ impl ProducerContext for RecordLocations {
     }
 }
 
-/// One idempotent producer: what it sent is in the log once, and nothing else is.
+/// One idempotent producer, so the log contains exactly the records that it sent.
 struct Load {
     producer: BaseProducer<RecordLocations>,
     sent: usize,
@@ -179,11 +183,11 @@ impl Load {
         let mut config = admin::client_config(bootstrap);
         config.set("enable.idempotence", "true").set("linger.ms", "2").set("message.timeout.ms", "120000");
         let producer =
-            config.create_with_context(RecordLocations::default()).context("making the producer")?;
+            config.create_with_context(RecordLocations::default()).context("creating the producer")?;
         Ok(Self { producer, sent: 0 })
     }
 
-    /// Sends some 25,000 records a second for a while.
+    /// Sends about 25,000 records per second for the given time.
     fn send(&mut self, round: u32, lasts: Duration) {
         const BURST: usize = 50;
         let started = Instant::now();
@@ -202,7 +206,7 @@ impl Load {
                     .partition((self.sent % PARTITIONS as usize) as i32)
                     .payload(&value);
                 if self.producer.send(record).is_err() {
-                    // The queue is full; that is enough for a round.
+                    // The queue is full, which is enough for one round.
                     return;
                 }
                 self.sent += 1;
@@ -212,7 +216,7 @@ impl Load {
     }
 }
 
-/// The index, as everybody sees it.
+/// The index, accessed through the public API.
 struct Index {
     address: String,
 }
@@ -222,13 +226,13 @@ impl Index {
         search::query(&self.address, TOPIC, query)
     }
 
-    /// Waits until the index says that it has all `records`.
+    /// Waits until the index reports that it covers all `records`.
     fn wait(&self, records: usize) -> Result<()> {
         let started = Instant::now();
         loop {
             let response = self.search("*")?;
             if response.is_of_all(records) {
-                ensure!(response.count == records, "{} records are found of {records}", response.count);
+                ensure!(response.count == records, "found {} of {records} records", response.count);
                 return Ok(());
             }
             let waited = started.elapsed();
@@ -239,7 +243,7 @@ impl Index {
 
     fn expect_count(&self, query: &str, count: usize) -> Result<()> {
         let found = self.search(query)?.count;
-        ensure!(found == count, "{query} finds {found} records of {count}");
+        ensure!(found == count, "{query} found {found} records, expected {count}");
         Ok(())
     }
 
@@ -247,7 +251,7 @@ impl Index {
         let response = self.search(&format!("id:r{record}"))?;
         let found: Vec<RecordLocation> =
             response.hits.iter().map(|hit| (hit.partition, hit.offset)).collect();
-        ensure!(found == [place], "record {record} lies at {place:?}, and is found at {found:?}");
+        ensure!(found == [place], "record {record} is at {place:?}, but was found at {found:?}");
         Ok(())
     }
 }

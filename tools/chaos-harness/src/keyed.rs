@@ -1,8 +1,7 @@
-//! Keys that are written, written over and deleted in a compacted topic, and the state that this must leave.
+//! A workload that writes, overwrites and deletes keys in a compacted topic, and checks the resulting state.
 //!
-//! What a record holds follows from its key and its number, so the ledger only has numbers: a reader from the
-//! beginning must end up, for each key, with what the last acknowledged record says. The tests include this
-//! file too.
+//! A record's value is derived from its key and number, so the ledger stores only numbers. A consumer that reads from
+//! the beginning must end up with the last acknowledged value of each key. The tests also include this file.
 
 use anyhow::{Context, Result, bail, ensure};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -16,10 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Keys in each partition: some are written all the time, others once or twice in a run.
+/// Keys per partition. Some are written constantly, others once or twice per run.
 const KEYS: u32 = 300;
-/// Among how many keys records go for a while. Where it is few, whole batches are written over, the last of a
-/// segment among them.
+/// The sizes of the active key set. With few keys, whole batches are superseded, including the last batch of a segment.
 const WIDTHS: [u32; 4] = [1, 4, 40, KEYS];
 const RECORDS_OF_A_WIDTH: u32 = 400;
 /// Bits of the delivery opaque that hold a record's number; the key is above them.
@@ -27,11 +25,11 @@ const NUMBER_BITS: u32 = 32;
 const TICK: Duration = Duration::from_millis(10);
 const FINDINGS_MAX: usize = 20;
 
-/// How often a producer that waits hears of deliveries.
+/// How often a waiting producer polls for delivery reports.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Hears of deliveries until then. A longer wait in `poll` would keep a processor busy for its last
-/// millisecond, and the nodes need it.
+/// Polls for delivery reports until `until`. A longer timeout in `poll` would busy-wait for its last millisecond,
+/// taking CPU from the nodes.
 pub fn poll_until<C: ProducerContext>(producer: &BaseProducer<C>, until: Instant) {
     while let Some(left) = until.checked_duration_since(Instant::now()) {
         producer.poll(Duration::ZERO);
@@ -39,7 +37,7 @@ pub fn poll_until<C: ProducerContext>(producer: &BaseProducer<C>, until: Instant
     }
 }
 
-/// Settings with which records are compacted within seconds, and tombstones go soon after.
+/// Topic settings that compact records within seconds and remove tombstones soon after.
 pub const SETTINGS: [(&str, &str); 6] = [
     ("cleanup.policy", "compact"),
     ("segment.bytes", "65536"),
@@ -49,26 +47,26 @@ pub const SETTINGS: [(&str, &str); 6] = [
     ("segment.ms", "2000"),
 ];
 
-/// One key: its partition and its number there.
+/// A key: its partition and its number in that partition.
 type Key = (i32, u32);
 
-/// What a record says: `None` deletes the key.
+/// Returns a record's value. `None` is a tombstone.
 fn value(seed: u64, key: Key, number: u32) -> Option<String> {
     let mut random =
         fastrand::Rng::with_seed(seed ^ (key.0 as u64) << 48 ^ u64::from(key.1) << 32 ^ u64::from(number));
-    // The first numbers of a generator with neighbouring seeds are alike.
+    // The first outputs of generators with adjacent seeds are similar.
     random.u64(..);
     let is_deleted = random.u8(..) < 80;
     (!is_deleted).then(|| format!("{number}:{}", "x".repeat(random.usize(0..400))))
 }
 
-/// What became of the records of a key.
+/// The outcomes of a key's records.
 #[derive(Clone, Default)]
 struct KeyHistory {
     sent: u32,
     unsettled: u32,
     acknowledged: Option<u32>,
-    /// Numbers that the client gave up on: they may be there or not.
+    /// The numbers of failed records, which may or may not be in the log.
     failed: Vec<u32>,
 }
 
@@ -85,7 +83,7 @@ impl Ledger {
 }
 
 impl ClientContext for Ledger {
-    // Nodes that go away are what this is about.
+    // Connection errors are expected in this test.
     fn error(&self, _error: KafkaError, _reason: &str) {}
     fn log(&self, _level: rdkafka::config::RDKafkaLogLevel, _facility: &str, _message: &str) {}
 }
@@ -116,7 +114,7 @@ impl ProducerContext for Ledger {
     }
 }
 
-/// An idempotent producer that writes keys of a topic all the time.
+/// An idempotent producer that continuously writes keys to a topic.
 pub struct Writer {
     producer: Arc<BaseProducer<Ledger>>,
     stop: Arc<AtomicBool>,
@@ -125,7 +123,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts it, with so many records a second. `config` says where, and how patient it is.
+    /// Starts the producer at the given rate in records per second. `config` supplies the bootstrap servers and
+    /// timeouts.
     pub fn start(
         mut config: ClientConfig,
         topic: &str,
@@ -134,10 +133,10 @@ impl Writer {
         seed: u64,
     ) -> Result<Self> {
         config.set("acks", "all").set("enable.idempotence", "true").set("linger.ms", "2");
-        // What piles up while a leader is away must still fit into a segment.
+        // The batch that accumulates during a leader outage must still fit in a segment.
         config.set("batch.size", "16384");
         let producer =
-            config.create_with_context(Ledger::default()).context("making the producer of keys")?;
+            config.create_with_context(Ledger::default()).context("creating the keyed producer")?;
         let (producer, stop) = (Arc::new(producer), Arc::<AtomicBool>::default());
         let thread = std::thread::spawn({
             let (producer, stop, topic) = (Arc::clone(&producer), Arc::clone(&stop), topic.to_owned());
@@ -146,7 +145,7 @@ impl Writer {
         Ok(Self { producer, stop, thread: Some(thread), seed })
     }
 
-    /// Stops writing and waits until every record has its answer; says what is not as it should be.
+    /// Stops writing and waits for the outcome of every record. Returns the findings.
     pub fn finish(&mut self, within: Duration) -> Vec<String> {
         self.stop.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
@@ -161,17 +160,17 @@ impl Writer {
         let mut findings = reasons.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if unsettled() > 0 {
             let waited = within.as_secs();
-            findings.push(format!("{} records of keys have no answer after {waited} s", unsettled()));
+            findings.push(format!("{} keyed records have no response after {waited} s", unsettled()));
         }
         findings
     }
 
-    /// Records that were sent.
+    /// Returns the number of records sent.
     pub fn sent(&self) -> u64 {
         self.producer.context().keys().values().map(|fate| u64::from(fate.sent)).sum()
     }
 
-    /// Says where what a reader found differs from what was acknowledged.
+    /// Reports differences between the consumed state and the acknowledged records.
     pub fn compare(&self, found: &State) -> Vec<String> {
         differences(self.seed, &self.producer.context().keys(), found)
     }
@@ -195,7 +194,7 @@ fn differences(seed: u64, keys: &BTreeMap<Key, KeyHistory>, found: &State) -> Ve
         if !possible.contains(&is) {
             let possible: Vec<String> = possible.iter().map(short).collect();
             findings.push(format!(
-                "key {} of partition {}: a reader ends with {}, and not with {}, the last of {} that were acknowledged",
+                "key {} of partition {}: the final value is {}, expected {}, the last of {} acknowledged",
                 key.1,
                 key.0,
                 short(&is),
@@ -220,7 +219,7 @@ impl Drop for Writer {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
-        // Otherwise it waits for records that a cluster in trouble never answers.
+        // Otherwise the producer waits for responses that an unhealthy cluster never sends.
         self.producer.purge(rdkafka::producer::PurgeConfig::default().queue().inflight());
     }
 }
@@ -249,17 +248,16 @@ fn write(
         }
         poll_until(producer, Instant::now() + TICK);
     }
-    // The last record of each partition is a tombstone: when that has gone as well, the end must still be
-    // where it was.
+    // End each partition with a tombstone. The end offset must not change when compaction removes it.
     for partition in 0..partitions {
         while write_one(producer, topic, (partition, 0), seed) {}
     }
 }
 
-/// Writes the next record of a key; false if that deletes it.
+/// Writes the next record of a key. Returns false if it is a tombstone.
 fn write_one(producer: &BaseProducer<Ledger>, topic: &str, key: Key, seed: u64) -> bool {
     let ledger = producer.context();
-    // Entered before it is sent: the answer may come before this thread runs on.
+    // Record before sending: the response may arrive before this thread resumes.
     let number = {
         let mut keys = ledger.keys();
         let fate = keys.entry(key).or_default();
@@ -275,7 +273,7 @@ fn write_one(producer: &BaseProducer<Ledger>, topic: &str, key: Key, seed: u64) 
         record = record.payload(text.as_str());
     }
     if producer.send(record).is_err() {
-        // The queue is full, as it is when the cluster is away for long: as if it had never been wanted.
+        // The queue is full, as during a long outage. Remove the record from the ledger.
         if let Some(fate) = ledger.keys().get_mut(&key) {
             fate.sent -= 1;
             fate.unsettled -= 1;
@@ -285,32 +283,32 @@ fn write_one(producer: &BaseProducer<Ledger>, topic: &str, key: Key, seed: u64) 
     text.is_some()
 }
 
-/// What a reader from the beginning ends up with.
+/// The final state seen by a consumer that reads from the beginning.
 #[derive(Debug, Default)]
 pub struct State {
     values: BTreeMap<Key, String>,
-    /// Records that it took, tombstones among them.
+    /// The number of records consumed, including tombstones.
     pub records: u64,
     pub tombstones: u64,
 }
 
 impl State {
-    /// Reads every partition from its beginning up to "latest".
+    /// Reads every partition from the beginning to the latest offset.
     ///
     /// # Errors
-    /// A partition whose end can't be reached, or a record that nobody wrote so.
+    /// Fails if a partition's end is not reached, or if a record is malformed.
     pub fn read(mut config: ClientConfig, topic: &str, partitions: i32, within: Duration) -> Result<Self> {
         config
             .set("group.id", "keyed")
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
         config.set("check.crcs", "true").set("auto.offset.reset", "error");
-        let consumer: BaseConsumer = config.create().context("making the reader of keys")?;
+        let consumer: BaseConsumer = config.create().context("creating the keyed consumer")?;
         let mut all = TopicPartitionList::new();
         for partition in 0..partitions {
-            all.add_partition_offset(topic, partition, Offset::Beginning).context("choosing partitions")?;
+            all.add_partition_offset(topic, partition, Offset::Beginning).context("assigning partitions")?;
         }
-        consumer.assign(&all).context("choosing partitions")?;
+        consumer.assign(&all).context("assigning partitions")?;
         let started = Instant::now();
         let mut state = Self::default();
         let mut open: BTreeSet<i32> = (0..partitions).collect();
@@ -326,7 +324,7 @@ impl State {
                 Some(Err(error)) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::AutoOffsetReset) => {
                     return Err(error).with_context(|| format!("reading {topic} from its beginning"));
                 }
-                // Leaders that move are asked again by the client.
+                // The client retries after a leader change.
                 Some(Err(_)) | None => {}
             }
         }
@@ -336,8 +334,10 @@ impl State {
     fn take(&mut self, message: &impl Message) -> Result<()> {
         let place = || format!("partition {} at offset {}", message.partition(), message.offset());
         let key = message.key().and_then(|key| std::str::from_utf8(key).ok()?.parse().ok());
-        let key =
-            (message.partition(), key.with_context(|| format!("{} has a key that nobody wrote", place()))?);
+        let key = (
+            message.partition(),
+            key.with_context(|| format!("{} has a key that was never written", place()))?,
+        );
         self.records += 1;
         match message.payload() {
             None => {
@@ -346,7 +346,7 @@ impl State {
             }
             Some(value) => {
                 let value = std::str::from_utf8(value).with_context(place)?;
-                ensure!(value.contains(':'), "{} has the value {value:?}, which nobody wrote", place());
+                ensure!(value.contains(':'), "{} has the value {value:?}, which was never written", place());
                 self.values.insert(key, value.to_owned());
             }
         }
@@ -366,7 +366,7 @@ fn unreached(consumer: &BaseConsumer, topic: &str, open: &BTreeSet<i32>, within:
     };
     let places: Vec<String> = open.iter().map(describe).collect();
     format!(
-        "a reader from the beginning of {topic} doesn't reach its end within {} s: {}",
+        "the consumer did not reach the end of {topic} within {} s: {}",
         within.as_secs(),
         places.join(", ")
     )

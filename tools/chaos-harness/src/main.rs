@@ -17,7 +17,7 @@ use std::process::ExitCode;
 #[command(
     name = "chronik-chaos-harness",
     version,
-    about = "Drives and kills a broker, and checks what it kept"
+    about = "Drives and kills a broker, and verifies its data"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -30,7 +30,7 @@ enum Command {
     Demo(demo::Args),
     /// Kills the broker at random moments under load, round after round.
     Crash(crash::Args),
-    /// Puts a cluster under load, does everything to it that happens to clusters, and checks what it kept.
+    /// Injects faults into a cluster under load, and verifies its data.
     Chaos(chaos::Args),
     /// Kills the broker while it indexes a topic, and compares the index with the log, round after round.
     Index(crash::Args),

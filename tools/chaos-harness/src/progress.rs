@@ -1,9 +1,9 @@
-//! Progress on a terminal; silence when the output goes elsewhere.
+//! Progress bars, shown only on a terminal.
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal;
 
-/// A bar of `length` steps on standard error, hidden unless that is a terminal.
+/// Returns a bar of `length` steps on stderr, hidden unless stderr is a terminal.
 pub fn bar(length: u64, template: &str) -> ProgressBar {
     let target = if std::io::stderr().is_terminal() {
         ProgressDrawTarget::stderr()

@@ -1,11 +1,11 @@
-//! Asks a node's search API.
+//! A client for a node's search API.
 
 use anyhow::{Context, Result, bail};
 use chronik_node_launcher as launch;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// What a query found.
+/// The result of a query.
 #[derive(Deserialize)]
 pub struct SearchResponse {
     pub count: usize,
@@ -28,14 +28,14 @@ struct Indexed {
 }
 
 impl SearchResponse {
-    /// Whether it is of `records` records, and of all that there are.
+    /// Returns whether the result is complete and covers `records` records.
     pub fn is_of_all(&self, records: usize) -> bool {
         !self.partial
             && self.index.iter().all(|one| one.indexed_to == one.high_watermark)
             && self.index.iter().map(|one| one.high_watermark).sum::<i64>() == records as i64
     }
 
-    /// What is missing from it, in words.
+    /// Describes what the result does not cover.
     pub fn missing(&self) -> String {
         let partitions = self.index.iter().filter(|one| one.indexed_to != one.high_watermark);
         let behind: Vec<String> = partitions
@@ -51,13 +51,13 @@ impl SearchResponse {
     }
 }
 
-/// Asks the node at HOST:PORT.
+/// Queries the node at HOST:PORT.
 pub fn query(address: &str, topic: &str, query: &str) -> Result<SearchResponse> {
     let query = query.replace(' ', "%20").replace('<', "%3C").replace('>', "%3E");
     let path = format!("/v1/search/{topic}?limit=5&q={query}");
     match launch::get(address, &path, Duration::from_secs(30)) {
         Some((200, body)) => serde_json::from_str(&body).with_context(|| format!("reading {body}")),
-        Some((status, body)) => bail!("{path} is answered with {status}: {body}"),
-        None => bail!("{path} is not answered"),
+        Some((status, body)) => bail!("{path} returned status {status}: {body}"),
+        None => bail!("no response for {path}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Validation of produced batches, and everything else that reads the bytes of one.
+//! Fuzzes the validation of produced batches and all other batch parsing.
 
 use bytes::Bytes;
 use chronik_records::{
@@ -47,8 +47,7 @@ fn read(bytes: &Bytes) {
     }
 }
 
-/// The settings of a plain topic, of a compacted one with compression, and of one with the broker's
-/// timestamps.
+/// Returns the rules of a plain topic, a compacted topic with compression, and a topic with log append time.
 fn rules() -> [ProduceRules; 3] {
     let plain = ProduceRules { max_decompressed_bytes: LIMIT, ..Default::default() };
     [
@@ -67,12 +66,12 @@ fn rules() -> [ProduceRules; 3] {
     ]
 }
 
-/// An accepted batch must be readable, and its header must be true.
+/// Checks that an accepted batch is readable and that its header is correct.
 fn accepted(stored: &ProduceBatch, rules: &ProduceRules) {
     let bytes = stored.to_bytes(1_000, 3);
     assert_eq!(bytes.len(), stored.size());
-    let batch = Batch::parse(&bytes).expect("a batch that was taken is whole");
-    batch.verify_crc().expect("its CRC is right");
+    let batch = Batch::parse(&bytes).expect("an accepted batch is complete");
+    batch.verify_crc().expect("the CRC is valid");
     assert_eq!(batch.header().base_offset, 1_000);
     let records = batch.records(LIMIT).expect("its records can be decompressed");
     assert_eq!(records.uncompressed_size() as u64, stored.uncompressed_size);
@@ -109,8 +108,8 @@ fn records(batch: &Batch<'_>) {
     });
     match filtered {
         Ok(FilteredBatch::Rewritten(bytes)) => {
-            let new = Batch::parse(&bytes).expect("what the cleaner writes is whole");
-            new.verify_crc().expect("its CRC is right");
+            let new = Batch::parse(&bytes).expect("the cleaner writes complete batches");
+            new.verify_crc().expect("the CRC is valid");
             assert_eq!(new.header().last_offset(), batch.header().last_offset());
             let records = new.records(LIMIT).expect("its records can be decompressed");
             assert!(records.iter().all(|record| record.is_ok()), "its records can be read");

@@ -1,4 +1,4 @@
-//! Bearer tokens, what they say, and the keys that they are checked with.
+//! Fuzzes bearer tokens, their claims and their verification keys.
 
 use std::sync::LazyLock;
 
@@ -8,11 +8,11 @@ use serde_json::Value;
 use crate::input::Input;
 use crate::provider::{NOW_MS, Provider};
 
-/// Whatever a token is made of, an error about it stays short.
+/// The maximum length of an error about any token.
 const REASON_BYTES_MAX: usize = 4 << 10;
 
-/// Reads `data` as a token, as what a rightly signed token says, or as the keys of a provider. Nothing counts
-/// that the provider did not sign, and whoever is let in has a token that says what the rules want.
+/// Reads `data` as a token, as the claims of a correctly signed token, or as a provider's keys. Only tokens signed by
+/// the provider, with claims that satisfy the rules, may be accepted.
 pub fn bearer(data: &[u8]) {
     static PROVIDER: LazyLock<Provider> = LazyLock::new(Provider::new);
     let mut input = Input::new(data);
@@ -20,17 +20,20 @@ pub fn bearer(data: &[u8]) {
     let rest = input.rest();
     let rules = rules(choice);
     let bearers = Bearers::new(rules.clone());
-    bearers.set_keys(&PROVIDER.keys(), NOW_MS).expect("the provider's keys are good");
+    bearers.set_keys(&PROVIDER.keys(), NOW_MS).expect("the provider's keys are valid");
     match kind {
         0 => {
             let text = String::from_utf8_lossy(rest);
-            let error = bearers.check(&text, NOW_MS).expect_err("nobody has signed this").to_string();
+            let error = bearers
+                .check(&text, NOW_MS)
+                .expect_err("the token is not signed by the provider")
+                .to_string();
             assert!(error.len() <= REASON_BYTES_MAX, "{} bytes for the log", error.len());
         }
         1 => {
             if let Ok(bearer) = bearers.check(&PROVIDER.token(rest), NOW_MS) {
-                let claims: Value = serde_json::from_slice(rest).expect("what a token says is JSON");
-                let name = claims["sub"].as_str().expect("it names a user").trim();
+                let claims: Value = serde_json::from_slice(rest).expect("the claims are JSON");
+                let name = claims["sub"].as_str().expect("the token has a subject").trim();
                 assert_eq!((bearer.principal.kind(), bearer.principal.name()), ("User", name));
                 assert!(!name.is_empty());
                 check(&claims, &rules, bearer.expires_ms);
@@ -42,7 +45,7 @@ pub fn bearer(data: &[u8]) {
             assert!(accepts() || rules.audiences.is_empty());
             let before = accepts();
             let changed = bearers.set_keys(&String::from_utf8_lossy(rest), NOW_MS).is_ok();
-            assert!(changed || accepts() == before, "keys that are no good replaced the old ones");
+            assert!(changed || accepts() == before, "invalid keys replaced the old ones");
         }
     }
 }
@@ -58,14 +61,14 @@ fn rules(choice: u8) -> BearerRules {
     }
 }
 
-/// What was let in must say all that the rules want.
+/// Checks that the claims of an accepted token satisfy all rules.
 fn check(claims: &Value, rules: &BearerRules, expires_ms: i64) {
     let time = |name: &str| claims[name].as_f64().map(|seconds| seconds * 1000.0);
     let now = NOW_MS as f64;
     let skew = rules.clock_skew_ms as f64;
-    let expires = time("exp").expect("it has an end");
+    let expires = time("exp").expect("the token has an expiry time");
     assert!(expires > now - skew && (expires - expires_ms as f64).abs() < 1.0, "{expires} {expires_ms}");
-    assert!(time("iat").is_some(), "it says when it was made");
+    assert!(time("iat").is_some(), "the token has an issue time");
     assert!(claims.get("nbf").is_none() || time("nbf").is_some_and(|begins| begins <= now + skew));
     if let Some(issuer) = &rules.issuer {
         assert_eq!(claims["iss"].as_str(), Some(&**issuer));

@@ -1,4 +1,4 @@
-//! Decoding of frames: requests as a broker reads them, answers as a client does.
+//! Fuzzes frame decoding: requests as in a broker, responses as in a client.
 
 use bytes::Bytes;
 use chronik_protocol::messages::consumer_protocol::{
@@ -12,12 +12,11 @@ use chronik_protocol::{
     first_bytes,
 };
 
-/// The default of the limit on a frame, in bytes.
+/// The default frame size limit, in bytes.
 const FRAME_MAX: u32 = 100 << 20;
 
-/// Reads `data` as the first bytes of a connection, as a request (header and body, without its length), as
-/// the answer to such a request, and as the payloads of group members. Whatever can be read must be the same
-/// after it was written and read again.
+/// Reads `data` as the first bytes of a connection, as a request (header and body, without the length), as a response,
+/// and as group member payloads. Everything that decodes must survive a round trip.
 pub fn frame(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let _ = first_bytes(data, FRAME_MAX);
@@ -31,7 +30,7 @@ pub fn frame(data: &[u8]) {
     let written = writer.into_bytes().expect("a header is in memory");
     assert_eq!(RequestHeader::decode(&mut Reader::new(written)), Ok(header.clone()));
 
-    // An answer of the same API and version stands where the request's body does.
+    // Decode the request body as a response of the same API and version too.
     let body = bytes.slice(bytes.len() - reader.remaining()..);
     let (key, version) = (header.api_key, header.api_version);
     macro_rules! try_each {
@@ -57,8 +56,8 @@ fn round_trip<T: Decode + Encode>(body: &Bytes, version: i16) {
     if let Ok(message) = T::decode(&mut Reader::new(body.clone()), version) {
         let once = write(&message, version);
         let mut reader = Reader::new(once.clone());
-        let again = T::decode(&mut reader, version).expect("what was written can be read");
-        assert_eq!(reader.remaining(), 0, "what was written is read to its end");
+        let again = T::decode(&mut reader, version).expect("an encoded message decodes");
+        assert_eq!(reader.remaining(), 0, "decoding consumes the whole message");
         assert_eq!(write(&again, version), once);
     }
 }

@@ -1,4 +1,4 @@
-//! What a node takes from others that have not proven yet that they know the cluster's secret.
+//! Fuzzes the inter-broker handshake with input from an unauthenticated peer.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,14 +18,14 @@ use tokio::runtime::Runtime;
 
 use crate::input::Input;
 
-/// Nobody is to learn these before the proof.
+/// Must not be revealed before authentication.
 const OWN: Uuid = Uuid(*b"node's own ident");
-/// A greeting, and a proof with two messages, are shorter than this.
+/// Longer than a greeting plus a two-message proof.
 const RESPONSE_BYTES_MAX: usize = 4 << 10;
-/// Far longer than an answer takes.
+/// Far longer than a response takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Notes if anybody was let in.
+/// Records whether any peer was accepted.
 #[derive(Default)]
 struct RecordingHandler(AtomicBool);
 
@@ -40,7 +40,7 @@ impl PeerHandler for RecordingHandler {
     }
 }
 
-/// A node that takes connections on loopback.
+/// A node that accepts connections on loopback.
 struct Node {
     runtime: Runtime,
     listener: TcpListener,
@@ -73,17 +73,17 @@ impl Node {
         Self { runtime, listener, peers, recorder }
     }
 
-    /// Sends these bytes as another node, and gives the answer.
+    /// Sends these bytes as a peer and returns the response.
     fn exchange(&self, bytes: &[u8]) -> Vec<u8> {
         let round_trip = async {
             let address = self.listener.local_addr()?;
             let (stream, accepted) = tokio::join!(TcpStream::connect(address), self.listener.accept());
             let (mut stream, socket) = (stream?, accepted?.0);
-            // Without it the port could not be used again for a minute.
+            // Otherwise the port stays in `TIME_WAIT` for a minute.
             stream.set_zero_linger()?;
             let mut response = Vec::new();
             let client = async {
-                // The node may have heard enough before the end.
+                // The node may close the connection before reading everything.
                 let _ = stream.write_all(bytes).await;
                 let _ = (&mut stream).take(RESPONSE_BYTES_MAX as u64 + 1).read_to_end(&mut response).await;
                 drop(stream);
@@ -92,12 +92,12 @@ impl Node {
             std::io::Result::Ok(response)
         };
         let response = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, round_trip).await });
-        response.expect("the node ends the connection").expect("loopback works")
+        response.expect("the node closes the connection").expect("loopback works")
     }
 }
 
-/// Sends `data` to a node, as frames with the right checksums. Nobody is let in, the answer is short, and
-/// does not say who the node is.
+/// Sends `data` to a node as frames with valid checksums. The node must reject the peer, and its response must be short
+/// and must not reveal its identity.
 pub fn greeting(data: &[u8]) {
     static NODE: LazyLock<Mutex<Node>> = LazyLock::new(|| Mutex::new(Node::start()));
     if let Ok((frames, payload_bytes)) = count_frames(&Bytes::copy_from_slice(data), RESPONSE_BYTES_MAX) {
@@ -110,16 +110,16 @@ pub fn greeting(data: &[u8]) {
         let length = usize::from(input.u16() % 2048);
         bytes.extend(frame(frame_type, input.take(length)));
     }
-    // No frame begins like this, so the node does not wait for more.
+    // An invalid frame header, so that the node does not wait for more.
     bytes.extend([0; HEADER_BYTES]);
     let node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
     let response = node.exchange(&bytes);
-    assert!(!node.recorder.0.load(Ordering::SeqCst), "somebody was let in");
+    assert!(!node.recorder.0.load(Ordering::SeqCst), "an unauthenticated peer was accepted");
     assert!(response.len() <= RESPONSE_BYTES_MAX, "{} bytes", response.len());
-    assert!(!response.windows(OWN.0.len()).any(|part| part == OWN.0), "the node says who it is");
+    assert!(!response.windows(OWN.0.len()).any(|part| part == OWN.0), "the node revealed its identity");
 }
 
-/// The bytes of a frame, as `docs/internals/peer-protocol.md` describes them.
+/// Encodes a frame as described in `docs/internals/peer-protocol.md`.
 fn frame(frame_type: u8, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("inputs are short").to_be_bytes();
     let mut bytes = MAGIC.to_vec();

@@ -1,5 +1,5 @@
-//! Consumer groups: a coordinator loads arbitrary records and then gets arbitrary requests, results of writes
-//! and times.
+//! Fuzzes the group coordinator: it loads arbitrary records, then gets arbitrary requests, write results and clock
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ const START: Now = Now { monotonic_ms: 1_000, wall_ms: 1_700_000_000_000 };
 /// Longer histories only repeat what shorter ones show.
 const STEPS_MAX: usize = 400;
 
-/// If this environment variable is set, a history is printed while it runs, to explain a finding.
+/// If this environment variable is set, the history is printed as it runs, to debug a finding.
 const TRACE: &str = "CHRONIK_FUZZ_TRACE";
 
-/// Reads `data` as a history: records to load, then events. Every request must be answered exactly once. At
-/// the end, a new coordinator that loads the log must show the same groups.
+/// Reads `data` as a history: records to load, then events. Every request must get exactly one response. At the end, a
+/// new coordinator that loads the log must have the same groups.
 pub fn groups(data: &[u8]) {
     let mut input = Input::new(data);
     let mut world = World::load(&mut input);
@@ -45,10 +45,10 @@ struct World {
     now: Now,
     requests: u64,
     waiting: BTreeSet<RequestId>,
-    /// Writes in the order of the log, and how they ended.
+    /// Writes in log order, with their results.
     writes: VecDeque<(WriteToken, Vec<GroupRecord>, Option<bool>)>,
     log: Vec<GroupRecord>,
-    /// Member ids that the coordinator has given out.
+    /// The member ids that the coordinator has assigned.
     members: Vec<Arc<str>>,
     trace: bool,
 }
@@ -129,11 +129,11 @@ impl World {
                 Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {
                     assert!(!records.is_empty(), "a write has records");
-                    assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens rise");
+                    assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens increase");
                     self.writes.push_back((token, records, None));
                 }
                 Action::Reply { request, response } => {
-                    assert!(self.waiting.remove(&request), "answered once, and only if asked");
+                    assert!(self.waiting.remove(&request), "exactly one response per request");
                     if let GroupResponse::JoinGroup(response) = response
                         && !self.members.contains(&response.member_id)
                     {
@@ -144,7 +144,7 @@ impl World {
         }
     }
 
-    /// Writes may end in any order, but the log has them in the order of their tokens.
+    /// Completes a write. Writes may complete in any order, but the log is in token order.
     fn end_write(&mut self, which: usize, ok: bool) {
         let open: Vec<usize> = (0..self.writes.len())
             .filter(|at| self.writes.get(*at).is_some_and(|write| write.2.is_none()))
@@ -166,7 +166,7 @@ impl World {
         self.handle(Event::Persisted { token, result });
     }
 
-    /// Lets time pass, and ticks whenever the coordinator wants it.
+    /// Advances time, and ticks at each of the coordinator's deadlines.
     fn pass(&mut self, input: &mut Input<'_>) {
         let ms = match input.below(3) {
             0 => u64::from(input.byte()),
@@ -179,7 +179,7 @@ impl World {
             self.handle(Event::Tick);
             assert!(
                 self.coordinator.next_deadline() > Some(self.now.monotonic_ms),
-                "a tick does what is due"
+                "a tick handles all due work"
             );
         }
         self.set_time(end);
@@ -202,10 +202,10 @@ impl World {
             next.load_record(record.clone());
         }
         next.loaded(self.now);
-        assert_eq!(committed(&next), shown, "the log says what the memory says");
+        assert_eq!(committed(&next), shown, "the log matches the in-memory state");
         let actions = self.coordinator.resign();
         self.carry_out(actions);
-        assert!(self.waiting.is_empty(), "all requests are answered: {:?}", self.waiting);
+        assert!(self.waiting.is_empty(), "all requests get a response: {:?}", self.waiting);
     }
 
     fn member(&self, input: &mut Input<'_>) -> Arc<str> {
@@ -239,7 +239,7 @@ impl World {
                 rebalance_timeout_ms: duration(input),
                 protocol_type: ["consumer", "connect", ""][usize::from(input.below(3))].into(),
                 protocols: (0..input.below(4)).map(|_| (protocol(input), payload(input))).collect(),
-                // Two members that drew the same bits would be one.
+                // Two members with the same random bits would get the same id.
                 random: u128::from(self.requests).to_be_bytes(),
                 group_id,
             }),
@@ -382,7 +382,7 @@ fn duration(input: &mut Input<'_>) -> i32 {
     }
 }
 
-/// A subscription of the topic `t`, or anything.
+/// Returns a subscription to the topic `t`, or arbitrary bytes.
 fn payload(input: &mut Input<'_>) -> Bytes {
     if input.flag() {
         Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff")

@@ -1,6 +1,6 @@
-//! Takes values off the fuzzer's bytes.
+//! Decodes values from the fuzzer's input.
 
-/// The bytes that are left. At their end every value is 0.
+/// The remaining input. Once it is exhausted, every value is 0.
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
 }
@@ -24,7 +24,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A number below `end`.
+    /// Returns a number below `end`.
     pub(crate) fn below(&mut self, end: u8) -> u8 {
         self.byte() % end
     }
@@ -45,20 +45,20 @@ impl<'a> Input<'a> {
         i64::from_be_bytes(std::array::from_fn(|_| self.byte()))
     }
 
-    /// Up to `max` bytes; the next byte says how many.
+    /// Returns up to `max` bytes. The next byte gives the length.
     pub(crate) fn bytes(&mut self, max: usize) -> &'a [u8] {
         let length = usize::from(self.byte()).min(max);
         self.take(length)
     }
 
-    /// So many bytes, or fewer at the end.
+    /// Returns `length` bytes, or fewer at the end of the input.
     pub(crate) fn take(&mut self, length: usize) -> &'a [u8] {
         let (taken, rest) = self.bytes.split_at(length.min(self.bytes.len()));
         self.bytes = rest;
         taken
     }
 
-    /// Everything that is left.
+    /// Returns the remaining input.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.bytes)
     }

@@ -1,6 +1,6 @@
-//! The code of the fuzz targets in `fuzz/`. Each takes arbitrary bytes, and panics if a promise is broken.
+//! The fuzz targets of `fuzz/`. Each takes arbitrary bytes and panics if an invariant is violated.
 //!
-//! It is in the workspace, separate from the fuzzer, so that `tests/replay.rs` can run the stored inputs as
+//! This crate is in the workspace, separate from the fuzzer, so that `tests/replay.rs` can run the stored inputs as
 //! ordinary tests.
 
 #![allow(clippy::expect_used, reason = "a panic is how a target reports a finding")]
@@ -36,7 +36,7 @@ pub use seeds::{Seed, seeds};
 /// A fuzz target.
 pub type Target = fn(&[u8]);
 
-/// Every target by the name of its binary and of its folder in `fuzz/corpus`.
+/// Every target, by the name of its binary and of its directory in `fuzz/corpus`.
 pub const TARGETS: &[(&str, Target)] = &[
     ("batch", batch),
     ("bearer", bearer),

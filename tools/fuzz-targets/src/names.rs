@@ -1,11 +1,11 @@
-//! Names in certificates, and the rules that make users of them.
+//! Fuzzes distinguished names in certificates and the principal mapping rules.
 
 use chronik_auth::PrincipalRules;
 use rustls::pki_types::CertificateDer;
 
 use crate::input::Input;
 
-/// The attributes of a name: object identifiers in DER, and what Java calls them.
+/// Name attributes: their DER object identifiers and their Java names.
 const KINDS: [(&[u8], &str); 6] = [
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 10], "O"),
@@ -17,11 +17,11 @@ const KINDS: [(&[u8], &str); 6] = [
 ];
 const UTF8_STRING: u8 = 12;
 
-/// One attribute, as it is written into a certificate and read from the name of a user.
+/// An attribute, as encoded in a certificate and parsed from a principal name.
 type Attribute = (String, String);
 
-/// Reads `data` as a certificate, as a name in one, or as mapping rules with a name. Two certificates with
-/// different names never become one user, and a name can't grow without limit.
+/// Reads `data` as a certificate, as a distinguished name, or as mapping rules with a name. Different names must never
+/// map to one principal, and a name must not grow without bound.
 pub fn names(data: &[u8]) {
     let mut input = Input::new(data);
     match input.below(3) {
@@ -43,7 +43,7 @@ fn name(mut input: Input<'_>) {
         }
     }
     let principal = PrincipalRules::default().principal(&certificate(&parts));
-    let principal = principal.expect("a certificate with any name has a user");
+    let principal = principal.expect("every distinguished name maps to a principal");
     // Java writes the last part first.
     parts.reverse();
     assert_eq!(read(principal.name()), parts, "{}", principal.name());
@@ -61,11 +61,11 @@ fn rules(data: &[u8]) {
     assert!(length <= longest, "{length} bytes of {} and {}", name.len(), rules.len());
     if let Ok(more) = format!("{rules},DEFAULT").parse::<PrincipalRules>() {
         let expected = mapped.unwrap_or_else(|| name.to_owned());
-        assert_eq!(more.name_of(name), Some(expected), "the first rule that fits decides");
+        assert_eq!(more.name_of(name), Some(expected), "the first matching rule applies");
     }
 }
 
-/// Reads a name in the form of RFC 2253.
+/// Parses an RFC 2253 name.
 fn read(name: &str) -> Vec<Vec<Attribute>> {
     let mut parts = vec![Vec::new()];
     let mut rest = name.chars().peekable();
@@ -87,10 +87,10 @@ fn read(name: &str) -> Vec<Vec<Attribute>> {
             let bytes: Vec<u8> = (0..value.len() / 2)
                 .map(|at| u8::from_str_radix(&value[at * 2..at * 2 + 2], 16).expect("hex digits"))
                 .collect();
-            // Kind and length of the text stand before it.
+            // Skip the tag and the length.
             value = String::from_utf8_lossy(&bytes[2..]).into_owned();
         }
-        parts.last_mut().expect("there is one").push((kind, value));
+        parts.last_mut().expect("there is at least one part").push((kind, value));
         if rest.next() == Some(',') {
             parts.push(Vec::new());
         }
@@ -99,7 +99,7 @@ fn read(name: &str) -> Vec<Vec<Attribute>> {
     parts
 }
 
-/// A certificate with this name, in DER. Nobody has signed it.
+/// Returns an unsigned DER certificate with this name.
 fn certificate(parts: &[Vec<Attribute>]) -> CertificateDer<'static> {
     let attribute = |(kind, value): &Attribute| {
         let id = KINDS.iter().find(|(_, known)| known == kind).map_or(&[][..], |(id, _)| id);
@@ -122,7 +122,7 @@ fn sequence(elements: &[Vec<u8>]) -> Vec<u8> {
     element(0x30, &elements.concat())
 }
 
-/// One element of DER.
+/// Encodes one DER element.
 fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("inputs are short").to_be_bytes();
     let head = match content.len() {

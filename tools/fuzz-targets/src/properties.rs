@@ -1,4 +1,4 @@
-//! Files of client properties.
+//! Fuzzes client properties files.
 
 use chronik_client::SecuritySettings;
 
@@ -6,8 +6,8 @@ use crate::input::Input;
 
 const MARKED: &str = "marked-secret";
 
-/// Reads `data` as such a file, or as a user and a password, which must come back from a file that has them
-/// in Java's form. No error shows a password.
+/// Reads `data` as a properties file, or as a user and password that must survive a round trip through Java's format.
+/// No error may reveal a password.
 pub fn properties(data: &[u8]) {
     let mut input = Input::new(data);
     if input.flag() {
@@ -41,7 +41,7 @@ pub fn properties(data: &[u8]) {
     assert_eq!((login.user, login.password.expose()), (user, &*password), "{text}");
 }
 
-/// A value as Java writes it into a file of properties.
+/// Escapes a value as Java does in a properties file.
 fn escaped(value: &str) -> String {
     let mut text = String::new();
     for c in value.chars() {

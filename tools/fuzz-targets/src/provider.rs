@@ -1,4 +1,4 @@
-//! An identity provider with one key, for tokens that are signed as they should be.
+//! A mock identity provider with one key, for correctly signed tokens.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,13 +14,13 @@ impl Provider {
         Self(Ed25519KeyPair::from_seed_unchecked(&[7; 32]).expect("any 32 bytes are a key"))
     }
 
-    /// What it publishes, as a JWKS.
+    /// Returns the public key as a JWKS.
     pub(crate) fn keys(&self) -> String {
         let key = URL_SAFE_NO_PAD.encode(self.0.public_key());
         format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"k","x":"{key}"}}]}}"#)
     }
 
-    /// A token that says this. It need not even be JSON.
+    /// Returns a signed token with these claims, which need not be valid JSON.
     pub(crate) fn token(&self, claims: &[u8]) -> String {
         let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"EdDSA","kid":"k"}"#);
         let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(claims));

@@ -1,4 +1,4 @@
-//! Search: a query in its own language, or the JSON body of a `_search`, on an index with a few records.
+//! Fuzzes search with a query string or the JSON body of a `_search`, on an index of a few records.
 
 use std::sync::OnceLock;
 
@@ -13,8 +13,8 @@ const VALUES: [&str; 6] = [
     "",
 ];
 
-/// Reads `data` as a query or a body. A valid one must be answered without a panic. Each record must match
-/// either the query or its negation.
+/// Reads `data` as a query or a body. A valid one must run without a panic. Each record must match either the query or
+/// its negation.
 pub fn query(data: &[u8]) {
     static PROBE: OnceLock<Probe> = OnceLock::new();
     let probe =
@@ -26,7 +26,7 @@ pub fn query(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(found) = probe.query(&text) else { return };
     assert!(found <= VALUES.len() as u64, "{found} of {} records are found", VALUES.len());
-    // One more pair of parentheses can be one too many.
+    // The extra parentheses may exceed the nesting limit.
     if let Ok(others) = probe.query(&format!("NOT ({text})")) {
         assert_eq!(found + others, VALUES.len() as u64, "{text:?} finds {found}, its negation {others}");
     }

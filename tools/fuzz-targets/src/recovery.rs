@@ -1,5 +1,4 @@
-//! Recovery of the log: changes the files of a data directory in any way, then opens it, reads, writes and
-//! opens it again.
+//! Fuzzes log recovery: corrupts the files of a data directory arbitrarily, then opens, reads, writes and reopens it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,12 +22,15 @@ use crate::input::Input;
 const ROOT: &str = "/data";
 const PARTITIONS: i32 = 2;
 const EDITS_MAX: usize = 12;
-/// Records of each batch.
+/// Records per batch.
 const RECORDS: i64 = 2;
 
-/// Reads `data` as changes to the files of a data directory (after a kill, or after a clean stop). The start
-/// must succeed. A partition that is online may only have batches that were appended to it, complete and in
-/// order. It must accept appends. And the next start must find the same batches.
+/// Reads `data` as edits to the files of a data directory, after a kill or a clean shutdown.
+///
+/// - Startup must succeed.
+/// - An online partition may contain only batches that were appended to it, complete and in order, and must accept
+///   appends.
+/// - The next startup must find the same batches.
 pub fn recovery(data: &[u8]) {
     let mut input = Input::new(data);
     let template = template(input.flag());
@@ -71,7 +73,7 @@ pub fn recovery(data: &[u8]) {
     if closed {
         let manager = open(&disk);
         for (partition, expected) in found {
-            let log = manager.partition(&key(partition)).expect("a partition that was closed is there");
+            let log = manager.partition(&key(partition)).expect("a closed partition exists");
             let batches = read(&log).expect("a partition that was closed is online");
             assert_eq!(offsets(&batches), offsets(&expected), "partition {partition}");
         }
@@ -84,10 +86,10 @@ fn offsets(batches: &Batches) -> Vec<i64> {
     batches.iter().map(|(offset, _)| *offset).collect()
 }
 
-/// What was done to the files that a reader can't tell.
+/// The edits that a reader cannot detect.
 #[derive(Default)]
 struct Edits {
-    /// The records of one batch, which have a CRC of their own, may be in the place of another one's.
+    /// One batch's records, which have their own CRC, may have replaced another's.
     copied: bool,
     /// Segments may be missing or end with an earlier batch, and the end of the log may be unknown. The last
     /// batch of a log can then have any offset, because the CRC does not cover it. It looks like a gap from
@@ -95,29 +97,27 @@ struct Edits {
     shortened: bool,
 }
 
-/// Offsets rise, and what is found was sent, at that offset.
+/// Checks that offsets increase and that each batch was sent at its offset.
 fn check(partition: i32, all_sent: &[Vec<Bytes>], found: &Batches, done: &Edits) {
     let content = |bytes: &Bytes| bytes.get(CRC_COVERS_FROM..).map(<[u8]>::to_vec);
     let place_in = |sent: &[Bytes], bytes| sent.iter().position(|sent| content(sent) == content(bytes));
     let mut next = 0;
     for (offset, bytes) in found {
-        assert!(*offset >= next, "partition {partition} has a batch at {offset} where {next} comes next");
-        let batch = Batch::parse(bytes).expect("a whole batch, as it was read");
+        assert!(*offset >= next, "partition {partition} has a batch at {offset}, expected {next}");
+        let batch = Batch::parse(bytes).expect("a read returns complete batches");
         next = batch.header().next_offset();
-        // A start does not read again what a checkpoint covers. The reader's CRC check has to find damage
-        // there.
+        // Startup does not re-read data covered by a checkpoint. The consumer's CRC check must detect corruption there.
         if batch.verify_crc().is_err() {
             continue;
         }
         let Some(place) = place_in(&all_sent[partition as usize], bytes) else {
-            // A batch doesn't say which partition it belongs to. If it was copied into the segment of another
-            // one, it looks like that partition's own.
+            // A batch does not identify its partition, so one copied from another partition's segment is undetectable.
             if done.copied && all_sent.iter().any(|sent| place_in(sent, bytes).is_some()) {
                 continue;
             }
             panic!("partition {partition} has a batch at {offset} that was not sent");
         };
-        // Leader epoch and base offset are the broker's and outside the batch's CRC.
+        // The broker sets the leader epoch and base offset, which the batch CRC does not cover.
         assert!(
             done.copied || done.shortened || *offset == RECORDS * place as i64,
             "partition {partition} has batch {place} at offset {offset}"
@@ -131,7 +131,7 @@ struct Template {
     sent: Vec<Vec<Bytes>>,
 }
 
-/// The data directory before it is changed; made once.
+/// Returns the unmodified data directory, which is built once.
 fn template(closed: bool) -> &'static Template {
     static KILLED: OnceLock<Template> = OnceLock::new();
     static CLOSED: OnceLock<Template> = OnceLock::new();
@@ -169,7 +169,7 @@ fn make(close: bool) -> Template {
         sent.push(bytes);
     }
     if close {
-        manager.close().expect("a clean end on a disk that works");
+        manager.close().expect("a clean shutdown on a disk that works");
     }
     drop(manager);
     let mut files = disk.files();
@@ -186,18 +186,18 @@ fn make(close: bool) -> Template {
     Template { files, sent }
 }
 
-/// Kinds of changes.
+/// Kinds of edits.
 const SHORTEN: u8 = 1;
 const REMOVE: u8 = 3;
 const COPY: u8 = 5;
 
-/// Changes a file, and notes of what kind the change was.
+/// Edits a file and records the kind of edit.
 fn edit(disk: &SimulatedDisk, files: &[(PathBuf, Vec<u8>)], input: &mut Input<'_>, done: &mut Edits) {
     let file = |input: &mut Input<'_>| &files[usize::from(input.byte()) % files.len()];
     let (path, contents) = file(input);
     let at = usize::from(input.u16()) % (contents.len() + 1);
     let put = |bytes: &[u8], at: usize| {
-        // Files that an earlier change removed stay away.
+        // Do not recreate files that an earlier edit removed.
         if let Ok(file) = disk.open(path, OpenMode::Write) {
             file.write_at(&mut [IoSlice::new(bytes)], at as u64).expect("a disk that works");
         }
@@ -214,14 +214,14 @@ fn edit(disk: &SimulatedDisk, files: &[(PathBuf, Vec<u8>)], input: &mut Input<'_
         REMOVE => disk.remove(path).expect("a disk that works"),
         4 => put(input.bytes(64), contents.len()),
         COPY => {
-            // A write that went to the wrong place.
+            // A misdirected write.
             let (_, other) = file(input);
             let from = usize::from(input.u16()) % (other.len() + 1);
             let end = other.len().min(from + usize::from(input.byte()) * 16);
             put(&other[from..end], at);
         }
         _ => {
-            // One more bit, the smallest change that there is.
+            // A single bit flip.
             let bit = contents.get(at).copied().unwrap_or(0) ^ (1 << input.below(8));
             put(&[bit], at);
         }
@@ -231,7 +231,7 @@ fn edit(disk: &SimulatedDisk, files: &[(PathBuf, Vec<u8>)], input: &mut Input<'_
 }
 
 fn write(disk: &SimulatedDisk, path: &Path, contents: &[u8]) {
-    let parent = path.parent().expect("files lie in folders");
+    let parent = path.parent().expect("a file has a parent directory");
     disk.create_dir_all(parent).expect("a disk that works");
     let file = disk.open(path, OpenMode::Create).expect("a disk that works");
     file.write_at(&mut [IoSlice::new(contents)], 0).expect("a disk that works");
@@ -253,7 +253,7 @@ fn open(disk: &SimulatedDisk) -> Arc<LogManager> {
         options,
         Arc::new(NullListener),
     );
-    opened.expect("damage takes a partition offline, not the node").0
+    opened.expect("corruption takes a partition offline, not the node").0
 }
 
 fn key(partition: i32) -> PartitionKey {
@@ -268,7 +268,7 @@ fn batch(tag: u64, size: usize) -> Bytes {
     builder.finish().expect("a small batch")
 }
 
-/// All batches with their base offsets; `None` if the partition can't be read, and says so itself.
+/// Returns all batches with their base offsets, or `None` if the partition reports that it is unreadable.
 fn read(log: &PartitionLog) -> Option<Batches> {
     let mut batches = Vec::new();
     let mut offset = log.log_start_offset();
@@ -279,17 +279,17 @@ fn read(log: &PartitionLog) -> Option<Batches> {
             return None;
         };
         if plan.chunks.is_empty() {
-            // With missing segments, the log may end in a gap. Later appends must be found behind it.
+            // With missing segments, the log may end in a gap. Later appends must be found after it.
             break;
         }
         let mut rest: Bytes = plan.chunks.iter().flat_map(bytes_of).collect::<Vec<u8>>().into();
         while !rest.is_empty() {
-            let batch = Batch::parse(&rest).unwrap_or_else(|e| panic!("a part of a batch at {offset}: {e}"));
+            let batch = Batch::parse(&rest).unwrap_or_else(|e| panic!("partial batch at {offset}: {e}"));
             let header = *batch.header();
             offset = header.next_offset();
             batches.push((header.base_offset, rest.split_to(header.total_size())));
         }
-        // The read returns where the next one begins, possibly behind a gap like that of compaction.
+        // The read returns the next offset, possibly after a gap like one from compaction.
         assert!(plan.next_offset > start, "a read at {start} of {end} leads to {}", plan.next_offset);
         offset = plan.next_offset;
     }
@@ -302,7 +302,7 @@ fn bytes_of(chunk: &Chunk) -> Vec<u8> {
         Chunk::File(range) => {
             let file = File::from(range.file.as_fd().try_clone_to_owned().expect("one more descriptor"));
             let mut bytes = vec![0; range.length as usize];
-            file.read_exact_at(&mut bytes, range.position).expect("a range that is there");
+            file.read_exact_at(&mut bytes, range.position).expect("the range exists");
             bytes
         }
     }

@@ -1,5 +1,4 @@
-//! Signing in: what a server makes of any messages, what a client makes of any answers, and whether both
-//! notice that something was changed on its way.
+//! Fuzzes SASL: a server with arbitrary messages, a client with arbitrary responses, and tampering in transit.
 
 use std::sync::LazyLock;
 
@@ -12,12 +11,12 @@ use crate::input::Input;
 use crate::provider::{NOW_MS, Provider};
 
 const PASSWORD: &str = "pencil, =\"";
-/// Stands between two messages: no text has this byte.
+/// Separates messages. UTF-8 never contains this byte.
 const SEPARATOR: u8 = 0xff;
-/// What a message may add to what it answers.
+/// The most that a response may exceed the message it responds to.
 const ADDED_BYTES_MAX: usize = 4 << 10;
 
-/// The only user, who has a password and a token.
+/// The only user, with a password and a token.
 struct TestUser {
     name: String,
     credentials: [ScramCredential; 2],
@@ -29,12 +28,12 @@ impl TestUser {
     fn new(name: &str) -> Self {
         static CREDENTIALS: LazyLock<[ScramCredential; 2]> = LazyLock::new(|| {
             ScramMechanism::ALL.map(|mechanism| {
-                credential_of(PASSWORD, mechanism, 4096, b"salt").expect("a password like others")
+                credential_of(PASSWORD, mechanism, 4096, b"salt").expect("an ordinary password")
             })
         });
         let provider = Provider::new();
         let bearers = Bearers::new(BearerRules::default());
-        bearers.set_keys(&provider.keys(), NOW_MS).expect("the provider's keys are good");
+        bearers.set_keys(&provider.keys(), NOW_MS).expect("the provider's keys are valid");
         let token = provider.token(br#"{"sub":"alice","iat":1,"exp":1e11}"#);
         Self { name: name.to_owned(), credentials: CREDENTIALS.clone(), bearers, token }
     }
@@ -51,7 +50,7 @@ impl Credentials for TestUser {
     }
 }
 
-/// The first byte of `data` chooses one of the three, the second the mechanism.
+/// Runs one of the three scenarios, chosen by the first byte of `data`. The second byte chooses the mechanism.
 pub fn sasl(data: &[u8]) {
     let mut input = Input::new(data);
     let (kind, mechanism) = (input.below(3), Mechanism::ALL[usize::from(input.below(4))]);
@@ -62,12 +61,12 @@ pub fn sasl(data: &[u8]) {
     }
 }
 
-/// Nobody gets in without the password or the token.
+/// Checks that authentication fails without the password or the token.
 fn to_server(mechanism: Mechanism, messages: &[u8]) {
     static ALICE: LazyLock<TestUser> = LazyLock::new(|| TestUser::new("alice"));
     let mut server = SaslServer::new(mechanism);
     for message in messages.split(|byte| *byte == SEPARATOR) {
-        // The token is too long to be found, and too good to be left out.
+        // The fuzzer cannot guess the token, so substitute it for a placeholder.
         let message = String::from_utf8_lossy(message).replace("TOKEN", &ALICE.token);
         match server.step(message.as_bytes(), &*ALICE, NOW_MS) {
             Ok(SaslStep::Challenge(challenge)) => {
@@ -80,7 +79,7 @@ fn to_server(mechanism: Mechanism, messages: &[u8]) {
                     Mechanism::OauthBearer => message.contains(&ALICE.token),
                     Mechanism::Scram(_) => false,
                 };
-                assert!(has_proof, "{mechanism} let {message:?} in");
+                assert!(has_proof, "{mechanism} accepted {message:?}");
             }
             Err(error) => {
                 let reason = error.to_string();
@@ -93,7 +92,7 @@ fn to_server(mechanism: Mechanism, messages: &[u8]) {
     }
 }
 
-/// A client takes nobody for its server who can't prove that, and never gives its password away.
+/// Checks that a client rejects a server without a valid proof, and never reveals its password.
 fn to_client(mechanism: Mechanism, responses: &[u8]) {
     let password = Secret::from(PASSWORD);
     let begun = match mechanism {
@@ -107,7 +106,7 @@ fn to_client(mechanism: Mechanism, responses: &[u8]) {
         if let Some(nonce) = &nonce {
             reply = reply.replace("NONCE", nonce);
         }
-        // Computing for seconds is what a client accepts from a server, but not what is tried here.
+        // A client accepts iteration counts that take seconds to compute, which is too slow here.
         if reply.split(",i=").skip(1).any(|count| !count.starts_with("4096")) {
             return;
         }
@@ -117,7 +116,7 @@ fn to_client(mechanism: Mechanism, responses: &[u8]) {
                 assert!(!String::from_utf8_lossy(&message).contains(PASSWORD));
             }
             Ok(None) => {
-                assert!(!matches!(mechanism, Mechanism::Scram(_)), "{reply:?} is no proof");
+                assert!(!matches!(mechanism, Mechanism::Scram(_)), "{reply:?} is not a valid proof");
                 assert!(reply.is_empty());
             }
             Err(_) => return,
@@ -125,8 +124,8 @@ fn to_client(mechanism: Mechanism, responses: &[u8]) {
     }
 }
 
-/// A user of any name signs in, and one byte may be changed in one of the messages. If none is, it works;
-/// with SCRAM, every change is noticed.
+/// Authenticates a user with an arbitrary name, optionally changing one byte of one message. Without a change,
+/// authentication must succeed. With SCRAM, every change must be detected.
 fn on_the_way(mechanism: Mechanism, mut input: Input<'_>) {
     let (message_at, byte_at, change) = (input.below(4), input.byte(), input.byte());
     let name = String::from_utf8_lossy(input.rest()).replace('\0', "");
@@ -168,8 +167,8 @@ fn on_the_way(mechanism: Mechanism, mut input: Input<'_>) {
     match agreed {
         Some(principal) => {
             assert_eq!(principal.name(), name);
-            assert!(!is_changed || mechanism == Mechanism::Plain, "a change was not noticed");
+            assert!(!is_changed || mechanism == Mechanism::Plain, "tampering was not detected");
         }
-        None => assert!(is_changed, "{name:?} can't sign in with {mechanism}"),
+        None => assert!(is_changed, "{name:?} failed to authenticate with {mechanism}"),
     }
 }

@@ -1,10 +1,9 @@
-//! Schemas of records in every language, and values by them.
+//! Fuzzes schemas of every type, and values encoded with them.
 
 use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
-/// Reads `data` as the number of a language and four parts, with a byte 255 between them: a schema, another
-/// version of it, a schema that both may refer to as `other`, and a value. What could be read must be the same
-/// after writing and reading it again.
+/// Reads `data` as a schema type and four parts separated by byte 255: a schema, another version of it, a schema that
+/// both may reference as `other`, and a value. Everything that parses must survive a round trip.
 pub fn schemas(data: &[u8]) {
     let Some((first, rest)) = data.split_first() else { return };
     let kind = match first % 3 {
@@ -19,12 +18,10 @@ pub fn schemas(data: &[u8]) {
     let references = if references[0].text.is_empty() { &[] } else { &references[..] };
     let Ok(schema) = ParsedSchema::parse(kind, &new, references) else { return };
 
-    let again =
-        ParsedSchema::parse(kind, schema.canonical(), references).expect("what was written can be read");
+    let again = ParsedSchema::parse(kind, schema.canonical(), references).expect("the canonical form parses");
     assert_eq!(again.canonical(), schema.canonical());
     let normal = schema.normalized();
-    let again =
-        ParsedSchema::parse_stored(kind, &normal, references).expect("what was brought to order can be read");
+    let again = ParsedSchema::parse_stored(kind, &normal, references).expect("the normalized form parses");
     assert_eq!(again.normalized(), normal);
 
     if let Ok(old) = ParsedSchema::parse_stored(kind, &old, references) {

@@ -1,5 +1,5 @@
-//! The first inputs for the fuzzer: a batch of every kind, a request and an answer of every API, every kind
-//! of change to the log's files, and the ways to sign in.
+//! The seed corpus: every kind of batch, a request and a response of every API, every kind of edit to the log's files,
+//! and the authentication mechanisms.
 
 use bytes::Bytes;
 use chronik_protocol::{Encode, Request, RequestHeader, Writer};
@@ -10,7 +10,7 @@ use chronik_records::{
 /// An input: its target, its name, its bytes.
 pub type Seed = (&'static str, String, Vec<u8>);
 
-/// Makes them.
+/// Returns all seeds.
 pub fn seeds() -> Vec<Seed> {
     let mut seeds = Vec::new();
     batches(&mut seeds).expect("batches of a few small records");
@@ -29,7 +29,7 @@ pub fn seeds() -> Vec<Seed> {
     seeds
 }
 
-/// A schema of each language, an older version of it, what both refer to, and a value.
+/// Adds a schema of each type, with an older version, a referenced schema and a value.
 fn schemas(seeds: &mut Vec<Seed>) {
     let avro = [
         r#"{"type":"record","name":"a.R","doc":"d","aliases":["S"],"fields":[{"name":"x","type":["null","R"],"default":null},
@@ -61,7 +61,7 @@ fn schemas(seeds: &mut Vec<Seed>) {
     }
 }
 
-/// Messages of clients and servers, claims and keys, and files of properties.
+/// Adds client and server messages, claims, keys and properties files.
 fn authentication(seeds: &mut Vec<Seed>) {
     let messages: [(&str, [u8; 2], &[u8]); 13] = [
         ("plain", [0, 0], b"alice\0alice\0pencil, =\""),
@@ -125,13 +125,13 @@ fn names(seeds: &mut Vec<Seed>) {
     }
 }
 
-/// A greeting without and with the beginning of a proof, and frames that come too early.
+/// Adds greetings with and without the start of a proof, and premature frames.
 fn greetings(seeds: &mut Vec<Seed>) {
     let piece = |frame_type: u8, payload: &[u8]| {
         let length = u16::try_from(payload.len()).unwrap_or_default().to_be_bytes();
         [&[frame_type], &length[..], payload].concat()
     };
-    // Three ids, the node's own number, its state, its version; the expected node and the number of the dial.
+    // Three ids, the node id, its state and its version; then the expected node and the connection attempt number.
     let greeting = [&[1; 48][..], &[0, 0, 0, 2, 1, 1, b'1'], &[0, 0, 0, 1], &[0; 8]].concat();
     let opening = b"n,,n=node 2 to node 1,r=abc";
     let claim = [&greeting[..], &[1, 1, 0, 27], opening].concat();
@@ -233,7 +233,7 @@ fn batch(options: BatchOptions) -> Result<Bytes, BuildError> {
     builder.finish()
 }
 
-/// One change of every kind to each of the first files, after a kill and after a clean end.
+/// Adds every kind of edit to each of the first files, after a kill and after a clean shutdown.
 fn recoveries(seeds: &mut Vec<Seed>) {
     const FILES: u8 = 10;
     for closed in 0..2 {

@@ -1,5 +1,5 @@
-//! One `acks=all` in a partition with three replicas: the wait, the leader's own flush, the acknowledgements
-//! of both followers, the answer.
+//! One `acks=all` write with three replicas: the wait, the leader's fsync, both followers' acknowledgements and the
+//! response.
 
 use crate::Path;
 use crate::log::EPOCH;
@@ -37,7 +37,10 @@ pub fn set_up() -> Result<Path> {
         for node in [2, 3] {
             leader.on_follower_flushed(node, EPOCH, stream, end, now_ms, |_| completed += 1)?;
         }
-        ensure!(completed == 1 && leader.high_watermark() == end, "answered {completed} at offset {end}");
+        ensure!(
+            completed == 1 && leader.high_watermark() == end,
+            "completed {completed} waits at offset {end}"
+        );
         Ok(())
     }))
 }

@@ -1,4 +1,4 @@
-//! One fetch at the tail: decode, read, the answer's frame.
+//! One fetch at the tail: decode, read and encode the response.
 
 use crate::log::{self, EPOCH, Log, NOW_MS};
 use crate::{Path, TIMES, frames};
@@ -10,7 +10,7 @@ use chronik_protocol::messages::fetch::{
 use chronik_protocol::{ApiKey, response_frame};
 
 const VERSION: i16 = 17;
-/// Records that one fetch finds.
+/// Records per fetch.
 const RECORDS: i64 = 16;
 
 pub fn set_up() -> Result<Path> {
@@ -37,7 +37,7 @@ pub fn set_up() -> Result<Path> {
     };
     let frame = frames::of(VERSION, &request)?;
     Ok(Box::new(move |_| {
-        // The whole of it belongs to the path: without its manager the log is closed.
+        // Capture the whole struct: dropping the manager closes the log.
         let log = &log;
         let (header, request) = frames::decode::<FetchRequest>(&frame)?;
         let mut response = FetchResponse::default();
@@ -61,7 +61,10 @@ pub fn set_up() -> Result<Path> {
             response.responses.push(topic_response);
         }
         let frame = response_frame(ApiKey::Fetch, VERSION, header.correlation_id, &response);
-        ensure!(frame.iter().map(Chunk::len).sum::<usize>() > 256 * RECORDS as usize, "the answer is short");
+        ensure!(
+            frame.iter().map(Chunk::len).sum::<usize>() > 256 * RECORDS as usize,
+            "the response is too short"
+        );
         Ok(())
     }))
 }

@@ -1,4 +1,4 @@
-//! One append by a follower: the state machine and the log check what came from the leader.
+//! One follower append: the state machine and the log validate the leader's batch.
 
 use crate::log::{self, EPOCH, Log};
 use crate::{Path, TIMES};
@@ -29,10 +29,10 @@ pub fn set_up() -> Result<Path> {
     follower.subscribe(STREAM, &Epochs(&log.partition), 0);
     let response = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
     let action = follower.on_subscription_response(STREAM, response, &Epochs(&log.partition))?;
-    ensure!(action == FollowerAction::Stream, "no stream but {action:?}");
+    ensure!(action == FollowerAction::Stream, "expected a stream, got {action:?}");
     let batches = (0..TIMES as i64).map(log::stored_batch).collect::<Result<Vec<_>>>()?;
     Ok(Box::new(move |turn| {
-        // The whole of it belongs to the path: without its manager the log is closed.
+        // Capture the whole struct: dropping the manager closes the log.
         let log = &log;
         let Some(batch) = batches.get(turn) else { anyhow::bail!("there is no batch {turn}") };
         let base_offset = turn as i64;

@@ -1,11 +1,11 @@
-//! Requests as they come from the wire.
+//! Requests in wire format.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use chronik_base::Chunk;
 use chronik_protocol::{Request, Str, request_frame};
 
-/// A request behind its length, in one piece.
+/// Encodes a request into one buffer, without its length prefix.
 pub fn of<R: Request>(version: i16, request: &R) -> Result<Bytes> {
     let chunks = request_frame(version, 1, Some(Str::from("guard")), request);
     let mut bytes = Vec::new();
@@ -19,7 +19,7 @@ pub fn of<R: Request>(version: i16, request: &R) -> Result<Bytes> {
     Ok(Bytes::from(bytes).slice(4..))
 }
 
-/// Reads a request's header and body as the broker does.
+/// Decodes a request's header and body as the broker does.
 pub fn decode<R: Request>(frame: &Bytes) -> Result<(chronik_protocol::RequestHeader, R)> {
     let mut reader = chronik_protocol::Reader::new(frame.clone());
     let header = chronik_protocol::RequestHeader::decode(&mut reader).context("the header")?;

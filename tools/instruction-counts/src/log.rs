@@ -1,4 +1,4 @@
-//! A log on a disk in memory.
+//! A log on an in-memory disk.
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Wall clock time of everything here, in milliseconds.
+/// The fixed wall clock time, in milliseconds.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 /// The leader epoch that batches are appended in.
 pub const EPOCH: i32 = 1;
@@ -44,7 +44,7 @@ impl LogListener for Listener {
 }
 
 impl Log {
-    /// An empty log. It writes only when asked, so that its threads sleep while instructions are counted.
+    /// Opens an empty log. It writes only on request, so its threads sleep while instructions are counted.
     pub fn open() -> Result<Self> {
         let (sender, flushed) = channel();
         let options = LogOptions {
@@ -70,7 +70,7 @@ impl Log {
         let end = self.partition.log_end_offset();
         self.manager.request_flush();
         self.manager.kick();
-        while self.flushed.recv_timeout(WITHIN).context("the log does not flush")? < end {}
+        while self.flushed.recv_timeout(WITHIN).context("timed out waiting for a flush")? < end {}
         if self.partition.written_offset() < end {
             bail!("flushed up to {end} and written only up to {}", self.partition.written_offset());
         }
@@ -78,12 +78,12 @@ impl Log {
     }
 }
 
-/// A batch of one record, as a producer sends it.
+/// Returns a one-record batch as a producer sends it.
 pub fn batch() -> Result<Bytes> {
     batch_at(BatchOptions::default())
 }
 
-/// A batch of one record, as a leader stored it.
+/// Returns a one-record batch as a leader stores it.
 pub fn stored_batch(offset: i64) -> Result<Bytes> {
     batch_at(BatchOptions { base_offset: offset, partition_leader_epoch: EPOCH, ..BatchOptions::default() })
 }

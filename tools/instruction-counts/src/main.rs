@@ -16,7 +16,7 @@ mod request;
 use anyhow::{Result, bail};
 use std::process::ExitCode;
 
-/// How often a path runs in one count.
+/// Iterations per measurement.
 const TIMES: usize = 1_000;
 
 /// The part of a path that is counted, after its preparation. [`counted`] runs it.
@@ -35,7 +35,7 @@ const PATHS: &[(&str, SetUp)] = &[
     ("acknowledgement", ack::set_up),
 ];
 
-/// The part that counts: valgrind's `--toggle-collect` names it.
+/// Runs the measured code. valgrind's `--toggle-collect` refers to this function.
 #[inline(never)]
 fn counted(path: &mut Path) -> Result<()> {
     (0..TIMES).try_for_each(path)
@@ -50,7 +50,7 @@ fn run(arguments: &[String]) -> Result<()> {
         return Ok(());
     }
     let Some((_, set_up)) = PATHS.iter().find(|(name, _)| name == wanted) else {
-        bail!("no path is called {wanted}; there are {}", names().join(", "))
+        bail!("unknown path {wanted}; the paths are {}", names().join(", "))
     };
     let mut path = set_up()?;
     counted(&mut path)

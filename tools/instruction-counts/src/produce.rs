@@ -24,14 +24,14 @@ pub fn set_up() -> Result<Path> {
     let frame = frames::of(VERSION, &request)?;
     let rules = ProduceRules { produce_version: VERSION, ..ProduceRules::default() };
     Ok(Box::new(move |turn| {
-        // The whole of it belongs to the path: without its manager the log is closed.
+        // Capture the whole struct: dropping the manager closes the log.
         let log = &log;
         let (_, request) = frames::decode::<ProduceRequest>(&frame)?;
         for topic in request.topic_data {
             for data in topic.partition_data {
                 let records = data.records.context("no records")?;
                 let checked = validate_produce(records.clone(), &rules, NOW_MS)?;
-                ensure!(!checked.rewritten, "the batch is not taken as it is");
+                ensure!(!checked.rewritten, "the batch was rewritten");
                 log.partition.append_leader(records, EPOCH, NOW_MS)?;
             }
         }

@@ -1,4 +1,4 @@
-//! One produce through the whole broker: from the frame to the answer, with and without access control lists.
+//! One produce request through the whole broker, from frame to outcome, with and without ACLs.
 
 use crate::{Path, frames, log};
 use anyhow::{Result, bail};
@@ -14,11 +14,11 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 #[path = "../../../crates/broker/tests/it/common/mod.rs"]
-#[allow(dead_code, reason = "the broker's tests need more of it")]
+#[allow(dead_code, reason = "shared with the broker's tests, which use more of it")]
 mod broker;
 
 const TOPIC: &str = "guard";
-/// Topics come by name.
+/// This version identifies topics by name.
 const VERSION: i16 = 12;
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -39,7 +39,7 @@ impl World {
     }
 }
 
-/// A request of a client that nobody asks who it is.
+/// Sets up a request from an unauthenticated client.
 pub fn set_up() -> Result<Path> {
     let directory = tempfile::tempdir()?;
     let world = World::start(&directory, "open")?;
@@ -47,7 +47,7 @@ pub fn set_up() -> Result<Path> {
     path(directory, world)
 }
 
-/// The same where access control lists say what a client may do.
+/// Sets up the same request with ACL authorization.
 pub fn set_up_with_acls() -> Result<Path> {
     let directory = tempfile::tempdir()?;
     let world = World::start(&directory, "open")?;
@@ -78,7 +78,7 @@ fn make_topic(world: &World) {
     world.send(7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
 }
 
-/// Produces with `acks=0`: its outcome does not depend on how far the disk is.
+/// Produces with `acks=0`, so that the outcome does not depend on disk progress.
 fn path(directory: TempDir, world: World) -> Result<Path> {
     let request = ProduceRequest {
         acks: 0,
@@ -93,12 +93,12 @@ fn path(directory: TempDir, world: World) -> Result<Path> {
     let frame: Bytes = frames::of(VERSION, &request)?;
     let connection = Arc::new(ConnectionContext::new("127.0.0.1:50000".parse()?, "127.0.0.1:9092".parse()?));
     Ok(Box::new(move |_| {
-        // The whole of it belongs to the path.
+        // Keep the directory alive as long as the closure.
         let _directory = &directory;
         match world.node.broker.handle(&connection, frame.clone()) {
             Outcome::NoResponse => Ok(()),
-            Outcome::Close(reason) => bail!("refused: {reason}"),
-            _ => bail!("a request without an answer has one"),
+            Outcome::Close(reason) => bail!("rejected: {reason}"),
+            _ => bail!("unexpected response to an acks=0 request"),
         }
     }))
 }

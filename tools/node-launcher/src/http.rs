@@ -1,4 +1,4 @@
-//! Asks a node over HTTP.
+//! A minimal HTTP client.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// Status and body of a GET at HOST:PORT, or at USER:PASSWORD@HOST:PORT; nothing if there is no answer.
+/// Sends a GET to HOST:PORT or USER:PASSWORD@HOST:PORT. Returns the status and body, or `None` if there is no response.
 pub fn get(address: &str, path: &str, within: Duration) -> Option<(u16, String)> {
     let (user, address) = address.rsplit_once('@').map_or((None, address), |(user, host)| (Some(user), host));
     let user =

@@ -1,5 +1,4 @@
-//! `chronik` as a process: one way to start it, for tests, the demonstration, crash and chaos tests, and
-//! benchmarks.
+//! Launches `chronik` as a process, for tests, the demo, crash and chaos tests, and benchmarks.
 
 mod binary;
 mod http;

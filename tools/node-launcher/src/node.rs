@@ -1,4 +1,4 @@
-//! A node as a process: started, ended in any way, and started again on what it kept.
+//! A node process that can be started, stopped, killed and restarted on its existing data.
 
 use crate::{chronik, http};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// Longest wait for anything, on a machine that has much else to do.
+/// The timeout for every wait, generous enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a node may take to answer over HTTP.
+/// The timeout of an HTTP request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(1);
 const LOG_LINES_SHOWN: usize = 40;
-/// How a node says where it is.
+/// The prefix of the ready line, which is followed by the node's address.
 const SERVING: &str = "serving Kafka and HTTP on ";
 
-/// A node, running or not. It is killed when this value goes.
+/// A node, running or not. It is killed on drop.
 pub struct Node {
     command: Command,
     address: String,
@@ -28,34 +28,34 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node at HOST:PORT that keeps its data in `home/data`, with its log beside `home`. `command` is the
-    /// binary with its mode and all other settings. Nothing is started yet. The node ends with this process,
-    /// however this process ends.
+    /// Creates a node at HOST:PORT without starting it. Its data goes to `home/data` and its log next to `home`.
+    /// `command` is the binary with its mode and all other settings. The node exits when this process does, for any
+    /// reason.
     ///
     /// # Errors
-    /// The disk can't be written.
+    /// Fails if the files cannot be created.
     pub fn new(command: &Command, address: &str, home: &Path) -> Result<Self> {
         let mut node = Self::that_stays(command, address, home)?;
         node.command.arg("--until-stdin-closes");
         Ok(node)
     }
 
-    /// The same for one that may outlive this process, see [`Node::leave_running`].
+    /// Creates a node that may outlive this process; see [`Node::leave_running`].
     ///
     /// # Errors
-    /// The disk can't be written.
+    /// Fails if the files cannot be created.
     pub fn that_stays(command: &Command, address: &str, home: &Path) -> Result<Self> {
         let mut node = Self::of_command(command, address, home)?;
         node.command.args(["--listen", address, "--data-dir"]).arg(home.join("data"));
         Ok(node)
     }
 
-    /// Any server whose `command` says itself where it listens and that its data go to `home/data`.
+    /// Wraps any server whose `command` already sets its listen address and `home/data` as its data directory.
     ///
     /// # Errors
-    /// The disk can't be written.
+    /// Fails if the files cannot be created.
     pub fn of_command(command: &Command, address: &str, home: &Path) -> Result<Self> {
-        std::fs::create_dir_all(home).with_context(|| format!("making {}", home.display()))?;
+        std::fs::create_dir_all(home).with_context(|| format!("creating {}", home.display()))?;
         let log = Log::open(&home.with_extension("log"))?;
         Ok(Self {
             command: copy(command),
@@ -66,16 +66,15 @@ impl Node {
         })
     }
 
-    /// Starts a node whose `command` says everything itself, and waits until it serves. It may listen on port
-    /// 0: what it got stands in its output. That goes to the file that the variable `BROKER_LOG` names, if
-    /// there is one.
+    /// Starts a node from a complete `command` and waits until it is serving. It may listen on port 0: the address is
+    /// parsed from its output. The output goes to the file named by `BROKER_LOG`, if set.
     ///
     /// # Errors
-    /// It does not serve; the error holds its log.
+    /// Fails if the node does not start serving. The error includes its log.
     pub fn serving(command: &Command) -> Result<Self> {
         let log = match std::env::var_os("BROKER_LOG") {
             Some(path) => Log::open(Path::new(&path))?,
-            None => Log { file: tempfile::tempfile().context("making a file for a log")?, from: 0 },
+            None => Log { file: tempfile::tempfile().context("creating a log file")?, from: 0 },
         };
         let (address, home) = (String::new(), PathBuf::new());
         let mut node = Self { command: copy(command), address, home, log, child: None };
@@ -86,34 +85,34 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts a node on a free port that keeps nothing, and waits until it serves. It ends with this process.
+    /// Starts an ephemeral node on a free port and waits until it is serving. It exits with this process.
     ///
     /// # Errors
-    /// It does not serve; the error holds its log.
+    /// Fails if the node does not start serving. The error includes its log.
     pub fn ephemeral(binary: &Path) -> Result<Self> {
         let settings = ["standalone", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-closes"];
         Self::serving(chronik(binary).args(settings))
     }
 
-    /// HOST:PORT, the same over restarts.
+    /// Returns HOST:PORT, which is stable across restarts.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Where the node keeps its data.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.home.join("data")
     }
 
-    /// The id of the process; none if it does not run.
+    /// Returns the process id, or `None` if the node is not running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Starts the process without waiting for anything.
+    /// Starts the process without waiting.
     ///
     /// # Errors
-    /// It can't be started.
+    /// Fails if the process cannot be started.
     pub fn spawn(&mut self) -> Result<()> {
         let (out, err) = (self.log.file.try_clone()?, self.log.file.try_clone()?);
         let child = self.command.stdin(Stdio::piped()).stdout(out).stderr(err).spawn();
@@ -125,7 +124,7 @@ impl Node {
     /// Starts the process, waits until the node is ready, and returns how long that took.
     ///
     /// # Errors
-    /// It ended, or is not ready in time.
+    /// Fails if the node exits or the wait times out.
     pub fn start(&mut self) -> Result<Duration> {
         let started = Instant::now();
         self.spawn()?;
@@ -133,83 +132,83 @@ impl Node {
         Ok(started.elapsed())
     }
 
-    /// Waits until the node says that it is ready.
+    /// Waits until the node reports that it is ready.
     ///
     /// # Errors
-    /// It ended, or is not ready in time.
+    /// Fails if the node exits or the wait times out.
     pub fn wait_ready(&mut self) -> Result<()> {
         let address = self.address.clone();
         let ready = || {
             http::get(&address, "/health/ready", RESPONSE_TIMEOUT).is_some_and(|(status, _)| status == 200)
         };
-        self.wait_until(&format!("{address}/health/ready is answered with 200"), ready)
+        self.wait_until(&format!("{address}/health/ready returns 200"), ready)
     }
 
-    /// Waits until a line of the log holds `text`, and returns the line.
+    /// Waits for a log line that contains `text`, and returns the line.
     ///
     /// # Errors
-    /// There is none in time, or the node ended without it.
+    /// Fails if the node exits first or the wait times out.
     pub fn wait_for_log(&mut self, text: &str) -> Result<String> {
         let log = Log { file: self.log.file.try_clone()?, from: self.log.from };
         let mut found = None;
         self.wait_until(&format!("a line with {text:?}"), || {
-            // The last line may still be on its way.
+            // The last line may be incomplete.
             let whole = log.read();
             let mut lines = whole.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
             found = lines.find(|line| line.contains(text)).map(str::to_owned);
             found.is_some()
         })?;
-        found.context("it was found")
+        found.context("no matching line")
     }
 
-    /// Waits until something holds that the node is to bring about; `what` says it in words.
+    /// Waits until a condition holds. `what` describes it for the error.
     ///
     /// # Errors
-    /// It does not in time, or the node ended before.
+    /// Fails if the node exits first or the wait times out.
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
         let started = Instant::now();
         loop {
-            // Asked first: what a node did just before its end counts.
+            // Check the process before the condition, so that its last actions before exiting count.
             let running = self.check_running();
             if holds() {
                 return Ok(());
             }
             running.with_context(|| format!("waiting until {what}"))?;
             if started.elapsed() > TIMEOUT {
-                bail!("not within {} s: {what}; {}", TIMEOUT.as_secs(), self.log_tail());
+                bail!("timed out after {} s waiting until {what}; {}", TIMEOUT.as_secs(), self.log_tail());
             }
             std::thread::sleep(POLL);
         }
     }
 
-    /// True while the process is there.
+    /// Returns whether the process is running.
     pub fn is_running(&mut self) -> bool {
         self.ended().is_none() && self.child.is_some()
     }
 
-    /// An error where the process ended by itself or was never started.
+    /// Checks that the process is running.
     ///
     /// # Errors
-    /// See above; it holds the end of the log.
+    /// Fails if it has exited or was never started. After an exit, the error includes the tail of the log.
     pub fn check_running(&mut self) -> Result<()> {
         if let Some(status) = self.ended() {
-            bail!("it ended by itself with {status}; {}", self.log_tail());
+            bail!("the node exited unexpectedly with {status}; {}", self.log_tail());
         }
-        ensure!(self.child.is_some(), "the node at {} does not run", self.address);
+        ensure!(self.child.is_some(), "the node at {} is not running", self.address);
         Ok(())
     }
 
-    /// How the process ended, if it did so since somebody last asked.
+    /// Returns the exit status, if the process has exited since the last check.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
         Some(status)
     }
 
-    /// Ends the process as `kill -9` does, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// The system refuses.
+    /// Fails if a system call fails.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().context("killing a node")?;
@@ -221,65 +220,69 @@ impl Node {
     /// Sends a signal.
     ///
     /// # Errors
-    /// The process does not run.
+    /// Fails if the process is not running.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let child =
-            self.child.as_ref().ok_or_else(|| anyhow!("the node at {} does not run", self.address))?;
+            self.child.as_ref().ok_or_else(|| anyhow!("the node at {} is not running", self.address))?;
         kill_process(Pid::from_child(child), signal).context("sending a signal")
     }
 
-    /// Waits for the end of a process that was told to end.
+    /// Waits for a process that is shutting down to exit.
     ///
     /// # Errors
-    /// It goes on; it is not killed then, so that somebody can look at it.
+    /// Fails on timeout. The process is then left running for inspection.
     pub fn wait(&mut self) -> Result<ExitStatus> {
         let started = Instant::now();
-        // Not `Child::wait`: it closes standard input first, which a node takes for a second signal.
+        // Not `Child::wait`: it closes stdin first, which a node treats as a second signal.
         loop {
             if let Some(status) = self.ended() {
                 return Ok(status);
             }
-            ensure!(self.child.is_some(), "the node at {} does not run", self.address);
-            ensure!(started.elapsed() < TIMEOUT, "it did not end within {TIMEOUT:?}; {}", self.log_tail());
+            ensure!(self.child.is_some(), "the node at {} is not running", self.address);
+            ensure!(
+                started.elapsed() < TIMEOUT,
+                "the node did not exit within {TIMEOUT:?}; {}",
+                self.log_tail()
+            );
             std::thread::sleep(POLL);
         }
     }
 
-    /// Stops the node as an operator does, and waits until it is gone.
+    /// Shuts the node down with SIGTERM and waits for it to exit.
     ///
     /// # Errors
-    /// It does not end, or not with exit code 0.
+    /// Fails on timeout or a nonzero exit code.
     pub fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let status = self.wait()?;
-        ensure!(status.success(), "it ended with {status} after SIGTERM; {}", self.log_tail());
+        ensure!(status.success(), "the node exited with {status} after SIGTERM; {}", self.log_tail());
         Ok(())
     }
 
-    /// Removes all data of a node that does not run.
+    /// Removes all data of a stopped node.
     ///
     /// # Errors
-    /// The disk can't be written.
+    /// Fails if the data cannot be removed.
     pub fn wipe(&self) -> Result<()> {
         match std::fs::remove_dir_all(self.data_dir()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("emptying {}", self.data_dir().display()))
+                Err(error).with_context(|| format!("wiping {}", self.data_dir().display()))
             }
             _ => Ok(()),
         }
     }
 
-    /// All that it printed, over all starts.
+    /// Returns the node's output across all starts.
     pub fn log(&self) -> String {
         self.log.read()
     }
 
-    /// Lets the process go on when this value goes.
+    /// Leaves the process running instead of killing it on drop.
     pub fn leave_running(mut self) {
         self.child = None;
     }
 
-    /// The end of the log, for errors.
+    /// Returns the tail of the log, for errors.
     fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
@@ -290,7 +293,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // An error has nowhere to go; the process is ours and dies with the kill in any case.
+        // Ignore errors: the process is our child, so the kill cannot miss it.
         let _ = self.kill();
         if std::thread::panicking() {
             eprintln!("--- the node at {}: {}", self.address, self.log_tail());
@@ -298,10 +301,10 @@ impl Drop for Node {
     }
 }
 
-/// Where a node's output goes.
+/// A node's log file.
 struct Log {
     file: File,
-    /// What others left in the file ends here.
+    /// The position where this node's output starts.
     from: u64,
 }
 
@@ -312,7 +315,7 @@ impl Log {
         Ok(Self { from: file.metadata()?.len(), file })
     }
 
-    /// Does not move the place that the node writes at.
+    /// Reads the log without moving the file position that the node writes at.
     fn read(&self) -> String {
         let end = self.file.metadata().map_or(0, |metadata| metadata.len());
         let mut bytes = vec![0; end.saturating_sub(self.from) as usize];
@@ -321,7 +324,7 @@ impl Log {
     }
 }
 
-/// A command of its own, so that a node can be made of what a chain of calls gives back.
+/// Clones a command, so that a node can be created from the reference that a builder chain returns.
 fn copy(command: &Command) -> Command {
     let mut copy = Command::new(command.get_program());
     copy.args(command.get_args());

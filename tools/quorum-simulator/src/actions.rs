@@ -1,4 +1,4 @@
-//! What operators do, each between faults.
+//! Operator actions, each run between faults.
 
 use chronik_base::Clock;
 use chronik_quorum::{RecoveryOptions, read_metadata, recover, set_cluster_id};
@@ -29,7 +29,7 @@ enum Action {
 }
 
 impl Cluster {
-    /// One action that fits this cluster.
+    /// Runs one action that applies to this cluster.
     pub async fn act(&mut self) {
         use Action::*;
         let (voters, has_observers, is_raft) =
@@ -54,7 +54,7 @@ impl Cluster {
         let action = self
             .world
             .pick(&fitting.iter().filter(|(_, fits)| *fits).map(|(action, _)| *action).collect::<Vec<_>>());
-        self.world.log(format_args!("the operator's action: {action:?}"));
+        self.world.log(format_args!("operator action: {action:?}"));
         match action {
             Nothing => self.faults(5).await,
             KillLeader => self.kill_leader().await,
@@ -88,7 +88,7 @@ impl Cluster {
         }
     }
 
-    /// A member whose disk can be lost without losing the cluster.
+    /// Returns a member whose disk can be lost without losing the cluster.
     fn dispensable(&self) -> MachineId {
         self.world.pick(&if self.voters.len() > 1 { self.members() } else { self.observers.clone() })
     }
@@ -128,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// Snapshots that were taken one after another. The nodes start together, or with long gaps.
+    /// Restores all nodes from snapshots taken one after another. The nodes start together, or with long gaps.
     async fn restore_all(&self) {
         let world = &self.world;
         let mut snapshots = Vec::new();
@@ -181,7 +181,10 @@ impl Cluster {
         for copy in &copies {
             if let Some(id) = cluster_id {
                 if let Err(error) = set_cluster_id(&world.data_dir(*copy), id) {
-                    return world.state().checker.fail(format!("a copy gets no new cluster id: {error}"));
+                    return world
+                        .state()
+                        .checker
+                        .fail(format!("failed to assign a new cluster id to a copy: {error}"));
                 }
                 world.with(*copy, |copy| copy.volume.cluster_id = Some(id));
             }
@@ -228,7 +231,7 @@ impl Cluster {
         world.kill(copy, Crash::PowerLoss);
     }
 
-    /// Only the node itself is told its new address.
+    /// Changes a node's address, and configures the new one only on that node.
     async fn move_node(&self) {
         let (world, machine) = (&self.world, self.world.pick(&self.members()));
         self.faults(2).await;
@@ -244,7 +247,7 @@ impl Cluster {
         world.start(machine);
     }
 
-    /// `add-voter` or `remove-voter` during faults, and again until it has succeeded.
+    /// Runs `add-voter` or `remove-voter` during faults, and retries until it succeeds.
     async fn change_voters(&mut self, adds: bool) {
         let world = self.world.clone();
         let machine = world.pick(if adds { &self.observers } else { &self.voters });
@@ -317,7 +320,7 @@ impl Cluster {
         let licence = Licence::Takeover(image.next_producer_id() + 1);
         world.state().checker.allow_loss(licence, |topic| image.topic_by_id(topic).is_some());
         if let Err(why) = quorum.promote().await {
-            return world.state().checker.fail(format!("a follower is not promoted: {why}"));
+            return world.state().checker.fail(format!("failed to promote a follower: {why}"));
         }
         self.observers.retain(|other| *other != machine);
         self.observers.push(std::mem::replace(&mut self.voters[0], machine));
@@ -346,7 +349,7 @@ impl Cluster {
             recover(&data_dir, RecoveryOptions { node, now_ms: world.wall_ms(), epoch_id: world.uuid() })
         });
         if let Err(error) = recovered {
-            world.state().checker.fail(format!("node {node} is not recovered: {error}"));
+            world.state().checker.fail(format!("failed to recover node {node}: {error}"));
         }
         self.set_peers(&lost);
         world.start(survivor);

@@ -24,15 +24,15 @@ impl Outcome {
     }
 }
 
-/// What an operator's action has allowed until the cluster has converged again.
+/// The data loss that an operator action permits until the cluster has converged again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Licence {
-    /// There is one history, and it loses nothing.
+    /// There is one history, and no loss is permitted.
     #[default]
     None,
-    /// Disks went back in time. Any history may win that has the required topics.
+    /// Disks were restored from snapshots. Any history that has the required topics may win.
     Restore,
-    /// A node was made to decide. Its history must win; the others lack its jump to this producer id.
+    /// A node was forced to lead. Its history must win; the others lack its jump to this producer id.
     Takeover(i64),
 }
 
@@ -40,9 +40,9 @@ pub enum Licence {
 pub struct Checker {
     pub outcome: Outcome,
     pub licence: Licence,
-    /// Clients pause.
+    /// Whether clients are paused.
     pub is_quiet: bool,
-    /// The copies are a whole cluster, which must not even dial the original.
+    /// Whether the copies form a complete cluster, which must not even connect to the original.
     pub is_rehearsal: bool,
     /// The topics that were created in copies.
     pub of_copies: BTreeSet<Uuid>,
@@ -63,13 +63,13 @@ impl Checker {
         self.required.clone()
     }
 
-    /// An action may lose the acknowledged topics for which `survives` is false.
+    /// Permits the loss of the acknowledged topics for which `survives` is false.
     pub fn allow_loss(&mut self, licence: Licence, survives: impl Fn(&Uuid) -> bool) {
         self.licence = licence;
         self.required.retain(survives);
     }
 
-    /// One metadata history for each cluster id, and one cluster id.
+    /// Checks that there is one cluster id, and one metadata history for it.
     pub fn on_image(&mut self, node: NodeId, image: &Image) {
         let (cluster, offset) = (image.cluster_id(), image.offset());
         if !cluster.is_zero() && *self.cluster_id.get_or_insert(cluster) != cluster {
@@ -77,11 +77,11 @@ impl Checker {
         }
         let hash = crc32c::crc32c(&image.encode());
         if self.licence == Licence::None && *self.history.entry(offset).or_insert(hash) != hash {
-            self.fail(format!("node {node} has another image at offset {offset} than an earlier node"));
+            self.fail(format!("node {node} has a different image at offset {offset} than an earlier node"));
         }
     }
 
-    /// No frame of another cluster or of a replaced incarnation is delivered.
+    /// Checks that no frame from another cluster or a replaced incarnation is delivered.
     pub fn on_frame(
         &mut self,
         now_ms: u64,
@@ -96,10 +96,10 @@ impl Checker {
         let head = [&now_ms.to_le_bytes()[..], &from.to_le_bytes(), &to.to_le_bytes(), &[kind]].concat();
         self.outcome.trace = crc32c::crc32c_append(crc32c::crc32c_append(self.outcome.trace, &head), payload);
         if !cluster.is_zero() && !sender.cluster_id.is_zero() && cluster != sender.cluster_id {
-            self.fail(format!("node {to} takes a frame from node {from} of another cluster"));
+            self.fail(format!("node {to} accepted a frame from node {from} of another cluster"));
         }
         if is_stale {
-            self.fail(format!("node {to} takes a frame from a replaced incarnation of node {from}"));
+            self.fail(format!("node {to} accepted a frame from a replaced incarnation of node {from}"));
         }
     }
 
@@ -117,7 +117,7 @@ impl Checker {
         }
     }
 
-    /// A read after a barrier has everything that was acknowledged `before` it.
+    /// Checks that a read after a barrier has everything that was acknowledged `before` it.
     pub fn on_read(&mut self, node: NodeId, image: &Image, before: &[Uuid]) {
         let is_missing = |topic: &Uuid| image.topic_by_id(topic).is_none() && self.required.contains(topic);
         if self.licence == Licence::None && before.iter().any(is_missing) {

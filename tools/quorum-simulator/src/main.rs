@@ -24,7 +24,7 @@ use crate::world::lock;
 
 const USAGE: &str = "usage: chronik-quorum-simulator [--from SEED] [--seeds COUNT] [--mutants | --mutant NAME] | --seed SEED [--trace]";
 
-/// Every so many seeds, one is run twice, and must give the same trace.
+/// One in this many seeds is run twice, and must produce the same trace.
 const REPEAT_EVERY: u64 = 50;
 
 thread_local! {

@@ -1,4 +1,4 @@
-//! The connections between processes, as the crate `peer` keeps them, on a network that delays, loses and cuts.
+//! Simulates the connections of the `peer` crate on a network with delays, loss and partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::world::{MachineId, Role, State, World, sleep_ms};
 /// How often connections are dialled and checked.
 const TICK_MS: u64 = 50;
 
-/// A connection that is silent for this long ends.
+/// A connection that is silent for this long is closed.
 const SILENCE_MS: u64 = 1500;
 
 #[derive(Clone, Copy)]
@@ -32,16 +32,16 @@ struct Link {
 pub struct Network {
     /// By the dialler's incarnation and the dialled node.
     links: BTreeMap<(Uuid, NodeId), Link>,
-    /// When a dial that has to wait for a gate first arrived, by the two incarnations.
+    /// When a connection that is waiting for admission first arrived, by the two incarnations.
     waiting: BTreeMap<(Uuid, Uuid), u64>,
-    /// The last event that each dialler was told.
+    /// The last event delivered to each dialler.
     last_events: BTreeMap<(Uuid, NodeId), ConnectionEvent>,
     connections: PeerConnectionId,
     /// Packets from the first machine to the second are dropped.
     pub cuts: BTreeSet<(MachineId, MachineId)>,
-    /// A firewall rejects packets at a cut, so that a live node looks dead.
+    /// A firewall rejects packets at a partition, so that a live node looks dead.
     pub rejects: bool,
-    /// Only responses are lost at a cut, and the connection stays up.
+    /// A partition drops only responses, and the connection stays up.
     pub is_deaf: bool,
     pub loss_percent: u64,
     pub delay_ms: u64,
@@ -61,7 +61,7 @@ impl Network {
     }
 }
 
-/// What a tick has to do once it has released the state.
+/// The work that a tick does after releasing the state lock.
 #[derive(Default)]
 struct Effects {
     events: Vec<(MachineId, NodeId, ConnectionEvent)>,
@@ -225,7 +225,7 @@ impl State {
 }
 
 impl World {
-    /// Keeps the connections, and ends the processes whose disk has stopped.
+    /// Maintains the connections, and kills the processes whose disk has stopped.
     pub async fn run_network(self) {
         loop {
             sleep_ms(TICK_MS).await;
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// Carries a frame over the connection `id` of `key`. It never arrives if it is lost.
+    /// Delivers a frame over the connection `id` of `key`. Never completes if the frame is lost.
     async fn carry(
         &self,
         key: (Uuid, NodeId),
@@ -285,7 +285,7 @@ impl World {
             if arrives {
                 return Ok(());
             }
-            // As with TCP, it arrives late if the cut ends in time.
+            // As with TCP, the frame arrives late if the partition heals in time.
             sleep_ms(4 * TICK_MS).await;
         }
     }
@@ -307,7 +307,7 @@ impl World {
             state.checker.on_frame(self.now(), &sender, (key.1, cluster), is_stale, kind, &payload);
             (quorum.ok_or_else(disconnected)?, sender)
         };
-        // The receiver goes on if the caller gives up.
+        // The receiver continues if the caller gives up.
         let response = tokio::spawn(quorum.handle(sender.node_id, kind, payload));
         let broken = async {
             while self.state().network.links.get(&key).is_some_and(|now| now.id == link.id) {

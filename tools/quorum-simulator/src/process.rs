@@ -13,12 +13,12 @@ use tokio::task::JoinSet;
 use crate::network::Socket;
 use crate::world::{Machine, MachineId, Peers, Role, World, sleep_ms};
 
-/// As in the crate `peer`: an incumbent counts as alive if it is heard this long after a newcomer has arrived.
+/// As in the `peer` crate: an incumbent counts as alive if it sends data this long after a newcomer has arrived.
 const CONFIRM_MS: u64 = 1500;
 
 pub struct Process {
     pub identity: chronik_identity::Process,
-    /// `None` while it starts.
+    /// `None` during startup.
     pub quorum: Option<Quorum>,
     pub image: Arc<Image>,
     pub admission: AdmissionControl,
@@ -31,7 +31,7 @@ pub struct Process {
     tasks: JoinSet<()>,
 }
 
-/// The mode of a start, as `node/src/membership.rs` chooses it, and the known addresses.
+/// Returns the startup mode, as `node/src/membership.rs` chooses it, and the known addresses.
 fn mode_of(machine: &Machine) -> (QuorumMode, Peers) {
     let saved = machine.volume.saved_peers.clone();
     match machine.volume.role {
@@ -59,7 +59,7 @@ fn registrations(image: &Image) -> Vec<chronik_identity::NodeRegistration> {
 }
 
 impl Machine {
-    /// Has the address book follow the image and the connections.
+    /// Updates the address book from the image and the connections.
     pub fn update_addresses(&mut self) {
         let Some(process) = &mut self.process else { return };
         if let Some(record) =
@@ -71,7 +71,7 @@ impl Machine {
 }
 
 impl World {
-    /// Starts the node of a machine, unless it runs.
+    /// Starts the node of a machine, unless it is running.
     pub fn start(&self, id: MachineId) {
         if self.with(id, |machine| machine.process.is_some()) {
             return;
@@ -146,7 +146,7 @@ impl World {
             Err(error) => {
                 let mut state = self.state();
                 if state.process(incarnation).is_some() {
-                    state.checker.fail(format!("node {node} does not start: {error}"));
+                    state.checker.fail(format!("node {node} failed to start: {error}"));
                 }
                 return;
             }
@@ -251,7 +251,7 @@ impl World {
         });
     }
 
-    /// Stops a process in order. False if it has ended otherwise.
+    /// Shuts a process down cleanly. Returns false if it has already exited.
     pub async fn shut_down(&self, incarnation: Uuid) -> bool {
         let quorum = self.state().process(incarnation).and_then(|(_, process)| process.quorum.clone());
         if let Some(quorum) = quorum {
@@ -262,7 +262,7 @@ impl World {
         machine.inspect(|machine| self.kill(*machine, Crash::KillUnflushed)).is_some()
     }
 
-    /// Ends the process of a machine at once, if there is one.
+    /// Kills the process of a machine, if there is one.
     pub fn kill(&self, id: MachineId, how: Crash) {
         let process = self.with(id, |machine| {
             machine.volume.disk = machine.volume.disk.crash(how);
@@ -270,8 +270,8 @@ impl World {
             machine.process.take()
         });
         let Some(mut process) = process else { return };
-        self.log(format_args!("node {} on machine {id} ends: {how:?}", process.identity.node_id));
-        // A start that is under way closes its quorum by itself.
+        self.log(format_args!("node {} on machine {id} exits: {how:?}", process.identity.node_id));
+        // A startup in progress closes its own quorum.
         let Some(quorum) = process.quorum.take() else { return process.tasks.detach_all() };
         tokio::spawn(async move { quorum.close().await });
     }

@@ -1,5 +1,5 @@
-//! A seed: a cluster starts, and goes through episodes. Each has faults and one action of an operator. Then the
-//! faults end, and the cluster must converge.
+//! The scenario of a seed. A cluster starts and goes through episodes, each with faults and one operator action. Then
+//! the faults end, and the cluster must converge.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Cluster {
         self.world.state().quorum(machine)
     }
 
-    /// Lists the voters in `peers` of these machines.
+    /// Sets `peers` on these machines to the voters.
     pub fn set_peers(&self, machines: &[MachineId]) {
         let peers = if self.is_standalone { Vec::new() } else { self.world.peers_of(&self.voters) };
         machines
@@ -90,7 +90,7 @@ impl Cluster {
             .for_each(|machine| self.world.with(*machine, |machine| machine.peers.clone_from(&peers)));
     }
 
-    /// A machine for the next node id.
+    /// Adds a machine with the next node id.
     pub fn new_machine(&self, role: Role) -> MachineId {
         let node = self.members().into_iter().map(|machine| self.node(machine)).max().unwrap_or(0) + 1;
         let machine = self.world.add_machine(node, self.world.empty_volume(role), false);
@@ -98,7 +98,7 @@ impl Cluster {
         machine
     }
 
-    /// Gives a stopped machine an empty disk. An observer has just joined then.
+    /// Gives a stopped machine an empty disk. An observer then counts as newly joined.
     pub fn wipe(&self, machine: MachineId, role: Role) {
         let mut volume = self.world.empty_volume(role);
         if role == Role::Observer {
@@ -108,7 +108,7 @@ impl Cluster {
         self.world.with(machine, |machine| machine.volume = volume);
     }
 
-    /// Up to `most` random faults and repairs, with pauses. None of them may lose anything.
+    /// Injects up to `most` random faults and repairs, with pauses. None of them may lose data.
     pub async fn faults(&self, most: u64) {
         let world = &self.world;
         for _ in 0..world.within(1..most + 1) {
@@ -206,14 +206,14 @@ impl Cluster {
         state.checker.is_quiet = false;
     }
 
-    /// The current image, if these machines are one healthy cluster with these voters; else why not.
+    /// Returns the current image if these machines form one healthy cluster with these voters, or else the reason.
     pub async fn agreement(&self, members: &[MachineId], voters: &[MachineId]) -> Result<Arc<Image>, String> {
         let voters: BTreeSet<NodeId> = voters.iter().map(|machine| self.node(*machine)).collect();
         let (mut first, mut leader) = (None, None);
         for machine in members {
             let node = self.node(*machine);
             let Some(quorum) = self.quorum(*machine) else {
-                return Err(format!("node {node} does not run"));
+                return Err(format!("node {node} is not running"));
             };
             let (status, image) = (quorum.status(), quorum.image());
             let is_changing = status.raft.is_some_and(|raft| raft.is_changing);
@@ -236,7 +236,7 @@ impl Cluster {
             };
             return Err(format!("node {node}: {why}"));
         }
-        let quorum = members.last().and_then(|machine| self.quorum(*machine)).ok_or("no node runs")?;
+        let quorum = members.last().and_then(|machine| self.quorum(*machine)).ok_or("no node is running")?;
         quorum.catch_up().await.map(|()| quorum.image()).map_err(|error| error.to_string())
     }
 }

@@ -38,7 +38,7 @@ pub enum Role {
     Observer,
 }
 
-/// A data directory. The fields beside the disk stand for the files that the crate `node` keeps.
+/// A data directory. The fields other than the disk model the files of the `node` crate.
 #[derive(Clone)]
 pub struct Volume {
     pub disk: SimulatedDisk,
@@ -50,7 +50,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// A snapshot, which is like the disk after a power cut.
+    /// Returns a snapshot, equivalent to the disk after a power loss.
     pub fn snapshot(&self) -> Self {
         Self { disk: self.disk.copy(Crash::PowerLoss), ..self.clone() }
     }
@@ -65,9 +65,9 @@ pub struct Machine {
     pub process: Option<Process>,
     /// Without power its address doesn't even refuse connections.
     pub has_power: bool,
-    /// It belongs to a rehearsal, or has a second process with a node's id.
+    /// Whether it belongs to a restore rehearsal, or runs a second process with a node's id.
     pub is_copy: bool,
-    /// The longest wait for its disk.
+    /// The maximum disk latency.
     pub disk_delay_ms: u64,
 }
 
@@ -78,7 +78,7 @@ pub struct State {
 }
 
 impl State {
-    /// The running process with this incarnation. A process ends when its disk stops.
+    /// Returns the running process with this incarnation. A process exits when its disk stops.
     pub fn process(&mut self, incarnation: Uuid) -> Option<(MachineId, &mut Process)> {
         let alive =
             self.machines.iter_mut().enumerate().filter(|(_, machine)| !machine.volume.disk.is_stopped());
@@ -92,7 +92,7 @@ impl State {
     }
 }
 
-/// A run. Nothing calls a [`Quorum`] in a way that can call back while it holds the state.
+/// A simulation run. Code that holds the state lock never calls a [`Quorum`] in a way that can call back.
 #[derive(Clone)]
 pub struct World {
     state: Arc<Mutex<State>>,
@@ -145,7 +145,7 @@ impl World {
         self.within(0..100) < percent
     }
 
-    /// One of `items`, which must not be empty.
+    /// Returns one of `items`, which must not be empty.
     pub fn pick<T: Clone>(&self, items: &[T]) -> T {
         items[self.within(0..items.len() as u64) as usize].clone()
     }
@@ -194,7 +194,7 @@ impl World {
         change(&mut self.state().machines[machine])
     }
 
-    /// The nodes on these machines, with their addresses.
+    /// Returns the nodes on these machines, with their addresses.
     pub fn peers_of(&self, machines: &[MachineId]) -> Peers {
         machines
             .iter()
@@ -202,7 +202,7 @@ impl World {
             .collect()
     }
 
-    /// A machine's data directory. Work for its disk takes a random time.
+    /// Returns a machine's data directory. Its disk operations take a random time.
     pub fn data_dir(&self, machine: MachineId) -> QuorumDataDir {
         let (world, disk) = (self.clone(), self.with(machine, |machine| machine.volume.disk.clone()));
         let scheduler = move |job: Box<dyn FnOnce() + Send>| {

@@ -1,4 +1,4 @@
-//! The nodes together: how they are started, what they say of themselves, and the administration commands.
+//! The cluster under test: startup, status checks and admin commands.
 
 use super::disk::Disk;
 use super::network::Network;
@@ -13,29 +13,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a node may take for an answer over HTTP.
+/// Timeout of an HTTP request to a node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// What a node copies at least, in bytes a second, while the clients and the other nodes share its processors.
+/// A node's minimum replication rate in bytes per second, while it shares CPUs with the clients and other nodes.
 const COPIED_A_SECOND: u64 = 50 << 20;
-/// Room on a node's own file system; the run's data must fit beside the ballast that fills it.
+/// Size of a node's file system. The run's data must fit next to the ballast that fills it.
 const DISK_MEGABYTES: u64 = 8192;
 
 /// All nodes of a run.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    /// One for each node, or none. Behind the nodes: they have to end before their disks go.
+    /// One per node, or empty. Declared after the nodes, which must exit before their disks are unmounted.
     pub disks: Vec<Disk>,
     pub network: Network,
     pub mode: Mode,
     console: Console,
 }
 
-/// Runs `chronik` with administration commands, from any thread.
+/// Runs `chronik` admin commands from any thread.
 #[derive(Clone)]
 pub struct Console {
     pub binary: PathBuf,
     pub bootstrap: String,
-    /// How it signs in, where it must.
+    /// The credentials, in a secured run.
     pub secured: Option<Arc<Secured>>,
     /// Whether clients have short timeouts instead of their defaults (`--tuned-clients`).
     pub has_tuned_clients: bool,
@@ -52,7 +52,7 @@ impl Console {
 }
 
 impl Cluster {
-    /// Nothing is started yet.
+    /// Creates the cluster without starting it.
     pub fn new(
         binary: &Path,
         home: &Path,
@@ -75,7 +75,7 @@ impl Cluster {
         Ok(Self { nodes, disks: Vec::new(), network, mode, console })
     }
 
-    /// Gives each node a file system of its own; the reason if this machine doesn't allow that.
+    /// Mounts a separate file system for each node. Fails if this machine does not allow it.
     pub fn mount_disks(&mut self, home: &Path) -> Result<()> {
         let mount = |number| Disk::mount(&home_of(home, number), DISK_MEGABYTES);
         self.disks = (1..=self.nodes.len()).map(mount).collect::<Result<_>>()?;
@@ -88,13 +88,13 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::wait_ready)
     }
 
-    /// The settings of every client: librdkafka's defaults, unless clients are tuned.
+    /// Returns the client configuration: librdkafka's defaults, unless clients are tuned.
     pub fn clients(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.console.bootstrap);
         if self.console.has_tuned_clients {
             config = admin::client_config(&self.console.bootstrap);
-            // A paused node sends nothing: only the client's own timeouts end the wait for it.
+            // A paused node sends nothing, so only the client's own timeouts end the wait.
             config
                 .set("socket.timeout.ms", "1500")
                 .set("socket.connection.setup.timeout.ms", "1500")
@@ -104,12 +104,12 @@ impl Cluster {
         config
     }
 
-    /// For administration beside what this thread does.
+    /// Returns the handle for running admin commands from another thread.
     pub fn console(&self) -> &Console {
         &self.console
     }
 
-    /// Where a node is asked over HTTP, and as whom.
+    /// Returns a node's HTTP address, with credentials if required.
     pub fn http_address(&self, node: &Node) -> String {
         self.console
             .secured
@@ -123,11 +123,11 @@ impl Cluster {
     }
 
     pub fn disk(&self, number: usize) -> Result<&Disk> {
-        self.disks.get(number - 1).with_context(|| format!("node {number} has no disk of its own"))
+        self.disks.get(number - 1).with_context(|| format!("node {number} has no dedicated disk"))
     }
 
-    /// Waits until every node runs, knows every other as alive, and says that each partition is fully in
-    /// sync. A node that was emptied gets more time, by what it lacks. The error says what is missing.
+    /// Waits until every node is running, sees all others as unfenced, and reports a full ISR for each partition. A
+    /// wiped node gets extra time in proportion to the data it must copy. The error lists what is missing.
     pub fn wait_in_sync(&mut self, within: Duration) -> Result<Duration> {
         let started = Instant::now();
         let used = || self.disks.iter().map(Disk::used_bytes);
@@ -145,7 +145,7 @@ impl Cluster {
         }
     }
 
-    /// What each node misses to being in sync with all others.
+    /// Returns why each node is not in sync with the others.
     pub fn out_of_sync(&mut self) -> Vec<String> {
         let count = self.nodes.len();
         let mut missing = Vec::new();
@@ -154,15 +154,15 @@ impl Cluster {
             if let Err(error) = node.check_running() {
                 missing.push(format!("node {number}: {error:#}"));
             } else if let Some(reason) = status(&address)
-                .map_or_else(|| Some("does not answer".to_owned()), |status| not_in_sync(&status, count))
+                .map_or_else(|| Some("does not respond".to_owned()), |status| not_in_sync(&status, count))
             {
-                missing.push(format!("node {number} says: {reason}"));
+                missing.push(format!("node {number} reports: {reason}"));
             }
         }
         missing
     }
 
-    /// Lines of the nodes' logs that should never be there.
+    /// Returns the panic lines in the node logs.
     pub fn panics(&self) -> Vec<String> {
         let mut panics = Vec::new();
         for (number, node) in (1..).zip(&self.nodes) {
@@ -178,7 +178,7 @@ impl Cluster {
         self.console.command(arguments)
     }
 
-    /// One digest for each partition of the topic on each node; the nodes must have ended.
+    /// Returns a digest per node and partition of the topic. The nodes must have exited.
     pub fn digests(&self, topic_id: &str) -> Result<Vec<Vec<Value>>> {
         let digest = |node: &Node| -> Result<Vec<Value>> {
             let mut command = chronik(&self.console.binary);
@@ -188,7 +188,7 @@ impl Cluster {
         self.nodes.iter().map(digest).collect()
     }
 
-    /// The id of the run's topic.
+    /// Returns the id of the run's topic.
     pub fn topic_id(&self) -> Result<String> {
         let described: Value = serde_json::from_str(&self.command(&["topic", "describe", TOPIC, "--json"])?)?;
         let topic = described.get(0).unwrap_or(&described);
@@ -222,14 +222,14 @@ fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
             }
             words
         }
-        // It asks for its place itself: with an empty disk it is never taken for a cluster of its own.
+        // This node joins on its own initiative, so with an empty disk it never forms a separate cluster.
         Mode::Followers if number == addresses.len() => {
             let leader = addresses.first().cloned().unwrap_or_default();
             vec!["standalone".to_owned(), "--join".to_owned(), leader]
         }
         Mode::Followers => vec!["standalone".to_owned()],
     };
-    // Leaders go back on their own within a run, and files are left often.
+    // Rebalance leaders automatically within a run, and roll files often.
     let settings = [
         "--leader-imbalance-check-interval-seconds",
         "10",
@@ -241,12 +241,12 @@ fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
     words.into_iter().chain(settings.map(str::to_owned)).collect()
 }
 
-/// What a node says of the cluster.
+/// Returns the cluster status as reported by a node.
 pub fn status(address: &str) -> Option<Value> {
     serde_json::from_str(&launch::get(address, "/v1/cluster/status", RESPONSE_TIMEOUT)?.1).ok()
 }
 
-/// A count from the status.
+/// Returns a total from the status.
 pub fn total(status: &Value, name: &str) -> Option<u64> {
     status.get("totals")?.get(name)?.as_u64()
 }
@@ -262,10 +262,7 @@ fn not_in_sync(status: &Value, nodes: usize) -> Option<String> {
         .filter_map(|broker| broker.get("id"))
         .collect();
     if brokers.len() != nodes || !fenced.is_empty() {
-        return Some(format!(
-            "{} of {nodes} brokers are registered, of these fenced {fenced:?}",
-            brokers.len()
-        ));
+        return Some(format!("{} of {nodes} brokers are registered; fenced: {fenced:?}", brokers.len()));
     }
     for name in ["offline", "under_min_isr", "under_replicated", "reassigning"] {
         let count = total(status, name)?;

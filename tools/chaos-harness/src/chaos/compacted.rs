@@ -1,5 +1,4 @@
-//! A compacted topic beside the other: at the end every replica, as leader in turn, must give a reader what
-//! was acknowledged.
+//! The compacted-topic workload. At the end each replica becomes leader in turn and must return the acknowledged state.
 
 use super::cluster::Cluster;
 use super::faults::WHOLE_WITHIN;
@@ -14,9 +13,9 @@ use std::time::{Duration, Instant};
 
 pub const TOPIC: &str = "chaos-compacted";
 pub const PARTITIONS: usize = 4;
-/// Records a second.
+/// Records per second.
 const RATE: f64 = 300.0;
-/// By then everything was compacted, and tombstones are gone: several times what the topic's settings say.
+/// Time after which compaction is complete and tombstones are gone: several times the topic's configured delays.
 const COMPACTED_AFTER: Duration = Duration::from_secs(8);
 const READ_WITHIN: Duration = Duration::from_secs(60);
 
@@ -26,7 +25,7 @@ pub struct Compacted {
 }
 
 impl Compacted {
-    /// Makes the topic, and writes to it from now on.
+    /// Creates the topic and starts producing to it.
     pub fn start(clients: &ClientConfig, replicas: i32, min_isr: &str, seed: u64) -> Result<Self> {
         let settings: Vec<(&str, &str)> =
             SETTINGS.into_iter().chain([("min.insync.replicas", min_isr)]).collect();
@@ -37,10 +36,10 @@ impl Compacted {
         Ok(Self { writer })
     }
 
-    /// Lets the load end, and reads the topic with each of its replicas as the leader.
+    /// Stops the load and reads the topic with each replica as the leader.
     pub fn settle(&mut self, cluster: &mut Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
         self.writer.finish(within).into_iter().for_each(|finding| summary.finding(finding));
-        self.compare(cluster, "at once", summary)?;
+        self.compare(cluster, "immediately", summary)?;
         std::thread::sleep(COMPACTED_AFTER);
         let nodes = cluster.nodes.len();
         for leader in 1..=nodes {
@@ -48,7 +47,7 @@ impl Compacted {
             let left = self.compare(cluster, &format!("led by node {leader}"), summary)?;
             if left > self.writer.sent() / 2 && self.writer.sent() > 10_000 {
                 summary.finding(format!(
-                    "{TOPIC} led by node {leader}: {left} records are left, so little was compacted"
+                    "{TOPIC} led by node {leader}: too little was compacted, {left} records remain"
                 ));
             }
         }
@@ -85,7 +84,10 @@ fn lead(cluster: &mut Cluster, leader: usize) -> Result<()> {
         if partitions.is_some_and(|all| all.len() == PARTITIONS && all.iter().all(leads)) {
             return Ok(());
         }
-        ensure!(started.elapsed() < WHOLE_WITHIN, "node {leader} doesn't come to lead {TOPIC}: {described}");
+        ensure!(
+            started.elapsed() < WHOLE_WITHIN,
+            "node {leader} did not become the leader of {TOPIC}: {described}"
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -1,23 +1,23 @@
-//! A file system for one node, which can be filled to the last block.
+//! A per-node file system that can be filled to the last block.
 
 use super::network::run;
 use anyhow::{Context, Result};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// The file that fills it.
+/// The file that fills the disk.
 const BALLAST: &str = "ballast";
-/// The bytes by which it grows at first.
+/// The initial growth step of the ballast, in bytes.
 const STEP: u64 = 4 << 30;
 
-/// A file system of its own, mounted while this value is there.
+/// A dedicated file system, unmounted on drop.
 pub struct Disk(PathBuf);
 
 impl Disk {
-    /// Mounts one of so many MiB on a folder.
+    /// Mounts a file system of `megabytes` MiB on a directory.
     pub fn mount(folder: &Path, megabytes: u64) -> Result<Self> {
         let image = folder.with_extension("img");
-        let file = File::create(&image).with_context(|| format!("making {}", image.display()))?;
+        let file = File::create(&image).with_context(|| format!("creating {}", image.display()))?;
         file.set_len(megabytes << 20).context("sizing a disk image")?;
         let image = image.display().to_string();
         run("mkfs.ext4", &["-q", "-m", "0", &image])?;
@@ -25,17 +25,16 @@ impl Disk {
         Ok(Self(folder.to_owned()))
     }
 
-    /// Bytes that are in use.
+    /// Returns the bytes in use.
     pub fn used_bytes(&self) -> u64 {
         rustix::fs::statvfs(&self.0)
             .map_or(0, |disk| disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize))
     }
 
-    /// Takes all space, to the last block.
+    /// Allocates all free space.
     pub fn fill(&self) -> Result<()> {
         let name = self.0.join(BALLAST).display().to_string();
-        // Space that is only taken, not written: filling must not keep the machine's disk busy for the
-        // others.
+        // Allocate without writing, so that filling does not keep the host's disk busy for the other nodes.
         let (mut taken, mut step) = (0u64, STEP);
         while step >= 4096 {
             let (offset, length) = (taken.to_string(), step.to_string());
@@ -56,7 +55,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // An error has nowhere to go; the mount goes with our namespace.
+        // Ignore errors: the mount disappears with our namespace.
         let _ = run("umount", &[&self.0.display().to_string()]);
     }
 }

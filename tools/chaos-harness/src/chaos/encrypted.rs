@@ -1,6 +1,7 @@
-//! A client over TLS that signs in with SCRAM: one producer and one reader, on Chronik's own small client,
-//! because librdkafka is built without OpenSSL here. It connects anew all the time, so that certificates and
-//! passwords are checked while they change.
+//! A producer and a consumer that use TLS and SCRAM.
+//!
+//! They use Chronik's own client, because librdkafka is built without OpenSSL here. They reconnect continuously, so
+//! that certificates and passwords are checked during rotation.
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
@@ -20,13 +21,13 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const GROUP: &str = "chaos-encrypted";
-/// Records a second. Each waits for its acknowledgement before the next one is sent.
+/// Records per second. Each record is acknowledged before the next is sent.
 const RATE: f64 = 50.0;
-/// Then the client signs in again.
+/// The client reconnects and authenticates again after this time.
 const CONNECTED_FOR: Duration = Duration::from_secs(3);
-/// A paused node answers nothing.
+/// Needed because a paused node never responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// No fault lasts as long, and no change of a password either.
+/// Longer than any fault or password rotation.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running client.
@@ -50,7 +51,7 @@ struct State {
 }
 
 impl Encrypted {
-    /// `producer` is its number among all.
+    /// Starts the client. `producer` is its index among all producers.
     pub fn start(
         console: &Console,
         secured: &Arc<Secured>,
@@ -75,7 +76,7 @@ impl Encrypted {
             let state = state.clone();
             std::thread::spawn(move || {
                 if let Err(error) = work(&state) {
-                    state.failure(format!("the client over TLS ended: {error:#}"));
+                    state.failure(format!("the TLS client failed: {error:#}"));
                 }
             })
         };
@@ -83,7 +84,7 @@ impl Encrypted {
         Self { state, threads }
     }
 
-    /// Stops sending, and waits until the last record has its answer.
+    /// Stops sending and waits for the response to the last record.
     pub fn finish_sending(&self, within: Duration) {
         self.state.paused.store(true, Ordering::SeqCst);
         let started = Instant::now();
@@ -92,22 +93,22 @@ impl Encrypted {
         }
     }
 
-    /// What it sent; meaningful once it has finished.
+    /// Returns the ledger of sent records. Complete only after sending has finished.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.state.ledger()
     }
 
-    /// What it has read so far.
+    /// Returns the records consumed so far.
     pub fn seen(&self) -> &Shared {
         &self.state.seen
     }
 
-    /// How often it signed in.
+    /// Returns the number of successful authentications.
     pub fn authentications(&self) -> u64 {
         self.state.authentications.load(Ordering::Relaxed)
     }
 
-    /// Ends it, and tells what should not have happened.
+    /// Stops the client and returns its failures.
     pub fn stop(&mut self) -> Vec<String> {
         self.state.stop.store(true, Ordering::SeqCst);
         for thread in self.threads.drain(..) {
@@ -136,7 +137,7 @@ impl State {
         self.stop.load(Ordering::SeqCst)
     }
 
-    /// Signs in with the password and the authorities that count now.
+    /// Connects and authenticates with the current password and CA certificates.
     async fn authenticate(&self) -> Result<Client> {
         let file = self.secured.password_file(ENCRYPTED);
         let password = std::fs::read_to_string(&file).with_context(|| format!("reading {file}"))?;
@@ -159,7 +160,7 @@ impl State {
     }
 }
 
-/// A client that is replaced after a while, and after an error.
+/// A client that reconnects periodically and after an error.
 struct ReconnectingClient<'a> {
     state: &'a State,
     client: Option<(Client, Instant)>,
@@ -171,7 +172,7 @@ impl<'a> ReconnectingClient<'a> {
         Self { state, client: None, connected_at: Instant::now() }
     }
 
-    /// `None` while nobody lets it in. That may last a moment: a password changes before its file does.
+    /// Returns `None` while authentication fails. Brief failures are expected: a password changes before its file does.
     async fn get(&mut self) -> Option<Client> {
         if let Some((client, _)) = self.client.as_ref().filter(|(_, since)| since.elapsed() < CONNECTED_FOR) {
             return Some(client.clone());
@@ -186,7 +187,7 @@ impl<'a> ReconnectingClient<'a> {
                 if self.connected_at.elapsed() > AUTHENTICATION_TIMEOUT {
                     self.connected_at = Instant::now();
                     let seconds = AUTHENTICATION_TIMEOUT.as_secs();
-                    self.state.failure(format!("nobody could sign in over TLS for {seconds} s: {error:#}"));
+                    self.state.failure(format!("failed to authenticate over TLS for {seconds} s: {error:#}"));
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 None
@@ -221,7 +222,7 @@ fn write(state: &State) -> Result<()> {
     })
 }
 
-/// False if the record was not acknowledged: then it may be there or not.
+/// Returns false if the record was not acknowledged, in which case it may or may not be in the log.
 async fn send_one(state: &State, client: &Client, partition: usize) -> Result<bool> {
     let sequence = {
         let mut ledger = state.ledger();

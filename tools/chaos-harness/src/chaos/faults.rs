@@ -1,4 +1,4 @@
-//! What is done to the cluster: which faults there are, which may come now, how each begins and ends.
+//! Fault injection: the kinds of faults, their preconditions, and how each begins and ends.
 
 use super::cluster::Cluster;
 use super::network::Network;
@@ -8,37 +8,37 @@ use chronik_node_launcher::Signal;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Longest wait for a cluster to be whole again.
+/// The maximum time for the cluster to recover.
 pub const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum FaultKind {
-    /// `kill -9`, and a start after a while.
+    /// `kill -9`, then a delayed restart.
     Kill,
-    /// SIGSTOP, and SIGCONT after a while.
+    /// SIGSTOP, then a delayed SIGCONT.
     Pause,
-    /// Nothing comes through from one node to another.
+    /// A one-way network partition between two nodes.
     CutOneWay,
-    /// Nothing comes through between two nodes.
+    /// A network partition between two nodes.
     Cut,
-    /// A node reaches no other node, and none reaches it; clients still do.
+    /// A node is partitioned from all other nodes, but not from clients.
     Isolate,
-    /// A node can send little a second.
+    /// A node's outbound bandwidth is limited.
     Slow,
     /// A node's disk is full to the last block.
     FullDisk,
-    /// A node comes back with an empty disk.
+    /// A node restarts with an empty disk.
     Wipe,
-    /// SIGTERM, and a start after a while.
+    /// SIGTERM, then a delayed restart.
     Term,
-    /// SIGTERM and start, one node after the other.
+    /// A rolling restart with SIGTERM.
     Rolling,
-    /// Partitions lose a replica, and get it again, in another order.
+    /// Partitions lose a replica and regain it in a different position.
     Reassign,
     /// Preferred leaders are elected.
     Elect,
-    /// One node becomes the coordinator of all groups and transactions, and then each its share again.
+    /// One node becomes the coordinator of all groups and transactions, then coordinators are rebalanced.
     Coordinators,
 }
 
@@ -77,7 +77,7 @@ impl FaultKind {
         }
     }
 
-    /// The longest time without an acknowledgement that is promised, for three voters with default settings.
+    /// Returns the goal for the longest acknowledgement gap, for three voters with default settings.
     pub fn goal(self, has_tuned_clients: bool) -> Option<Duration> {
         match self {
             Self::Kill => Some(Duration::from_secs(1)),
@@ -96,7 +96,7 @@ impl FaultKind {
         matches!(self, Self::CutOneWay | Self::Cut | Self::Isolate | Self::Slow)
     }
 
-    /// May come while another node suffers something else.
+    /// Returns whether this fault may overlap with a fault on another node.
     fn goes_along(self) -> bool {
         matches!(
             self,
@@ -104,7 +104,7 @@ impl FaultKind {
         )
     }
 
-    /// Milliseconds it lasts.
+    /// Returns the range of durations, in milliseconds.
     fn lasts(self) -> std::ops::Range<u64> {
         match self {
             Self::Pause => 500..5000,
@@ -117,15 +117,15 @@ impl FaultKind {
     }
 }
 
-/// Why some kinds are left out of this run: shown at the start.
+/// Returns the fault kinds that this run skips, with the reasons. Printed at the start.
 pub fn skipped(cluster: &Cluster) -> Vec<(FaultKind, &'static str)> {
     let reason = |kind: FaultKind| {
         if kind.needs_links() && cluster.network != Network::Namespaces {
             Some("needs network namespaces")
         } else if kind == FaultKind::FullDisk && cluster.disks.is_empty() {
-            Some("needs a file system for each node")
+            Some("needs per-node file systems")
         } else if kind == FaultKind::Wipe && cluster.mode == Mode::Raft && cluster.nodes.len() < 3 {
-            Some("two voters cannot do without one")
+            Some("two voters cannot tolerate the loss of one")
         } else if kind == FaultKind::Reassign && cluster.nodes.len() < 3 {
             Some("needs a third node")
         } else {
@@ -140,21 +140,20 @@ pub fn skipped(cluster: &Cluster) -> Vec<(FaultKind, &'static str)> {
 pub struct Fault {
     pub kind: FaultKind,
     pub node: usize,
-    /// The other end of the link, or the replica that is taken away.
+    /// The other end of the link, or the replica that is removed.
     other: usize,
-    /// Kilobits a second of a slow link; the first of the partitions that move.
+    /// The rate of a slow link in kbit/s, or the first partition to reassign.
     amount: u32,
     pub lasts: Duration,
 }
 
 impl Fault {
-    /// Draws one of these kinds.
+    /// Draws a random fault of one of these kinds.
     pub fn draw(random: &mut fastrand::Rng, kinds: &[FaultKind], cluster: &Cluster) -> Option<Self> {
         let kind = *random.choice(kinds)?;
         let nodes = cluster.nodes.len();
-        // The only voter's disk is all there is of the metadata; of its followers, only the one that asks to
-        // join may lose its own: the others would serve clients as a cluster of their own until they are
-        // invited.
+        // The only voter's disk must survive, because the metadata depends on it. Only the follower that uses `--join`
+        // may be wiped: the others would serve clients as a separate cluster until invited.
         let first = if kind == FaultKind::Wipe && cluster.mode == Mode::Followers { nodes } else { 1 };
         let node = random.usize(first..=nodes);
         let other = (node + random.usize(1..nodes) - 1) % nodes + 1;
@@ -162,7 +161,7 @@ impl Fault {
         Some(Self { kind, node, other, amount, lasts: Duration::from_millis(random.u64(kind.lasts())) })
     }
 
-    /// Draws one that may come beside this one.
+    /// Draws a fault that may overlap with this one.
     pub fn draw_beside(
         &self,
         random: &mut fastrand::Rng,
@@ -171,7 +170,7 @@ impl Fault {
     ) -> Option<Self> {
         let kinds: Vec<FaultKind> =
             kinds.iter().copied().filter(|kind| kind.goes_along() && *kind != self.kind).collect();
-        // A node without a disk counts as one that is gone: what else is there has to stay whole.
+        // A wiped node counts as failed, so the remaining nodes must stay healthy.
         if matches!(self.kind, FaultKind::Wipe | FaultKind::Rolling) {
             return None;
         }
@@ -234,7 +233,7 @@ impl Fault {
             FaultKind::FullDisk => {
                 cluster.disk(self.node)?.free()?;
                 let node = cluster.node(self.node)?;
-                // It may end over a full disk; then it has to come back.
+                // A node may exit on a full disk, and must then be restarted.
                 if node.ended().is_some() { node.spawn() } else { Ok(()) }
             }
             FaultKind::Reassign => self.reassign(cluster, true),
@@ -253,7 +252,7 @@ impl Fault {
         (0..4).map(|at| (self.amount as usize + at * 5) % PARTITIONS).collect()
     }
 
-    /// Takes a replica from some partitions, or gives it back as the first one.
+    /// Removes a replica from some partitions, or restores it as the preferred leader.
     fn reassign(&self, cluster: &Cluster, back: bool) -> Result<()> {
         let mut replicas: Vec<usize> = (1..=cluster.nodes.len()).filter(|node| *node != self.other).collect();
         if back {

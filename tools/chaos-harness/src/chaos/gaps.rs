@@ -1,10 +1,10 @@
-//! Times without an acknowledgement, by partition, and which fault they belong to.
+//! Tracks acknowledgement gaps per partition and attributes them to faults.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Shorter gaps are the load's own rhythm.
+/// Shorter gaps are caused by the pacing of the load.
 const WORTH_KEEPING: Duration = Duration::from_millis(25);
 
 /// When each partition's records were acknowledged.
@@ -21,7 +21,7 @@ struct Partition {
 }
 
 impl Acknowledgements {
-    /// Times are counted from `started`.
+    /// Creates a tracker with times relative to `started`.
     pub fn new(started: Instant, partitions: usize) -> Self {
         let fresh = || Mutex::new(Partition { last: Duration::ZERO, gaps: Vec::new() });
         Self {
@@ -36,7 +36,7 @@ impl Acknowledgements {
         self.total.fetch_add(1, Ordering::Relaxed);
         if let Some(partition) = self.partitions.get(partition) {
             let mut partition = partition.lock().unwrap_or_else(PoisonError::into_inner);
-            // Inside the lock: several producers' threads come here.
+            // Read the clock under the lock, because several producer threads call this.
             partition.acknowledged(self.started.elapsed());
         }
     }
@@ -45,13 +45,13 @@ impl Acknowledgements {
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records acknowledged, and records that failed for good.
+    /// Returns the numbers of acknowledged and permanently failed records.
     pub fn totals(&self) -> (u64, u64) {
         (self.total.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
     }
 
-    /// For each partition the longest gap that reaches into this time; one that is still open counts up to
-    /// its end.
+    /// Returns each partition's longest gap that overlaps this interval. An open gap counts up to the end of the
+    /// interval.
     pub fn longest(&self, from: Duration, to: Duration) -> Vec<Duration> {
         let now = self.started.elapsed();
         let longest = |partition: &Mutex<Partition>| {
@@ -77,7 +77,7 @@ impl Partition {
     }
 }
 
-/// The value below which `percent` of the sorted values are.
+/// Returns the given percentile of the sorted values.
 pub fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     let rank = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
     sorted.get(rank).copied().unwrap_or_default()

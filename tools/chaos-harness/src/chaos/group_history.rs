@@ -1,4 +1,4 @@
-//! What a consumer group was given and what it committed, compared with the log as it is.
+//! Records what a consumer group consumed and committed, and compares it with the final log.
 
 use super::{PARTITIONS, TOPIC};
 use anyhow::{Context, Result, bail};
@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 const DETAILS: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where a member is in the partitions it has: the offset that comes next.
+/// A member's next offset in each assigned partition.
 pub type Positions = BTreeMap<i32, i64>;
 
-/// What one group was given, and what it committed.
+/// The records that one group consumed and the offsets that it committed.
 pub struct GroupHistory {
     pub group: &'static str,
     /// By partition and offset, the CRC-32C of the record; `None` where nothing was read yet.
@@ -28,16 +28,16 @@ pub struct GroupHistory {
     pub details: Vec<String>,
 }
 
-/// The same for all of a group's members.
+/// The history shared by all members of a group.
 pub type Shared = Arc<Mutex<GroupHistory>>;
 
-/// Locks what a group has seen.
+/// Locks a group's history.
 pub fn lock(seen: &Shared) -> MutexGuard<'_, GroupHistory> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl GroupHistory {
-    /// Nothing yet.
+    /// Creates an empty history.
     pub fn new(group: &'static str) -> Shared {
         Arc::new(Mutex::new(Self {
             group,
@@ -57,26 +57,27 @@ impl GroupHistory {
         }
     }
 
-    /// A member was given a record.
+    /// Records that a member received a record.
     pub fn given(&mut self, positions: &mut Positions, partition: i32, offset: i64, checksum: u32) {
         match positions.insert(partition, offset + 1) {
             None => {
                 let committed = self.committed.get(partition as usize).copied().unwrap_or_default();
                 if offset < committed {
                     self.wrong(format!(
-                        "a commit was lost: {TOPIC}-{partition} was given from {offset} on, after {committed} was committed"
+                        "a commit was lost: {TOPIC}-{partition} resumed at {offset} after {committed} \
+                         was committed"
                     ));
                 }
             }
             Some(expected) if expected != offset => {
-                self.wrong(format!("{TOPIC}-{partition}: offset {offset} came where {expected} was next"));
+                self.wrong(format!("{TOPIC}-{partition}: received offset {offset}, expected {expected}"));
             }
             Some(_) => {}
         }
         self.note(partition as usize, offset, checksum);
     }
 
-    /// The coordinator acknowledged these offsets.
+    /// Records offset commits that the coordinator acknowledged.
     pub fn committed(&mut self, offsets: impl IntoIterator<Item = (i32, i64)>) {
         self.commits += 1;
         for (partition, offset) in offsets {
@@ -86,7 +87,7 @@ impl GroupHistory {
         }
     }
 
-    /// Notes a record; a second reading must give the same.
+    /// Stores a record's checksum. A second read must match it.
     fn note(&mut self, partition: usize, offset: i64, checksum: u32) {
         let Some(records) = self.records.get_mut(partition) else { return };
         let at = offset as usize;
@@ -101,7 +102,7 @@ impl GroupHistory {
         }
     }
 
-    /// Offsets below the ends that the group was never given.
+    /// Counts the offsets below `ends` that the group never received.
     fn skipped(&self, ends: &[i64]) -> usize {
         let skipped = |(partition, end): (usize, &i64)| {
             let records = self.records.get(partition).map_or(&[][..], Vec::as_slice);
@@ -111,30 +112,30 @@ impl GroupHistory {
     }
 }
 
-/// The log as it is once nobody writes to it any more.
+/// The final log, after all producers have stopped.
 pub struct Log {
     clients: ClientConfig,
     ends: Vec<i64>,
 }
 
 impl Log {
-    /// Asks for the end of every partition.
+    /// Fetches the end offset of every partition.
     pub fn look(clients: &ClientConfig) -> Result<Self> {
         let consumer = consumer(clients, "chaos-last")?;
         let mut ends = Vec::new();
         for partition in 0..PARTITIONS {
             let marks = consumer.fetch_watermarks(TOPIC, partition as i32, TIMEOUT / 2);
-            ends.push(marks.with_context(|| format!("asking for the end of {TOPIC}-{partition}"))?.1);
+            ends.push(marks.with_context(|| format!("fetching the end offset of {TOPIC}-{partition}"))?.1);
         }
         Ok(Self { clients: clients.clone(), ends })
     }
 
-    /// Each partition's end.
+    /// Returns each partition's end offset.
     pub fn ends(&self) -> &[i64] {
         &self.ends
     }
 
-    /// Waits until the groups were given everything.
+    /// Waits until the groups have consumed everything.
     pub fn wait_given(&self, groups: &[Shared], within: Duration) {
         let started = Instant::now();
         let left = |seen: &Shared| lock(seen).skipped(&self.ends) > 0;
@@ -143,14 +144,13 @@ impl Log {
         }
     }
 
-    /// Compares with everything that the groups were given, and with the offsets that their coordinators have
-    /// now; the groups must have ended.
+    /// Compares the log with the groups' consumed records and current committed offsets. The groups must have stopped.
     pub fn compare(&self, groups: &[Shared]) -> Result<()> {
         for seen in groups {
             let mut seen = lock(seen);
             let left = seen.skipped(&self.ends);
             if left > 0 {
-                seen.wrong(format!("{left} records were not given to it in time"));
+                seen.wrong(format!("{left} records were not consumed in time"));
             }
             self.compare_offsets(&mut seen)?;
         }
@@ -162,7 +162,7 @@ impl Log {
         list.add_partition_range(TOPIC, 0, PARTITIONS as i32 - 1);
         let now = consumer(&self.clients, seen.group)?
             .committed_offsets(list, TIMEOUT / 2)
-            .with_context(|| format!("asking for what {} committed", seen.group))?;
+            .with_context(|| format!("fetching the committed offsets of {}", seen.group))?;
         for element in now.elements() {
             let committed = seen.committed.get(element.partition() as usize).copied().unwrap_or_default();
             let kept = if let Offset::Offset(offset) = element.offset() { offset } else { 0 };
@@ -176,7 +176,7 @@ impl Log {
         Ok(())
     }
 
-    /// Reads everything once more: what was read before must be there, unchanged.
+    /// Reads the whole log again. Records that were read before must be unchanged.
     fn read_again(&self, groups: &[Shared]) -> Result<()> {
         let consumer = consumer(&self.clients, "chaos-last")?;
         let mut list = TopicPartitionList::new();
@@ -197,7 +197,7 @@ impl Log {
                 groups.iter().for_each(|seen| lock(seen).note(partition, message.offset(), checksum));
             } else if last_arrival.elapsed() > TIMEOUT {
                 let (seconds, ends) = (TIMEOUT.as_secs(), &self.ends);
-                bail!("nothing came for {seconds} s when all was read again; offsets {next:?} of {ends:?}");
+                bail!("no records for {seconds} s while re-reading the log; at offsets {next:?} of {ends:?}");
             }
         }
         for seen in groups {
@@ -222,7 +222,7 @@ fn consumer(clients: &ClientConfig, group: &str) -> Result<BaseConsumer> {
         .set("enable.auto.commit", "false")
         .set("check.crcs", "true")
         .create()
-        .context("making a consumer that looks at the log")
+        .context("creating the verification consumer")
 }
 
 #[cfg(test)]

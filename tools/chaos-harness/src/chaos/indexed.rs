@@ -1,4 +1,4 @@
-//! The run's topic is searched as well: at its end, every node's answer has to be of every record.
+//! Verifies search on the run's topic: at the end, the results from every node must cover every record.
 
 use super::cluster::Cluster;
 use super::{PARTITIONS, TOPIC};
@@ -6,8 +6,8 @@ use crate::search;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
-/// Asks each node for the number of records in each partition; `ends` are the log's. The indexes may need a
-/// while to catch up.
+/// Queries each node for the record count of each partition and compares it with the log end offsets `ends`. Waits for
+/// the indexes to catch up.
 pub fn compare(cluster: &Cluster, ends: &[i64], within: Duration) -> Result<()> {
     let started = Instant::now();
     let records = ends.iter().sum::<i64>() as usize;
@@ -21,7 +21,7 @@ pub fn compare(cluster: &Cluster, ends: &[i64], within: Duration) -> Result<()> 
             }
             ensure!(
                 started.elapsed() < within,
-                "node {number}'s answer is not of all {records} records after {} s: {}",
+                "the results from node {number} do not cover all {records} records after {} s: {}",
                 started.elapsed().as_secs(),
                 response.missing()
             );

@@ -1,5 +1,5 @@
-//! The Java clients: a program of ours on Apache Kafka's library, in a process of its own. It is handed the
-//! producer's records and tells what became of them, and what its consumer group was given.
+//! The Java workload: a subprocess that uses Apache Kafka's client library. It receives the records to produce, and
+//! reports their outcomes and the records that its consumer group received.
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
@@ -25,7 +25,7 @@ const MEMBERS: &str = "2";
 /// The JVM compiles the program when it starts.
 const READY_WITHIN: Duration = Duration::from_secs(120);
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-/// How many different reasons of failure are kept in words.
+/// The maximum number of distinct failure reasons to keep.
 const REASONS: usize = 12;
 const SOURCE: &str = include_str!("Clients.java");
 
@@ -37,12 +37,12 @@ pub struct Java {
     listener: Option<JoinHandle<()>>,
 }
 
-/// What its threads share.
+/// State shared between threads.
 struct State {
     ledger: Mutex<Ledger>,
     acknowledgements: Arc<Acknowledgements>,
     seen: Shared,
-    /// What should not have happened: failed records, clients that ended.
+    /// Unexpected failures: failed records and clients that exited.
     failures: Mutex<Vec<String>>,
     paused: AtomicBool,
     stop: AtomicBool,
@@ -51,16 +51,16 @@ struct State {
 /// Which records the producer sends.
 #[derive(Clone, Copy)]
 pub struct Share {
-    /// The producer's number among all.
+    /// The producer's index among all producers.
     pub producer: u16,
-    /// Records a second.
+    /// Records per second.
     pub rate: f64,
     pub seed: u64,
 }
 
 impl Java {
-    /// Starts the process and waits until its producer knows the topic. `class_path` has Kafka's library;
-    /// source and log of the clients go to `home`.
+    /// Starts the process and waits until its producer has the topic's metadata. `class_path` contains Kafka's library.
+    /// The source and the log are written to `home`.
     pub fn start(
         class_path: &str,
         console: &Console,
@@ -71,7 +71,7 @@ impl Java {
         let source = home.join("Clients.java");
         std::fs::write(&source, SOURCE).with_context(|| format!("writing {}", source.display()))?;
         let errors = home.join("java.log");
-        let errors = File::create(&errors).with_context(|| format!("making {}", errors.display()))?;
+        let errors = File::create(&errors).with_context(|| format!("creating {}", errors.display()))?;
         let mut command = command(home);
         command.arg(format!("-Dchaos.tuned={}", console.has_tuned_clients));
         command
@@ -112,8 +112,7 @@ impl Java {
         Ok(java)
     }
 
-    /// Stops sending and waits until every record has its answer; says so if it has none when the time is
-    /// over.
+    /// Stops sending and waits for the outcome of every record. Returns a finding on timeout.
     pub fn finish_sending(&self, within: Duration) -> Option<String> {
         self.state.paused.store(true, Ordering::SeqCst);
         let started = Instant::now();
@@ -123,20 +122,20 @@ impl Java {
         let unsettled = self.ledger().unsettled();
         (unsettled > 0).then(|| {
             format!(
-                "the Java producer has {unsettled} records without an answer after {} s",
+                "the Java producer has {unsettled} records without a response after {} s",
                 within.as_secs()
             )
         })
     }
 
-    /// Lets the group commit once more and leave, and the process end.
+    /// Lets the group commit once more and leave, then waits for the process to exit.
     pub fn stop(&mut self) -> Result<()> {
-        // The end of its input is what it waits for.
+        // The process exits when its stdin closes.
         self.state.stop.store(true, Ordering::SeqCst);
         let started = Instant::now();
         while self.child.try_wait().context("waiting for java")?.is_none() {
             if started.elapsed() > ENDS_WITHIN {
-                bail!("the Java clients did not end within {} s", ENDS_WITHIN.as_secs());
+                bail!("the Java clients did not exit within {} s", ENDS_WITHIN.as_secs());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -146,23 +145,23 @@ impl Java {
         Ok(())
     }
 
-    /// What should not have happened since it was asked last.
+    /// Returns the failures since the last call.
     pub fn failures(&self) -> Vec<String> {
         std::mem::take(&mut *self.state.failures.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What the producer sent; meaningful once it has finished.
+    /// Returns the ledger of sent records. Complete only after sending has finished.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.state.ledger()
     }
 
-    /// What the group was given so far.
+    /// Returns the records that the group has consumed so far.
     pub fn seen(&self) -> &Shared {
         &self.state.seen
     }
 }
 
-/// Java with what all our programs are given; their files go to `home`.
+/// Returns a `java` command with the options common to our programs. Their files go to `home`.
 pub fn command(home: &Path) -> Command {
     let mut command = Command::new("java");
     command
@@ -176,7 +175,7 @@ pub fn command(home: &Path) -> Command {
 impl Drop for Java {
     fn drop(&mut self) {
         self.state.stop.store(true, Ordering::SeqCst);
-        // Frees the threads that wait for its pipes; an error has nowhere to go.
+        // Unblocks the threads that wait on the pipes. Errors are ignored.
         let _ = self.child.kill();
         let _ = self.child.wait();
         for thread in [self.sender.take(), self.listener.take()].into_iter().flatten() {
@@ -205,13 +204,13 @@ impl State {
         self.ledger().settled(partition, sequence, fate);
     }
 
-    /// Takes one line of the program's output; nothing if it is none of its lines.
+    /// Handles one line of the program's output. Returns `None` if the line is malformed.
     fn take(&self, line: &str, members: &mut BTreeMap<u32, Positions>) -> Option<()> {
         let mut words = line.split_ascii_whitespace();
         match words.next()? {
             "a" => {
                 let (partition, sequence, offset) = (next(&mut words)?, next(&mut words)?, next(&mut words)?);
-                // A duplicate of long ago is acknowledged without saying where it is.
+                // An old duplicate is acknowledged without an offset.
                 self.settled(
                     partition,
                     sequence,
@@ -242,7 +241,7 @@ impl State {
                 });
                 group_history::lock(&self.seen).committed(offsets);
             }
-            "e" => self.failure(format!("a Java client ended: {line}")),
+            "e" => self.failure(format!("a Java client failed: {line}")),
             _ => return None,
         }
         Some(())
@@ -258,19 +257,18 @@ fn listen(output: ChildStdout, state: &State, ready: &mpsc::Sender<()>) {
     for line in BufReader::new(output).lines() {
         let Ok(line) = line else { break };
         if line == "ready" {
-            // Nobody waits any more if that took too long.
+            // The receiver is gone if startup timed out.
             let _ = ready.send(());
         } else if state.take(&line, &mut members).is_none() {
-            state.failure(format!("the Java clients said {line:?}"));
+            state.failure(format!("unexpected output from the Java clients: {line:?}"));
         }
     }
     if !state.stop.load(Ordering::SeqCst) {
-        state.failure("the Java clients ended by themselves; see java.log".to_owned());
+        state.failure("the Java clients exited unexpectedly; see java.log".to_owned());
     }
 }
 
-/// Hands over records at the rate wanted; the program's end of the pipe makes it wait when the cluster is
-/// away for long.
+/// Feeds records at the target rate. The pipe applies backpressure during a long outage.
 fn send(input: ChildStdin, share: Share, state: &State) {
     let mut partitions = partitions_in_turn(share.producer);
     let mut pace = Pace::new(share.rate);
@@ -292,7 +290,7 @@ fn send(input: ChildStdin, share: Share, state: &State) {
 }
 
 fn send_one(input: &mut impl Write, share: Share, partition: usize, state: &State) -> std::io::Result<()> {
-    // Entered before it is sent: the answer may come before this thread runs on.
+    // Record before sending: the response may arrive before this thread resumes.
     let mut ledger = state.ledger();
     let sequence = ledger.next(partition);
     ledger.sent(partition);

@@ -1,14 +1,14 @@
-//! Leaders that are moved by hand, without any failure.
+//! Manual leader changes, without any failure.
 
 use super::cluster::Cluster;
 use super::faults::WHOLE_WITHIN;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// Topics whose partitions' leaders are the coordinators of groups and transactions.
+/// The topics whose partition leaders are the group and transaction coordinators.
 const COORDINATED_BY: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
-/// Makes a node the preferred leader of so many partitions, and has it elected.
+/// Makes a node the preferred leader of `partitions` partitions and triggers an election.
 pub fn prefer(cluster: &mut Cluster, topic: &str, partitions: usize, leader: usize) -> Result<()> {
     let order = replicas(cluster.nodes.len(), leader);
     reassign(cluster, topic, (0..partitions).map(|partition| (partition, order.clone())))?;
@@ -16,7 +16,7 @@ pub fn prefer(cluster: &mut Cluster, topic: &str, partitions: usize, leader: usi
     cluster.command(&["topic", "elect", topic]).map(drop)
 }
 
-/// Makes one node the coordinator of everything, or shares that out again.
+/// Moves all coordinators to one node, or rebalances them.
 pub fn coordinate(cluster: &Cluster, only: Option<usize>) -> Result<()> {
     let topics: Value =
         serde_json::from_str(&cluster.command(&["topic", "list", "--internal", "--json"])?)?;
@@ -28,7 +28,7 @@ pub fn coordinate(cluster: &Cluster, only: Option<usize>) -> Result<()> {
             let nodes = cluster.nodes.len();
             let first = |partition| only.unwrap_or(partition % nodes + 1);
             let targets = (0..partitions).map(|partition| (partition, replicas(nodes, first(partition))));
-            // Where a node is away, its share stays elsewhere; the other topic has its turn all the same.
+            // If a node is down, its partitions stay elsewhere. The other topic is still processed.
             let moved = reassign(cluster, name, targets)
                 .and_then(|()| cluster.command(&["topic", "elect", name]).map(drop));
             outcome = outcome.and(moved);
@@ -37,7 +37,7 @@ pub fn coordinate(cluster: &Cluster, only: Option<usize>) -> Result<()> {
     outcome
 }
 
-/// Up to three nodes, this one first.
+/// Returns up to three nodes, starting with `first`.
 fn replicas(nodes: usize, first: usize) -> String {
     let replicas = (0..nodes.min(3)).map(|step| ((first - 1 + step) % nodes + 1).to_string());
     replicas.collect::<Vec<_>>().join(",")

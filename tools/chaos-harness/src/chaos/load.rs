@@ -1,4 +1,4 @@
-//! The producers: they send to every partition all the time, so that a time without acknowledgements shows.
+//! The producers. They write to every partition continuously, so that acknowledgement gaps are visible.
 
 use super::gaps::Acknowledgements;
 use super::{PARTITIONS, TOPIC};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Bits of the delivery opaque that hold the sequence number; the partition is above them.
 const SEQUENCE_BITS: u32 = 48;
 const TICK: Duration = Duration::from_millis(10);
-/// How many different reasons of failure are kept in words.
+/// The maximum number of distinct failure reasons to keep.
 const REASONS: usize = 12;
 
 struct ProducerProfile {
@@ -27,8 +27,8 @@ struct ProducerProfile {
     compression: &'static str,
 }
 
-/// All with acks=all. The client repeats some requests whatever its settings are, so the one that isn't
-/// idempotent may leave copies; what it gave up on counts for nothing.
+/// All use acks=all. The client retries some requests regardless of its settings, so the non-idempotent producer may
+/// write duplicates. Its failed records are ignored.
 const KINDS: [ProducerProfile; 4] = [
     ProducerProfile { idempotent: true, linger_ms: "0", compression: "none" },
     ProducerProfile { idempotent: true, linger_ms: "2", compression: "lz4" },
@@ -36,12 +36,12 @@ const KINDS: [ProducerProfile; 4] = [
     ProducerProfile { idempotent: false, linger_ms: "1", compression: "none" },
 ];
 
-/// The producers of which records may be there more than once.
+/// Returns the producers whose records may be duplicated.
 pub fn repeating() -> Vec<u16> {
     (0..).zip(&KINDS).filter(|(_, kind)| !kind.idempotent).map(|(at, _)| at).collect()
 }
 
-/// How many producers there are.
+/// The number of producers.
 pub const PRODUCERS: u16 = KINDS.len() as u16;
 
 /// The running producers.
@@ -57,12 +57,12 @@ struct State {
     stop: AtomicBool,
 }
 
-/// Notes what became of each record.
+/// Records the outcome of each record.
 struct Delivery {
     ledger: Mutex<Ledger>,
     acknowledgements: Arc<Acknowledgements>,
     idempotent: bool,
-    /// Why records of an idempotent producer failed: none should.
+    /// The reasons why records of an idempotent producer failed. Expected to be empty.
     reasons: Mutex<Vec<String>>,
 }
 
@@ -73,7 +73,7 @@ impl Delivery {
 }
 
 impl ClientContext for Delivery {
-    // Nodes that go away are what this test is about.
+    // Connection errors are expected in this test.
     fn error(&self, _error: KafkaError, _reason: &str) {}
     fn log(&self, _level: rdkafka::config::RDKafkaLogLevel, _facility: &str, _message: &str) {}
 }
@@ -103,7 +103,7 @@ impl ProducerContext for Delivery {
 }
 
 impl Load {
-    /// Starts the producers; each sends `rate` records a second.
+    /// Starts the producers. Each sends `rate` records per second.
     pub fn start(
         clients: &ClientConfig,
         rate: f64,
@@ -120,7 +120,7 @@ impl Load {
                 reasons: Mutex::default(),
             };
             let producer: Arc<BaseProducer<Delivery>> =
-                Arc::new(config(clients, kind).create_with_context(delivery).context("making a producer")?);
+                Arc::new(config(clients, kind).create_with_context(delivery).context("creating a producer")?);
             producers.push(producer.clone());
             let state = state.clone();
             threads.push(std::thread::spawn(move || send(&producer, index, rate, seed, &state)));
@@ -128,7 +128,7 @@ impl Load {
         Ok(Self { producers, state, threads })
     }
 
-    /// Stops sending and waits until every record has its answer; says who still waits when the time is over.
+    /// Stops sending and waits for the outcome of every record. Returns a finding for each producer that times out.
     pub fn finish(&self, within: Duration) -> Vec<String> {
         self.state.paused.store(true, Ordering::SeqCst);
         let started = Instant::now();
@@ -141,12 +141,15 @@ impl Load {
         let waiting = self.producers.iter().enumerate().filter(|(_, producer)| waits(producer));
         let words = waiting.map(|(index, producer)| {
             let unsettled = producer.context().ledger().unsettled();
-            format!("producer {index} has {unsettled} records without an answer after {} s", within.as_secs())
+            format!(
+                "producer {index} has {unsettled} records without a response after {} s",
+                within.as_secs()
+            )
         });
         words.collect()
     }
 
-    /// What idempotent producers met that they never should: failed records and fatal errors.
+    /// Returns the failed records and fatal errors of idempotent producers.
     pub fn failures(&self) -> Vec<String> {
         let mut found = Vec::new();
         for (index, producer) in self.producers.iter().enumerate() {
@@ -154,13 +157,13 @@ impl Load {
             found
                 .extend(reasons.iter().map(|reason| format!("idempotent producer {index} failed: {reason}")));
             if let Some((error, reason)) = producer.client().fatal_error() {
-                found.push(format!("producer {index} failed for good: {error}: {reason}"));
+                found.push(format!("producer {index} had a fatal error: {error}: {reason}"));
             }
         }
         found
     }
 
-    /// What each producer sent; meaningful once it has finished.
+    /// Returns each producer's ledger. Complete only after sending has finished.
     pub fn ledgers(&self) -> Vec<MutexGuard<'_, Ledger>> {
         self.producers.iter().map(|producer| producer.context().ledger()).collect()
     }
@@ -173,13 +176,13 @@ impl Drop for Load {
             let _ = thread.join();
         }
         for producer in &self.producers {
-            // Otherwise it waits for records that a cluster in trouble never answers.
+            // Otherwise the producer waits for responses that an unhealthy cluster never sends.
             producer.purge(rdkafka::producer::PurgeConfig::default().queue().inflight());
         }
     }
 }
 
-/// The settings of every producer: it outlives any fault.
+/// Returns the common producer configuration, with timeouts that outlast any fault.
 pub fn producer_config(clients: &ClientConfig) -> ClientConfig {
     let mut config = clients.clone();
     config
@@ -214,13 +217,13 @@ fn send(producer: &BaseProducer<Delivery>, index: u16, rate: f64, seed: u64, sta
     }
 }
 
-/// Each partition in turn, for ever, each producer at another place: chosen at random, one of them would
-/// often be left out for as long as a fault's gap is to last.
+/// Cycles through the partitions, starting at a different one for each producer. A random choice would often skip a
+/// partition for as long as the gap that is being measured.
 pub fn partitions_in_turn(producer: u16) -> impl Iterator<Item = usize> {
     (0..PARTITIONS).cycle().skip(usize::from(producer) * 5 % PARTITIONS)
 }
 
-/// How many records are due at each tick; what a late tick misses is not made up for.
+/// Computes the records due at each tick. A late tick does not catch up.
 pub struct Pace {
     per_tick: f64,
     owed: f64,
@@ -228,12 +231,12 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// So many records a second.
+    /// Creates a pacer for `rate` records per second.
     pub fn new(rate: f64) -> Self {
         Self { per_tick: rate * TICK.as_secs_f64(), owed: 0.0, next: Instant::now() }
     }
 
-    /// Records that are due at this tick.
+    /// Returns the number of records due at this tick.
     pub fn due(&mut self) -> usize {
         self.next = (self.next + TICK).max(Instant::now());
         self.owed += self.per_tick;
@@ -242,16 +245,16 @@ impl Pace {
         due as usize
     }
 
-    /// Time until the next tick.
+    /// Returns the time until the next tick.
     pub fn until_next(&self) -> Duration {
         self.next.saturating_duration_since(Instant::now())
     }
 }
 
-/// Leaves the record out while the client's queue is full, as it is when the cluster is away for long.
+/// Sends one record, or drops it if the client's queue is full, as during a long outage.
 fn send_one(producer: &BaseProducer<Delivery>, index: u16, partition: usize, seed: u64) {
     let delivery = producer.context();
-    // Entered before it is sent: the answer may come before this thread runs on.
+    // Record before sending: the response may arrive before this thread resumes.
     let mut ledger = delivery.ledger();
     let sequence = ledger.next(partition);
     ledger.sent(partition);

@@ -1,10 +1,9 @@
-//! A network for the nodes: a namespace for each, joined by a bridge, so that links can be cut one way and
+//! The test network: one namespace per node, joined by a bridge, so that links can be partitioned in one direction or
 //! slowed.
 //!
-//! The harness runs itself again inside namespaces of its own (`unshare`), so nothing of this machine's
-//! network or mounts is touched, and all of it goes when the process ends. A direction of a link is cut by
-//! giving the sender a hardware address for the receiver that nobody has: packets vanish silently, as on a
-//! cut cable.
+//! The harness re-executes itself in its own namespaces (`unshare`), so it does not touch the host's network or mounts,
+//! and everything disappears when it exits. To partition one direction, the sender gets an unused MAC address for the
+//! receiver, so packets are dropped silently.
 
 use anyhow::{Context, Result, bail};
 use chronik_node_launcher::{chronik, without_settings};
@@ -12,29 +11,29 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Set for the process inside, so that it doesn't go in again.
+/// Set in the re-executed process, so that it does not unshare again.
 const INSIDE: &str = "CHRONIK_CHAOS_INSIDE";
 const BRIDGE: &str = "chaos";
 const UNUSED_MAC_ADDRESS: &str = "02:00:00:00:00:66";
 const PORT: u16 = 9092;
 
-/// Where the nodes are.
+/// The network that the nodes run in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Network {
     /// One namespace and address for each node.
     Namespaces,
-    /// Ports of 127.0.0.1 from this one on: links can't be cut here.
+    /// Consecutive ports on 127.0.0.1. Network faults are not possible.
     Loopback { first_port: u16 },
 }
 
-/// Starts this program again inside namespaces if this machine allows that, and does not come back then.
-/// Otherwise the reason why not.
+/// Re-executes this program in new namespaces and does not return. If the machine does not allow that, returns the
+/// reason.
 pub fn enter_namespaces() -> Option<String> {
     if std::env::var_os(INSIDE).is_some() {
         return None;
     }
     for program in ["unshare", "nsenter", "ip", "tc"] {
-        // Without arguments that do something, each of them ends at once.
+        // With these arguments each program exits immediately.
         if Command::new(program).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status().is_err() {
             return Some(format!("the program {program} is missing (packages util-linux and iproute2)"));
         }
@@ -47,7 +46,7 @@ pub fn enter_namespaces() -> Option<String> {
             Command::new("unshare").args(flags).args(["sh", "-c", trial]).stderr(Stdio::null()).status();
         if tried.is_ok_and(|status| status.success()) {
             let Ok(me) = std::env::current_exe() else {
-                return Some("this program can't find itself".to_owned());
+                return Some("cannot find the path of this executable".to_owned());
             };
             let error = Command::new("unshare")
                 .args(flags)
@@ -55,15 +54,14 @@ pub fn enter_namespaces() -> Option<String> {
                 .args(std::env::args_os().skip(1))
                 .env(INSIDE, "1")
                 .exec();
-            return Some(format!("unshare can't be run: {error}"));
+            return Some(format!("cannot run unshare: {error}"));
         }
     }
-    Some("this machine does not let us make network namespaces".to_owned())
+    Some("this machine does not allow creating network namespaces".to_owned())
 }
 
 impl Network {
-    /// Makes the bridge and a namespace for each of the nodes 1 to `nodes`. Only inside (see
-    /// [`enter_namespaces`]).
+    /// Creates the bridge and a namespace for each of the nodes 1 to `nodes`. Requires [`enter_namespaces`].
     pub fn namespaces(nodes: usize) -> Result<Self> {
         run("mount", &["-t", "tmpfs", "chaos", "/run"])?;
         std::fs::create_dir_all("/run/netns").context("making /run/netns")?;
@@ -84,7 +82,7 @@ impl Network {
         Ok(Self::Namespaces)
     }
 
-    /// HOST:PORT of a node.
+    /// Returns a node's HOST:PORT.
     pub fn address(self, node: usize) -> String {
         match self {
             Self::Namespaces => format!("10.77.0.{node}:{PORT}"),
@@ -92,7 +90,7 @@ impl Network {
         }
     }
 
-    /// The binary as a command that runs where the node is.
+    /// Returns a command that runs the binary in the node's namespace.
     pub fn command(self, node: usize, binary: &Path) -> Command {
         match self {
             Self::Namespaces => {
@@ -104,7 +102,7 @@ impl Network {
         }
     }
 
-    /// Lets nothing through any more from one node to another; the other direction stays as it is.
+    /// Drops all traffic from one node to another. The other direction is unaffected.
     pub fn cut(self, from: usize, to: usize) -> Result<()> {
         let address = format!("10.77.0.{to}");
         self.ip(
@@ -113,12 +111,12 @@ impl Network {
         )
     }
 
-    /// Undoes [`Network::cut`]. Where two faults cut the same direction, the first one that ends joins it.
+    /// Undoes [`Network::cut`]. If two faults partition the same direction, the first to end heals it.
     pub fn join(self, from: usize, to: usize) -> Result<()> {
         self.ip(from, &["neigh", "flush", "to", &format!("10.77.0.{to}"), "dev", "eth0", "nud", "permanent"])
     }
 
-    /// Lets a node send so many kilobits a second at most, with up to `queue_ms` of queue.
+    /// Limits a node's outbound rate to `kilobits` kbit/s, with up to `queue_ms` of queueing.
     pub fn slow(self, node: usize, kilobits: u32, queue_ms: u32) -> Result<()> {
         let (rate, latency) = (format!("{kilobits}kbit"), format!("{queue_ms}ms"));
         let name = namespace(node);
@@ -140,7 +138,7 @@ fn namespace(node: usize) -> String {
     format!("node{node}")
 }
 
-/// Runs a program to its end; what it says on standard error is part of the error.
+/// Runs a program to completion. The error includes its stderr.
 pub fn run(program: &str, arguments: &[&str]) -> Result<()> {
     let output = Command::new(program)
         .args(arguments)
@@ -149,7 +147,7 @@ pub fn run(program: &str, arguments: &[&str]) -> Result<()> {
         .with_context(|| format!("starting {program}"))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        bail!("`{program} {}` ended with {}: {}", arguments.join(" "), output.status, said.trim());
+        bail!("`{program} {}` exited with {}: {}", arguments.join(" "), output.status, said.trim());
     }
     Ok(())
 }

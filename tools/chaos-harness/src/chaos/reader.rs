@@ -1,5 +1,4 @@
-//! The librdkafka consumer group: two members that read and commit all the time, and note what they were
-//! given.
+//! The librdkafka consumer group: two members that consume and commit continuously, and record what they receive.
 
 use super::TOPIC;
 use super::group_history::{self, GroupHistory, Positions, Shared};
@@ -34,7 +33,7 @@ impl ClientContext for Member {
 
 impl ConsumerContext for Member {
     fn pre_rebalance(&self, _consumer: &BaseConsumer<Self>, _rebalance: &Rebalance<'_>) {
-        // Whatever comes now begins at a committed offset.
+        // After a rebalance, consumption resumes at a committed offset.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
@@ -52,7 +51,7 @@ impl Readers {
                 .set("auto.offset.reset", "earliest")
                 .set("check.crcs", "true");
             let consumer: BaseConsumer<Member> =
-                config.create_with_context(Member::default()).context("making a member of the group")?;
+                config.create_with_context(Member::default()).context("creating a group member")?;
             consumer.subscribe(&[TOPIC]).context("subscribing")?;
             let (seen, stop) = (seen.clone(), stop.clone());
             threads.push(std::thread::spawn(move || read(&consumer, &seen, &stop)));
@@ -60,7 +59,7 @@ impl Readers {
         Ok(Self { seen, stop, threads })
     }
 
-    /// What the group was given so far.
+    /// Returns the records that the group has consumed so far.
     pub fn seen(&self) -> &Shared {
         &self.seen
     }
@@ -103,7 +102,7 @@ fn commit(consumer: &BaseConsumer<Member>, seen: &Shared) {
             return;
         }
     }
-    // One that fails during a fault or a rebalance promises nothing; the next one carries on.
+    // A commit that fails during a fault or rebalance guarantees nothing. The next commit supersedes it.
     if list.count() == 0 || consumer.commit(&list, CommitMode::Sync).is_err() {
         return;
     }

@@ -1,4 +1,4 @@
-//! What came out of a run.
+//! The report of a run.
 
 use super::Event;
 use super::faults::FaultKind;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const FINDINGS_SHOWN: usize = 40;
 
-/// Everything about a run.
+/// The results of a run.
 #[derive(Default)]
 pub struct Summary {
     seed: u64,
@@ -24,13 +24,13 @@ pub struct Summary {
     has_tuned_clients: bool,
     pub seconds: f64,
     pub acknowledged: u64,
-    /// Records of the producer that doesn't repeat, which got an error.
+    /// Failed records of the producer that does not retry.
     pub failed: u64,
     groups: Vec<Group>,
-    /// Partitions whose digests were compared over all nodes.
+    /// Partitions whose digests were compared across all nodes.
     pub digests: usize,
     pub log: Findings,
-    /// Records of the compacted topic that were sent, and that were left at the last look.
+    /// Records sent to the compacted topic, and records remaining at the last check.
     compacted: (u64, u64),
     secured: Option<Secured>,
     pub transactions: Option<transactions::Report>,
@@ -42,7 +42,7 @@ pub struct Summary {
     whole: BTreeMap<FaultKind, Vec<Duration>>,
 }
 
-/// What became of a consumer group.
+/// The results of a consumer group.
 #[derive(Serialize)]
 struct Group {
     name: &'static str,
@@ -51,7 +51,7 @@ struct Group {
     wrong: u64,
 }
 
-/// What went over TLS, and what was changed meanwhile.
+/// The results of the TLS client and of credential rotation.
 #[derive(Serialize)]
 struct Secured {
     acknowledged: u64,
@@ -84,36 +84,36 @@ impl Summary {
         Self { seed, hold_goals, has_tuned_clients, ..Self::default() }
     }
 
-    /// Something that should not be.
+    /// Records a violation.
     pub fn finding(&mut self, what: String) {
         if self.findings.len() < FINDINGS_SHOWN {
             self.findings.push(what);
         }
     }
 
-    /// What was sent to the compacted topic, and what a reader was given.
+    /// Records the numbers of records sent to and read from the compacted topic.
     pub fn compacted(&mut self, sent: u64, left: u64) {
         self.compacted = (sent, left);
     }
 
-    /// What was acknowledged over TLS, how often that client signed in, and what was changed meanwhile.
+    /// Records the TLS client's acknowledgements and authentications, and the rotations.
     pub fn secured(&mut self, acknowledged: u64, authentications: u64, changed: RotationReport) {
         self.secured = Some(Secured { acknowledged, authentications, changed });
     }
 
-    /// What a consumer group was given and committed.
+    /// Records what a consumer group consumed and committed.
     pub fn group(&mut self, seen: &GroupHistory) {
         seen.details.iter().for_each(|detail| self.finding(detail.clone()));
         let (name, wrong) = (seen.group, seen.wrong);
         self.groups.push(Group { name, read: seen.read, commits: seen.commits, wrong });
     }
 
-    /// The longest gap of each partition in the course of a fault that came alone.
+    /// Records each partition's longest gap during a fault that did not overlap with another.
     pub fn gaps(&mut self, kind: FaultKind, longest: &[Duration]) {
         self.gaps.entry(kind).or_default().extend(longest);
     }
 
-    /// How long it took until everything was in sync after a fault.
+    /// Records the time until all replicas were in sync after a fault.
     pub fn whole_after(&mut self, kind: FaultKind, took: Duration) {
         self.whole.entry(kind).or_default().push(took);
     }
@@ -184,7 +184,7 @@ impl Summary {
         println!("  duplicates          {:>9}", self.log.duplicates);
         println!("  out of order        {:>9}", self.log.out_of_order);
         for Group { name, read, commits, wrong } in &self.groups {
-            println!("  given {name:14}{read:>9}   {commits} commits, {wrong} wrong");
+            println!("  read  {name:14}{read:>9}   {commits} commits, {wrong} wrong");
         }
         println!("  compacted           {:>9}   {} left", self.compacted.0, self.compacted.1);
         if let Some(transactions) = &self.transactions {
@@ -197,14 +197,14 @@ impl Summary {
             }
         }
         if let Some(Secured { acknowledged, authentications, changed }) = &self.secured {
-            println!("  over TLS            {acknowledged:>9}   {authentications} times signed in");
+            println!("  over TLS            {acknowledged:>9}   {authentications} authentications");
             println!(
-                "  changed meanwhile   {:>9}   certificates, {} passwords, {} secrets of the nodes",
+                "  rotated             {:>9}   certificates, {} passwords, {} cluster secrets",
                 changed.certificates, changed.passwords, changed.secrets
             );
         }
         println!("  digests compared    {:>9}", self.digests);
-        println!("time without an acknowledgement, by partition, while one fault was there, in ms:");
+        println!("acknowledgement gaps per partition during single faults, in ms:");
         println!(
             "  {:16}{:>7}{:>9}{:>9}{:>9}{:>9}  in sync after",
             "", "faults", "p50", "p99", "max", "goal"

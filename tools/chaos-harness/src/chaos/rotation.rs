@@ -1,5 +1,5 @@
-//! What an operator does to a secured cluster while it runs: certificates are renewed, passwords changed, and
-//! the nodes get another secret, in the three rounds of `docs/security.md`. Nodes fail meanwhile as always.
+//! Rotates certificates, passwords and the cluster secret of a running cluster while faults continue. The secret is
+//! rotated in the three rounds of `docs/guides/inter-broker-authentication.md`.
 
 use super::cluster::Console;
 use super::secured::{ENCRYPTED, LOAD, Secured};
@@ -12,24 +12,24 @@ use std::time::{Duration, Instant};
 
 type Step = fn(&Operator, usize) -> Result<()>;
 
-/// By then every node has read a file again: it looks every 5 s at most, and may have been paused for 5 s.
+/// Time after which every node has reloaded a file: a node checks at least every 5 s, and may be paused for 5 s.
 const READ_BY_ALL: Duration = Duration::from_secs(11);
 const PAUSE: Duration = Duration::from_secs(2);
-/// A command may fail as long as nodes do.
+/// A command may fail for the duration of a fault.
 const COMMAND_WITHIN: Duration = Duration::from_secs(60);
 
-/// What was done.
+/// The completed rotations.
 #[derive(Clone, Default, Serialize)]
 pub struct RotationReport {
     pub certificates: usize,
     pub passwords: usize,
     pub secrets: usize,
-    /// What did not work.
+    /// The rotations that failed.
     #[serde(skip)]
     pub failures: Vec<String>,
 }
 
-/// The running operator.
+/// The running rotation thread.
 pub struct CredentialRotation {
     state: Arc<State>,
     thread: Option<JoinHandle<()>>,
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl CredentialRotation {
-    /// Begins with the certificates.
+    /// Starts rotating, beginning with the certificates.
     pub fn start(console: &Console, secured: &Arc<Secured>, nodes: usize) -> Self {
         let state = Arc::<State>::default();
         let operator =
@@ -50,7 +50,7 @@ impl CredentialRotation {
         Self { state, thread: Some(std::thread::spawn(move || operator.work())) }
     }
 
-    /// Ends after the step that is under way. Every step leaves a cluster that works.
+    /// Stops after the current step. Every step leaves a working cluster.
     pub fn finish(&mut self) -> RotationReport {
         self.state.stop.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
@@ -77,9 +77,9 @@ impl Operator {
     fn work(&self) {
         for number in 1.. {
             let steps: [(&str, Step); 3] = [
-                ("renewing certificates", Operator::renew_certificates),
-                ("changing passwords", Operator::change_passwords),
-                ("changing the nodes' secret", Operator::change_secret),
+                ("rotating certificates", Operator::renew_certificates),
+                ("rotating passwords", Operator::change_passwords),
+                ("rotating the cluster secret", Operator::change_secret),
             ];
             for (what, step) in steps {
                 if !self.wait(PAUSE) {
@@ -92,7 +92,7 @@ impl Operator {
         }
     }
 
-    /// False if the run ended.
+    /// Sleeps. Returns false if the run has ended.
     fn wait(&self, time: Duration) -> bool {
         let started = Instant::now();
         while started.elapsed() < time && !self.state.stop.load(Ordering::SeqCst) {
@@ -113,8 +113,8 @@ impl Operator {
         Ok(())
     }
 
-    /// One user gets another password, and has to sign in with it from then on. The others' clients can't
-    /// change theirs, so they get the same one again, with another salt.
+    /// Gives one user a new password. The other users' clients cannot change theirs, so they get the same password with
+    /// a new salt.
     fn change_passwords(&self, number: usize) -> Result<()> {
         let new = format!("{ENCRYPTED}.next");
         let password = format!("password {number}");
@@ -126,7 +126,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Sets what is in the file `name`.
+    /// Sets a user's password to the contents of the file `name`.
     fn set_password(&self, user: &str, name: &str) -> Result<()> {
         let started = Instant::now();
         let file = self.secured.password_file(name);

@@ -1,5 +1,4 @@
-//! What the nodes and clients of a secured run have: certificates, a secret that the nodes share, users and
-//! access control lists.
+//! The security setup of a secured run: certificates, the cluster secret, users and ACLs.
 
 use super::TOPIC;
 use super::cluster::Console;
@@ -10,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 const ADMINISTRATOR: &str = "admin";
 const ADMINISTRATORS_PASSWORD: &str = "password of the administrator";
-/// Who writes and reads with librdkafka and Java.
+/// The user of the librdkafka and Java clients.
 pub const LOAD: &str = "load";
 const LOADS_PASSWORD: &str = "password of the load";
-/// Who writes and reads over TLS.
+/// The user of the TLS client.
 pub const ENCRYPTED: &str = "encrypted";
 
-/// The files, and how everybody is to use them.
+/// The credential files and the settings that refer to them.
 pub struct Secured {
     folder: PathBuf,
     /// Host names and addresses of the nodes.
@@ -24,10 +23,10 @@ pub struct Secured {
 }
 
 impl Secured {
-    /// Makes what the nodes need for their start.
+    /// Creates the files that the nodes need at startup.
     pub fn new(binary: &Path, home: &Path, addresses: &[String]) -> Result<Self> {
         let folder = home.join("secured");
-        std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+        std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let host =
             |address: &String| address.rsplit_once(':').map_or(&**address, |(host, _)| host).to_owned();
         let mut hosts: Vec<String> = addresses.iter().map(host).collect();
@@ -53,27 +52,27 @@ impl Secured {
         self.folder.join(name).display().to_string()
     }
 
-    /// Replaces a file as a whole: a node may start at any time.
+    /// Replaces a file atomically, because a node may start at any time.
     pub fn replace(&self, name: &str, text: &str) -> Result<()> {
         let (new, path) = (self.folder.join(format!("{name}.new")), self.folder.join(name));
         std::fs::write(&new, text).with_context(|| format!("writing {}", new.display()))?;
         std::fs::rename(&new, &path).with_context(|| format!("replacing {}", path.display()))
     }
 
-    /// The settings of a node.
+    /// Returns a node's settings.
     pub fn settings(&self, number: usize) -> Vec<String> {
         let settings = [
             ("--security", "required".to_owned()),
             ("--tls-certificate", self.file("node.pem")),
             ("--admin-password-file", self.file("admin.pw")),
             ("--cluster-secret-file", self.file(&format!("cluster-{number}.secret"))),
-            // librdkafka is built without OpenSSL here, and has only PLAIN then.
+            // librdkafka is built without OpenSSL here, so it supports only PLAIN.
             ("--sasl-enabled-mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512".to_owned()),
         ];
         settings.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 
-    /// The flags of an administration command.
+    /// Returns the authentication flags for an admin command.
     pub fn administrator(&self) -> Vec<String> {
         let flags = [
             ("--user", ADMINISTRATOR.to_owned()),
@@ -83,22 +82,22 @@ impl Secured {
         flags.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 
-    /// The file with the authorities whose certificates nodes may show now.
+    /// Returns the file with the currently trusted CA certificates.
     pub fn authorities(&self) -> String {
         self.file("ca.pem")
     }
 
-    /// The file with the password of a user.
+    /// Returns a user's password file.
     pub fn password_file(&self, user: &str) -> String {
         self.file(&format!("{user}.pw"))
     }
 
-    /// Client properties for Java. Without TLS, because Java reads an authority only once.
+    /// Returns the Java client properties. They omit TLS, because Java loads a CA only once.
     pub fn client_properties(&self) -> String {
         self.file("client.properties")
     }
 
-    /// Lets librdkafka sign in.
+    /// Adds SASL credentials to a librdkafka configuration.
     pub fn configure_authentication(&self, config: &mut ClientConfig) {
         config
             .set("security.protocol", "sasl_plaintext")
@@ -107,12 +106,12 @@ impl Secured {
             .set("sasl.password", LOADS_PASSWORD);
     }
 
-    /// How a node is asked over HTTP.
+    /// Returns the HTTP address with credentials.
     pub fn with_credentials(&self, address: &str) -> String {
         format!("{ADMINISTRATOR}:{ADMINISTRATORS_PASSWORD}@{address}")
     }
 
-    /// Creates the users, and allows them what they need.
+    /// Creates the users and their ACLs.
     pub fn create_users(&self, console: &Console) -> Result<()> {
         for user in [LOAD, ENCRYPTED] {
             console.command(&["user", "create", user, "--password-file", &self.password_file(user)])?;
@@ -125,8 +124,8 @@ impl Secured {
         Ok(())
     }
 
-    /// Gives all nodes a new certificate of a new authority. Clients trust the one before as well, until all
-    /// nodes have read the new one.
+    /// Gives all nodes a new certificate from a new CA. Clients also trust the previous CA until all nodes have
+    /// reloaded.
     pub fn renew_certificates(&self, binary: &Path, number: usize) -> Result<()> {
         let made = self.folder.join(format!("certificates-{number}"));
         let mut command = chronik(binary);

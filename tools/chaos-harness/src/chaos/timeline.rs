@@ -1,4 +1,4 @@
-//! The run as a picture: throughput, replicas that are missing, and the faults.
+//! Draws the timeline of a run: throughput, under-replicated partitions and faults.
 
 use super::Event;
 use super::watch::Sample;
@@ -11,7 +11,7 @@ const STRIP: f64 = 120.0;
 const LANE: f64 = 16.0;
 const AXIS: f64 = 30.0;
 
-/// An SVG of the whole run.
+/// Returns an SVG of the whole run.
 pub fn svg(samples: &[Sample], events: &[Event], title: &str) -> String {
     let end = samples.last().map_or(Duration::from_secs(1), |sample| sample.at);
     let x = |at: Duration| LEFT + PLOT_WIDTH * at.as_secs_f64() / end.as_secs_f64().max(0.001);
@@ -87,7 +87,7 @@ pub fn svg(samples: &[Sample], events: &[Event], title: &str) -> String {
     out
 }
 
-/// Records a second between two samples.
+/// Returns the records per second between two samples.
 fn rate(pair: &[Sample]) -> Option<(Duration, f64)> {
     let [before, after] = pair else { return None };
     let seconds = (after.at - before.at).as_secs_f64();

@@ -1,7 +1,9 @@
-//! Transactions through every fault. Tellers transfer between accounts, and what readers with
-//! `read_committed` are given must be every committed transfer, whole and once, and nothing of the others.
-//! Others read these transfers and write something for each, with their offsets in the same transaction: each
-//! must count once.
+//! The transactional workloads, which run through every fault.
+//!
+//! - Producers transfer amounts between accounts. `read_committed` consumers must see every committed transfer
+//!   completely and once, and nothing of other transfers.
+//! - Processors consume the transfers and write an output for each, with their offsets in the same transaction. Each
+//!   transfer must be processed exactly once.
 
 mod balances;
 mod bank;
@@ -26,31 +28,31 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use transfers::TransferProducers;
 
-/// Where transfers are written.
+/// The topic of transfers.
 pub const BANK: Topic = ("chaos-bank", 6);
 
-/// What is written for the transfers: where, and what must be there.
+/// An output topic and the function that checks it against the transfers.
 type Output = (Topic, fn(&History, &History) -> Vec<String>);
 const OUTPUT: Output = (processors::OUTPUT, once::compare);
 const JAVA_OUTPUTS: [Output; 2] = [(java::PROCESSED, once::compare), (java::BALANCES, balances::compare)];
 
-/// What was done.
+/// The results of the transactional workloads.
 #[derive(Serialize)]
 pub struct Report {
     pub committed: usize,
     pub aborted: usize,
-    /// The teller went away before it knew.
+    /// Transfers whose producer was dropped before it learned the outcome.
     pub unknown: usize,
     pub longest_ms: u128,
     pub processed: Vec<Processed>,
 }
 
-/// What became of the transfers' records with those who processed them.
+/// The results of one processor workload.
 #[derive(Serialize)]
 pub struct Processed {
     pub topic: &'static str,
     pub records: usize,
-    /// How often they were started.
+    /// The number of processor starts.
     pub starts: usize,
 }
 
@@ -61,7 +63,7 @@ pub struct JavaEnvironment<'a> {
     pub home: &'a Path,
 }
 
-/// Everybody who uses transactions.
+/// All transactional workloads.
 pub struct Transactions {
     outputs: Vec<Output>,
     producers: TransferProducers,
@@ -71,7 +73,7 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Makes the topics, and works from now on; Java's clients do where there is a place for them.
+    /// Creates the topics and starts the workloads, including the Java ones if their environment is given.
     pub fn start(
         clients: &ClientConfig,
         place: Option<&JavaEnvironment<'_>>,
@@ -96,7 +98,7 @@ impl Transactions {
         })
     }
 
-    /// Lets all work end, and compares what was done with what readers are given.
+    /// Stops the workloads and compares their ledgers with what consumers receive.
     pub fn settle(&mut self, cluster: &Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
         let (ledger, failures) = self.producers.finish();
         let clients = cluster.clients();
@@ -138,7 +140,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Waits until everybody has written something for so many records.
+    /// Waits until every processor has written output for `records` records.
     fn wait_processed(&self, records: usize, within: Duration) {
         let started = Instant::now();
         let lacks = |((topic, _), _): &Output| self.along.count(topic) < records;
@@ -148,17 +150,17 @@ impl Transactions {
     }
 }
 
-/// What became of a thread that did not end.
+/// Returns the error for a thread that panicked.
 fn panicked() -> Result<()> {
-    bail!("its thread panicked; the message is above")
+    bail!("the thread panicked; see the message above")
 }
 
-/// The topic of transfers, and those of what is written for them.
+/// Returns the topic of transfers and the output topics.
 fn topics(outputs: &[Output]) -> Vec<Topic> {
     [BANK].into_iter().chain(outputs.iter().map(|(topic, _)| *topic)).collect()
 }
 
-/// Waits until no transaction is open; those that still are in the end.
+/// Waits until no transaction is open. Returns those still open on timeout.
 fn wait_ended(cluster: &Cluster, within: Duration) -> Result<Option<String>> {
     let started = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Looks at the run from outside all the time: how much is acknowledged, and what the cluster says of itself.
+//! Samples the acknowledgement count and the cluster status throughout the run.
 
 use super::cluster::{status, total};
 use super::gaps::Acknowledgements;
@@ -9,20 +9,20 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const EVERY: Duration = Duration::from_millis(250);
-/// What a node said longer ago says nothing of now.
+/// Older status reports are stale.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The run at one moment.
+/// One sample of the run.
 #[derive(Clone, Copy, Default)]
 pub struct Sample {
     pub at: Duration,
     pub acknowledged: u64,
-    /// As the node says whose metadata is the newest; nothing if none answers.
+    /// As reported by the node with the newest metadata. `None` if no node responds.
     pub under_replicated: Option<u64>,
     pub offline: Option<u64>,
 }
 
-/// The newest that a node said.
+/// The latest status reported by a node.
 struct StatusReport {
     when: Instant,
     commit_offset: u64,
@@ -42,7 +42,7 @@ impl Watch {
         let samples = Arc::<Mutex<Vec<Sample>>>::default();
         let mut threads = Vec::new();
         let mut said = Vec::new();
-        // One for each node: a paused one answers late.
+        // One thread per node, because a paused node responds late.
         for address in addresses {
             let slot = Arc::new(Mutex::new(None));
             said.push(slot.clone());
@@ -67,7 +67,7 @@ impl Watch {
         Self { samples, stop, threads }
     }
 
-    /// Everything so far.
+    /// Returns all samples so far.
     pub fn finish(&mut self) -> Vec<Sample> {
         self.stop.store(true, Ordering::SeqCst);
         for thread in self.threads.drain(..) {

@@ -1,13 +1,13 @@
-//! What a producer sent and what became of it.
+//! The ledger of a producer's records and their outcomes.
 
-/// What is known about one record.
+/// The delivery state of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeliveryState {
-    /// Handed to the client, no answer yet.
+    /// Passed to the client, with no response yet.
     Sent,
-    /// The client gave up: it may be there or not.
+    /// The client gave up. The record may or may not be in the log.
     Failed,
-    /// Acknowledged; the offset where the answer named one.
+    /// Acknowledged, with the offset if the response had one.
     Acknowledged(Option<i64>),
 }
 
@@ -23,12 +23,12 @@ impl Ledger {
         Self { fates: vec![Vec::new(); targets], unsettled: 0, acknowledged: 0 }
     }
 
-    /// The sequence number that the next record of this target gets.
+    /// Returns the sequence number of the target's next record.
     pub fn next(&self, target: usize) -> u64 {
         self.fates.get(target).map_or(0, |fates| fates.len() as u64)
     }
 
-    /// Enters the next record of a target.
+    /// Adds the target's next record.
     pub fn sent(&mut self, target: usize) {
         if let Some(fates) = self.fates.get_mut(target) {
             fates.push(DeliveryState::Sent);
@@ -36,14 +36,14 @@ impl Ledger {
         }
     }
 
-    /// Takes the last record back: the client did not accept it.
+    /// Removes the last record, which the client rejected.
     pub fn not_sent(&mut self, target: usize) {
         if self.fates.get_mut(target).and_then(Vec::pop).is_some() {
             self.unsettled -= 1;
         }
     }
 
-    /// Notes the answer to a record.
+    /// Stores the outcome of a record.
     pub fn settled(&mut self, target: usize, sequence: u64, fate: DeliveryState) {
         let slot = self.fates.get_mut(target).and_then(|fates| fates.get_mut(sequence as usize));
         if let Some(slot @ DeliveryState::Sent) = slot {
@@ -57,12 +57,12 @@ impl Ledger {
         self.fates.get(target)?.get(usize::try_from(sequence).ok()?).copied()
     }
 
-    /// Records acknowledged so far.
+    /// Counts the acknowledged records.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
 
-    /// Records without an answer.
+    /// Counts the records without a response.
     pub fn unsettled(&self) -> u64 {
         self.unsettled
     }

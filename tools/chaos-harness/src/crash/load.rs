@@ -1,4 +1,4 @@
-//! The load: producers of every kind that live through all the crashes.
+//! The load: producers with different configurations that run through all crashes.
 
 use super::Target;
 use super::ledger::{DeliveryState, Ledger};
@@ -15,12 +15,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Longest wait for the answers to what is in flight, once the broker serves again.
+/// The maximum wait for in-flight records once the broker is serving again.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
 /// Bits of the delivery opaque that hold the sequence number; the target's index is above them.
 const SEQUENCE_BITS: u32 = 48;
 
-/// One kind of producer.
+/// A producer configuration.
 struct ProducerProfile {
     acks: &'static str,
     idempotent: bool,
@@ -28,7 +28,7 @@ struct ProducerProfile {
     compression: &'static str,
 }
 
-/// Without idempotence nothing is sent twice, so order and uniqueness hold for all of them.
+/// Producers without idempotence never retry, so ordering and uniqueness hold for all profiles.
 const KINDS: [ProducerProfile; 4] = [
     ProducerProfile { acks: "1", idempotent: false, linger_ms: "0", compression: "none" },
     ProducerProfile { acks: "all", idempotent: false, linger_ms: "1", compression: "lz4" },
@@ -48,7 +48,7 @@ struct State {
     stop: AtomicBool,
 }
 
-/// Notes what became of each record.
+/// Records the outcome of each record.
 struct Delivery {
     ledger: Mutex<Ledger>,
 }
@@ -60,7 +60,7 @@ impl Delivery {
 }
 
 impl ClientContext for Delivery {
-    // A broker that goes away is what this test is about.
+    // Connection errors are expected in this test.
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
@@ -86,8 +86,9 @@ impl Load {
         let mut threads = Vec::new();
         for (index, kind) in KINDS.iter().enumerate() {
             let delivery = Delivery { ledger: Mutex::new(Ledger::new(targets.len())) };
-            let producer: Arc<BaseProducer<Delivery>> =
-                Arc::new(config(bootstrap, kind).create_with_context(delivery).context("making a producer")?);
+            let producer: Arc<BaseProducer<Delivery>> = Arc::new(
+                config(bootstrap, kind).create_with_context(delivery).context("creating a producer")?,
+            );
             producers.push(producer.clone());
             let (state, targets) = (state.clone(), targets.to_vec());
             threads.push(std::thread::spawn(move || send(&producer, index as u16, &targets, seed, &state)));
@@ -99,18 +100,18 @@ impl Load {
         self.state.paused.store(false, Ordering::SeqCst);
     }
 
-    /// Stops sending and waits until every record has its answer.
+    /// Stops sending and waits for the outcome of every record.
     pub fn pause(&self) -> Result<()> {
         self.state.paused.store(true, Ordering::SeqCst);
         let started = Instant::now();
         for (index, producer) in self.producers.iter().enumerate() {
             while producer.in_flight_count() > 0 || producer.context().ledger().unsettled() > 0 {
                 if let Some((error, reason)) = producer.client().fatal_error() {
-                    bail!("producer {index} failed for good: {error}: {reason}");
+                    bail!("producer {index} had a fatal error: {error}: {reason}");
                 }
                 if started.elapsed() > SETTLE_WITHIN {
                     bail!(
-                        "producer {index} has {} records without an answer after {} s",
+                        "producer {index} has {} records without a response after {} s",
                         producer.context().ledger().unsettled(),
                         SETTLE_WITHIN.as_secs()
                     );
@@ -121,7 +122,7 @@ impl Load {
         Ok(())
     }
 
-    /// What each producer sent so far; meaningful while paused.
+    /// Returns each producer's ledger. Consistent only while paused.
     pub fn ledgers(&self) -> Vec<MutexGuard<'_, Ledger>> {
         self.producers.iter().map(|producer| producer.context().ledger()).collect()
     }
@@ -176,7 +177,7 @@ fn send(
     }
 }
 
-/// False when the client's queue is full, as it is while the broker is away.
+/// Returns false if the client's queue is full, as it is while the broker is down.
 fn send_one(
     producer: &BaseProducer<Delivery>,
     index: u16,
@@ -186,7 +187,7 @@ fn send_one(
 ) -> bool {
     let Some(Target { topic, partition }) = targets.get(target).copied() else { return false };
     let delivery = producer.context();
-    // Entered before it is sent: the answer may come before this thread runs on.
+    // Record before sending: the response may arrive before this thread resumes.
     let mut ledger = delivery.ledger();
     let sequence = ledger.next(target);
     ledger.sent(target);

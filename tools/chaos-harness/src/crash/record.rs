@@ -1,7 +1,6 @@
-//! Records that say who sent them and can be checked without having been kept.
+//! Self-describing records, which can be verified without storing them.
 
-/// Which record: the producer, the index of the partition among the targets, and a number that counts up
-/// for each producer and partition.
+/// Identifies a record: the producer, the target index, and a sequence number per producer and partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
     pub producer: u16,
@@ -13,7 +12,7 @@ const MAGIC: &[u8; 4] = b"CRSH";
 const HEADER: usize = 4 + 2 + 2 + 8;
 const CHECKSUM: usize = 4;
 
-/// The bytes of a record; the same for the same run's seed and identity.
+/// Encodes a record. The bytes depend only on the seed and the identity.
 pub fn encode(seed: u64, identity: Identity) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER + 512);
     bytes.extend_from_slice(MAGIC);
@@ -24,7 +23,7 @@ pub fn encode(seed: u64, identity: Identity) -> Vec<u8> {
     let mut random =
         fastrand::Rng::with_seed(seed ^ who ^ identity.sequence.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     let filler = match random.u16(..1000) {
-        // Now and then one that is larger than a disk block, a socket read, a small segment's index step.
+        // Occasionally exceed a disk block, a socket read and a small segment's index interval.
         0..2 => random.usize(20_000..200_000),
         2..50 => 0,
         _ => random.usize(1..800),
@@ -36,16 +35,16 @@ pub fn encode(seed: u64, identity: Identity) -> Vec<u8> {
     bytes
 }
 
-/// Whose record these bytes are; an error says why they are nobody's.
+/// Decodes a record's identity, or returns why the record is invalid.
 pub fn identify(bytes: &[u8]) -> Result<Identity, &'static str> {
     let Some((body, checksum)) = bytes.split_last_chunk::<CHECKSUM>() else { return Err("too short") };
     let Some((header, _)) = body.split_first_chunk::<HEADER>() else { return Err("too short") };
     if crc32c::crc32c(body) != u32::from_be_bytes(*checksum) {
-        return Err("its checksum is wrong");
+        return Err("checksum mismatch");
     }
     let [m0, m1, m2, m3, p0, p1, t0, t1, sequence @ ..] = *header;
     if [m0, m1, m2, m3] != *MAGIC {
-        return Err("it does not begin as this test's records do");
+        return Err("invalid magic");
     }
     Ok(Identity {
         producer: u16::from_be_bytes([p0, p1]),

@@ -15,16 +15,16 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DETAILS: usize = 20;
 
-/// What is wrong, in numbers, and the first few in words.
+/// Violation counts, with details of the first few.
 #[derive(Serialize, Default)]
 pub struct Findings {
-    /// Acknowledged and not there, or not where the answer said.
+    /// Acknowledged, but missing or not at the acknowledged offset.
     pub lost: u64,
-    /// There and never sent, or with other bytes than were sent.
+    /// In the log, but never sent or with different bytes.
     pub invented: u64,
-    /// There more than once.
+    /// In the log more than once.
     pub duplicates: u64,
-    /// There in another order than sent.
+    /// In the log in a different order than sent.
     pub out_of_order: u64,
     pub details: Vec<String>,
 }
@@ -42,18 +42,18 @@ impl Findings {
     }
 }
 
-/// Reads on where the last reading ended.
+/// Verifies the log incrementally, resuming where the last pass ended.
 pub struct Verifier {
     seed: u64,
     targets: Vec<TargetState>,
-    /// Producers whose records may be there more than once, in any order.
+    /// Producers whose records may be duplicated and reordered.
     repeating: Vec<u16>,
 }
 
 struct TargetState {
     target: Target<'static>,
     next_offset: i64,
-    /// For each producer, which sequence numbers were read, and how far the search for lost ones came.
+    /// For each producer, the sequence numbers read and the progress of the search for lost records.
     read: Vec<Vec<bool>>,
     checked: Vec<u64>,
 }
@@ -68,8 +68,8 @@ impl Verifier {
         Self { seed, targets, repeating: Vec::new() }
     }
 
-    /// Lets records of these producers be there more than once, in any order: clients without idempotence
-    /// repeat what an error left open. Each must still be where its acknowledgement said.
+    /// Allows duplicates and reordering for these producers, because non-idempotent clients retry after ambiguous
+    /// errors. Each record must still be at its acknowledged offset.
     pub fn with_repeating(mut self, producers: Vec<u16>) -> Self {
         self.repeating = producers;
         self
@@ -85,7 +85,7 @@ impl Verifier {
         let mut config = clients.clone();
         config.set("group.id", "chronik-chaos-harness").set("enable.auto.commit", "false");
         config.set("fetch.wait.max.ms", "10").set("check.crcs", "true");
-        let consumer: BaseConsumer = config.create().context("making the consumer")?;
+        let consumer: BaseConsumer = config.create().context("creating the consumer")?;
         let mut assignment = TopicPartitionList::new();
         let mut ends = Vec::new();
         self.prepare(ledgers.len());
@@ -95,11 +95,11 @@ impl Verifier {
             let end = loop {
                 match consumer.fetch_watermarks(topic, partition, TIMEOUT) {
                     Ok((_, end)) => break end,
-                    // A leader may change at any time, also when all is well.
+                    // The leader may change at any time, even in a healthy cluster.
                     Err(_) if requested_at.elapsed() < TIMEOUT => {
                         std::thread::sleep(Duration::from_millis(100))
                     }
-                    Err(error) => bail!("asking for the end of {topic}-{partition}: {error}"),
+                    Err(error) => bail!("fetching the end offset of {topic}-{partition}: {error}"),
                 }
             };
             assignment.add_partition_offset(topic, partition, Offset::Offset(state.next_offset))?;
@@ -124,7 +124,7 @@ impl Verifier {
                 Some(Err(error)) => bail!("reading back: {error}"),
                 None if last_arrival.elapsed() > TIMEOUT => {
                     bail!(
-                        "nothing to read for {} s, before the end: {}",
+                        "no records for {} s before reaching the end: {}",
                         TIMEOUT.as_secs(),
                         self.behind(&ends)
                     )
@@ -136,7 +136,7 @@ impl Verifier {
         Ok(())
     }
 
-    /// Makes room for what this many producers sent.
+    /// Sizes the per-producer state.
     fn prepare(&mut self, producers: usize) {
         for state in &mut self.targets {
             state.read.resize_with(producers, Vec::new);
@@ -188,7 +188,7 @@ impl TargetState {
         let offset = message.offset();
         let place = format!("{}-{} offset {offset}", self.target.topic, self.target.partition);
         if offset != self.next_offset {
-            let detail = format!("{place}: the record before it has offset {}", self.next_offset - 1);
+            let detail = format!("{place}: the previous record has offset {}", self.next_offset - 1);
             Findings::add(&mut findings.out_of_order, &mut findings.details, detail);
         }
         self.next_offset = offset + 1;
@@ -196,7 +196,7 @@ impl TargetState {
         let identity = match identify(seed, index, bytes, ledgers) {
             Ok(identity) => identity,
             Err(reason) => {
-                let detail = format!("{place}: {} bytes that nobody sent: {reason}", bytes.len());
+                let detail = format!("{place}: {} bytes that were never sent: {reason}", bytes.len());
                 return Findings::add(&mut findings.invented, &mut findings.details, detail);
             }
         };
@@ -207,11 +207,11 @@ impl TargetState {
         let promised = if let Some(DeliveryState::Acknowledged(promised)) = fate { promised } else { None };
         let careless = repeating.contains(&identity.producer);
         if careless && promised.is_some_and(|promised| promised != offset) {
-            // A copy of what is, or has to be, elsewhere.
+            // A duplicate of a record that is, or must be, at another offset.
             return;
         }
         if !careless && read.get(sequence) == Some(&true) {
-            let detail = format!("{place}: {who} is there a second time");
+            let detail = format!("{place}: {who} is duplicated");
             return Findings::add(&mut findings.duplicates, &mut findings.details, detail);
         }
         if !careless && sequence < read.len() {
@@ -242,7 +242,7 @@ impl TargetState {
                 {
                     let Target { topic, partition } = self.target;
                     let at =
-                        offset.map_or("an unnamed offset".to_owned(), |offset| format!("offset {offset}"));
+                        offset.map_or("an unknown offset".to_owned(), |offset| format!("offset {offset}"));
                     let detail = format!(
                         "{topic}-{partition}: record {sequence} of producer {producer}, acknowledged with {at}, is lost"
                     );
@@ -254,7 +254,7 @@ impl TargetState {
     }
 }
 
-/// Whose record this is, if it is exactly what that producer sent to this target.
+/// Returns the record's identity, if it is exactly what its producer sent to this target.
 fn identify(
     seed: u64,
     index: usize,
@@ -265,10 +265,9 @@ fn identify(
     if usize::from(identity.target) != index {
         return Err("it was sent to another partition");
     }
-    let ledger =
-        ledgers.get(usize::from(identity.producer)).ok_or("it names a producer that there is not")?;
+    let ledger = ledgers.get(usize::from(identity.producer)).ok_or("unknown producer")?;
     if ledger.fate(index, identity.sequence).is_none() {
-        return Err("its producer has not come that far");
+        return Err("its producer has not sent that sequence number");
     }
     if record::encode(seed, identity) != bytes {
         return Err("its bytes differ from those sent");

@@ -1,4 +1,4 @@
-//! The consumer group of the demonstration: reads along, and compares every record with the source.
+//! The demo's consumer group, which tails the topics and compares every record with the source.
 
 use super::data::{DATA_SETS, SourceRecord};
 use super::stream::RecordLocation;
@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// After the last acknowledged record nothing more may come; this long it is waited for.
+/// How long to wait for unexpected records after the last acknowledged one.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
 /// Topic, partition, offset.
@@ -21,20 +21,20 @@ type Content = (Option<Vec<u8>>, Vec<u8>);
 /// What the group received.
 pub struct Received {
     records: HashMap<ReceivedAt, Content>,
-    /// Delivered again because the crash came before the commit.
+    /// Records redelivered because the crash preceded the commit.
     pub redelivered: u64,
 }
 
-/// How the comparison went.
+/// The result of the comparison.
 #[derive(Default)]
 pub struct Verdict {
-    /// Acknowledged and not there, or with other bytes.
+    /// Acknowledged, but missing or with different bytes.
     pub lost: u64,
-    /// There and not acknowledged: never sent, or there twice.
+    /// In the log but not acknowledged: never sent, or duplicated.
     pub surplus: u64,
 }
 
-/// A member of a consumer group over all topics.
+/// A group member subscribed to all topics.
 pub struct Reader {
     consumer: BaseConsumer,
     received: Received,
@@ -46,20 +46,20 @@ impl Reader {
         config.set("group.id", "demo").set("auto.offset.reset", "earliest");
         config.set("auto.commit.interval.ms", "200").set("session.timeout.ms", "6000");
         config.set("heartbeat.interval.ms", "1000");
-        let consumer: BaseConsumer = config.create().context("making the consumer")?;
+        let consumer: BaseConsumer = config.create().context("creating the consumer")?;
         let topics: Vec<&str> = DATA_SETS.iter().map(|set| set.topic).collect();
         consumer.subscribe(&topics).context("joining the group")?;
         Ok(Self { consumer, received: Received { records: HashMap::new(), redelivered: 0 } })
     }
 
-    /// Reads for a moment; the number of records so far.
+    /// Polls for `time` and returns the number of records received so far.
     pub fn poll(&mut self, time: Duration) -> Result<usize> {
         let until = Instant::now() + time;
         while Instant::now() < until {
-            // Errors while the broker is away pass; what matters is that everything arrives in the end.
+            // Errors while the broker is down are transient. Only complete delivery in the end matters.
             if let Some(Ok(message)) = self.consumer.poll(until.saturating_duration_since(Instant::now())) {
                 let topic = DATA_SETS.iter().position(|set| set.topic == message.topic());
-                let topic = topic.context("a record of a topic that was not asked for")?;
+                let topic = topic.context("received a record from an unsubscribed topic")?;
                 let place = (topic, message.partition(), message.offset());
                 let content =
                     (message.key().map(<[u8]>::to_vec), message.payload().unwrap_or_default().to_vec());
@@ -71,7 +71,7 @@ impl Reader {
         Ok(self.received.records.len())
     }
 
-    /// Reads until `wanted` records are there, and a little longer for those that should not be.
+    /// Consumes until `wanted` records have arrived, then waits briefly for unexpected ones.
     pub fn finish(mut self, wanted: usize, mut progress: impl FnMut(usize)) -> Result<Received> {
         let mut last = (Instant::now(), 0);
         loop {
@@ -95,7 +95,7 @@ impl Reader {
 }
 
 impl Received {
-    /// Compares with the source, byte by byte, each record at the place its acknowledgement named.
+    /// Compares each record with the source, byte by byte, at its acknowledged offset.
     pub fn compare(mut self, source: &[SourceRecord], places: &[Option<RecordLocation>]) -> Verdict {
         let mut verdict = Verdict::default();
         let mut without_offset = Vec::new();
@@ -109,7 +109,7 @@ impl Received {
                 Some(RecordLocation { partition, offset: None }) => without_offset.push((record, *partition)),
             }
         }
-        // A retried record may be answered without its offset: any record left over with its bytes is it.
+        // A retried record may be acknowledged without an offset. Match it to any remaining record with the same bytes.
         for (record, partition) in without_offset {
             let place = self.records.iter().find_map(|(place, found)| {
                 (place.0 == record.topic && place.1 == partition && is_same(found, record)).then_some(*place)

@@ -1,4 +1,4 @@
-//! The data sets as records: the bytes of the source, cut into one value for each row.
+//! Converts the data sets to records: the source bytes of each row become one value.
 
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
@@ -12,10 +12,10 @@ pub struct SourceRecord {
     pub value: Vec<u8>,
 }
 
-/// Key and value as the source has them.
+/// The key and value, as in the source.
 type Row = (Option<String>, String);
 
-/// Where a data set comes from and goes to.
+/// A data set's source file and target topic.
 pub struct DataSet {
     pub topic: &'static str,
     pub partitions: i32,
@@ -30,7 +30,7 @@ pub const DATA_SETS: [DataSet; 3] = [
     DataSet { topic: "stocks", partitions: 3, file: "stocks.csv", read: stocks },
 ];
 
-/// Every record of every data set, in the order of the files.
+/// Loads every record of every data set, in file order.
 pub fn load(folder: &Path) -> Result<Vec<SourceRecord>> {
     let mut records = Vec::new();
     for (topic, set) in DATA_SETS.iter().enumerate() {
@@ -71,7 +71,7 @@ fn movies(text: &str) -> Result<Vec<Row>> {
     })
 }
 
-/// The objects of a JSON array, each as the source has it, with a key made of its fields.
+/// Returns the objects of a JSON array verbatim, each with a key derived from its fields.
 fn rows<'a, T: Deserialize<'a>>(text: &'a str, key: impl Fn(T) -> Option<String>) -> Result<Vec<Row>> {
     let objects: Vec<&'a RawValue> = serde_json::from_str(text)?;
     objects

@@ -1,4 +1,4 @@
-//! The search at the end of the demonstration: a question about the flights, and whether the answer is right.
+//! The last step of the demo: queries the flights and verifies the result.
 
 use super::data::SourceRecord;
 use crate::search;
@@ -9,15 +9,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub const TOPIC: &str = "flights";
-/// Short flights that were much too late: minutes, and miles.
+/// The query selects short flights with long delays. The units are minutes and miles.
 const DELAY: i64 = 180;
 const DISTANCE: i64 = 300;
 
 const INDEXED_WITHIN: Duration = Duration::from_secs(300);
 
-/// What the search came to.
+/// The result of the search.
 pub struct SearchReport {
-    /// From switching search on to the last record's being found.
+    /// Time from enabling search until the last record is searchable.
     pub indexed_within: Duration,
     pub indexed: usize,
     pub count: usize,
@@ -30,7 +30,7 @@ struct Flight {
     distance: i64,
 }
 
-/// Switches search on for the flights, which are there already, and asks.
+/// Enables search on the existing flights and runs the query.
 pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize) -> Result<SearchReport> {
     let flights: Vec<Flight> = source
         .iter()
@@ -39,7 +39,7 @@ pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize
         .collect::<Result<_>>()?;
     let expected = flights.iter().filter(|flight| flight.delay > DELAY && flight.distance < DISTANCE).count();
     let words = ["topic", "alter", TOPIC, "--set", "search.enabled=true", "--bootstrap-server", bootstrap];
-    output(chronik(binary).args(words)).context("switching search on")?;
+    output(chronik(binary).args(words)).context("enabling search")?;
     let began = Instant::now();
     loop {
         let requested_at = Instant::now();
@@ -48,11 +48,11 @@ pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize
         match response {
             Ok(response) if response.is_of_all(flights.len()) => {
                 let count = response.count;
-                ensure!(count == expected, "{} finds {count} flights, and there are {expected}", query());
+                ensure!(count == expected, "{} found {count} flights, expected {expected}", query());
                 let indexed_within = began.elapsed();
                 return Ok(SearchReport { indexed_within, indexed: flights.len(), count, took });
             }
-            // Until the setting has reached the index, the topic is not searched.
+            // The topic is not searchable until the setting has reached the index.
             Err(error) if began.elapsed() > INDEXED_WITHIN => return Err(error),
             _ => ensure!(began.elapsed() < INDEXED_WITHIN, "the flights are not all indexed"),
         }
@@ -60,7 +60,7 @@ pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize
     }
 }
 
-/// The query, as it is typed.
+/// Returns the query string.
 pub fn query() -> String {
     format!("delay:>{DELAY} AND distance:<{DISTANCE}")
 }

@@ -1,4 +1,4 @@
-//! The producer of the demonstration: idempotent, waits for acknowledgement by all, lives through the crash.
+//! The demo's producer: idempotent, with acks=all, and running through the crash.
 
 use super::data::{DATA_SETS, SourceRecord};
 use crate::admin;
@@ -11,19 +11,19 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Records in the client at any time; bounds what an acknowledgement waits behind.
+/// The maximum number of records in the client, which bounds queueing latency.
 const IN_FLIGHT: i32 = 5_000;
 const FLUSH_WITHIN: Duration = Duration::from_secs(60);
 
-/// Where a record went.
+/// The partition and offset of a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RecordLocation {
     pub partition: i32,
-    /// None where the answer named no offset.
+    /// `None` if the response had no offset.
     pub offset: Option<i64>,
 }
 
-/// What became of the records.
+/// The outcomes of the records.
 pub struct Acknowledgements {
     started: Instant,
     inner: Mutex<Inner>,
@@ -35,8 +35,7 @@ struct Inner {
     acknowledged: u64,
     sent_us: Vec<u64>,
     latencies_us: Histogram<u64>,
-    /// Microseconds from which to which the broker was away; answers to what was sent before and came after
-    /// are left out of the latencies.
+    /// The start and end of the outage, in microseconds. Records in flight across it are excluded from the latencies.
     outage_us: Option<(u64, u64)>,
     failure: Option<String>,
 }
@@ -68,7 +67,7 @@ impl Acknowledgements {
         self.lock().acknowledged
     }
 
-    /// The first record that could not be delivered, in words.
+    /// Returns the first delivery failure.
     pub fn failure(&self) -> Option<String> {
         self.lock().failure.clone()
     }
@@ -77,12 +76,12 @@ impl Acknowledgements {
         self.lock().places.clone()
     }
 
-    /// The broker goes away now.
+    /// Marks the start of the outage.
     pub fn outage_begins(&self) {
         self.lock().outage_us = Some((self.now_us(), u64::MAX));
     }
 
-    /// The broker is back.
+    /// Marks the end of the outage.
     pub fn outage_ends(&self) {
         let now = self.now_us();
         if let Some((_, end)) = &mut self.lock().outage_us {
@@ -90,7 +89,7 @@ impl Acknowledgements {
         }
     }
 
-    /// From sending to the acknowledgement, in milliseconds: p50, p99.
+    /// Returns the p50 and p99 produce latency in milliseconds.
     pub fn latency_ms(&self) -> (f64, f64) {
         let inner = self.lock();
         let ms = |quantile| inner.latencies_us.value_at_quantile(quantile) as f64 / 1000.0;
@@ -101,7 +100,7 @@ impl Acknowledgements {
 struct Delivery(Arc<Acknowledgements>);
 
 impl ClientContext for Delivery {
-    // The crash is part of the show.
+    // Connection errors are expected during the crash.
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
@@ -145,14 +144,15 @@ impl Stream {
         let mut config = admin::client_config(bootstrap);
         config.set("enable.idempotence", "true").set("acks", "all").set("linger.ms", "5");
         config.set("message.timeout.ms", "60000");
-        let producer: BaseProducer<Delivery> =
-            config.create_with_context(Delivery(acknowledgements.clone())).context("making the producer")?;
+        let producer: BaseProducer<Delivery> = config
+            .create_with_context(Delivery(acknowledgements.clone()))
+            .context("creating the producer")?;
         let shared = acknowledgements.clone();
         let thread = std::thread::spawn(move || send(&producer, &records, &shared));
         Ok(Self { acknowledgements, thread })
     }
 
-    /// Waits until every record has its answer.
+    /// Waits for the outcome of every record.
     pub fn finish(self) -> Result<()> {
         match self.thread.join() {
             Ok(result) => result,
@@ -182,7 +182,7 @@ fn send(
         }
         while let Err((error, same)) = producer.send(message) {
             if error.rdkafka_error_code() != Some(RDKafkaErrorCode::QueueFull) {
-                return Err(error).context("handing a record to the producer");
+                return Err(error).context("enqueueing a record");
             }
             producer.poll(Duration::from_millis(1));
             message = same;

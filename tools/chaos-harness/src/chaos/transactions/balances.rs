@@ -1,5 +1,5 @@
-//! What Kafka Streams must have made of the transfers: for each of an account's records the balance after it,
-//! in order. A record that was lost or counted twice shows in every balance that follows.
+//! Checks the output of Kafka Streams: for each record of an account, the resulting balance, in order. A lost or
+//! duplicated record affects every later balance.
 
 use super::bank::Leg;
 use super::history::History;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// Balances of each account, in the order in which they were written.
 type Balances<'a> = BTreeMap<&'a str, Vec<i64>>;
 
-/// Says which accounts have other balances than their transfers make.
+/// Reports the accounts whose balances do not match their transfers.
 pub fn compare(transfers: &History, balances: &History) -> Vec<String> {
     let (mut wanted, mut found) = (Balances::new(), Balances::new());
     for (_, record) in transfers.records() {
@@ -21,7 +21,7 @@ pub fn compare(transfers: &History, balances: &History) -> Vec<String> {
         match record.value.parse() {
             Ok(balance) => found.entry(&record.key).or_default().push(balance),
             Err(_) => findings.push(format!(
-                "{:?} at offset {} of partition {partition} is no balance",
+                "{:?} at offset {} of partition {partition} is not a balance",
                 record.value, record.offset
             )),
         }
@@ -39,7 +39,7 @@ pub fn compare(transfers: &History, balances: &History) -> Vec<String> {
             ));
         }
     }
-    findings.extend(found.keys().map(|account| format!("nobody transferred anything of account {account}")));
+    findings.extend(found.keys().map(|account| format!("account {account} has a balance but no transfers")));
     findings
 }
 

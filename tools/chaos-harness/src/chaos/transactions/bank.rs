@@ -1,5 +1,5 @@
-//! Transfers between accounts: what a record says, what its teller knows of it, and what a reader with
-//! `read_committed` must have been given in the end.
+//! Transfers between accounts: the record format, the outcome known to the producer, and the check of what a
+//! `read_committed` consumer received.
 
 use super::history::History;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// One transfer: the teller's number, and the transfer's number with this teller.
+/// Identifies a transfer: the producer's number and its sequence number for the transfer.
 pub type Id = (u16, u32);
 
-/// One record of a transfer: what an account, which is the record's key, is given or loses.
+/// One record of a transfer: a credit or debit to the account in the record's key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leg {
     pub id: Id,
@@ -26,7 +26,7 @@ impl fmt::Display for Leg {
 }
 
 impl Leg {
-    /// Reads a record; `None` if no teller can have written it.
+    /// Parses a record. Returns `None` if it is malformed.
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         fn next<T: FromStr>(words: &mut std::str::SplitAsciiWhitespace<'_>) -> Option<T> {
             words.next()?.parse().ok()
@@ -37,20 +37,20 @@ impl Leg {
     }
 }
 
-/// How a transfer ended, as its teller knows.
+/// The outcome of a transfer, as known to its producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     Committed,
     Aborted,
-    /// The teller went away while it was being committed.
+    /// The producer was dropped during the commit.
     Unknown,
 }
 
-/// Everything that a teller did.
+/// All transfers of a producer.
 #[derive(Default)]
 pub struct Ledger {
     transfers: BTreeMap<Id, (Vec<Leg>, Outcome)>,
-    /// How long a transfer took at most.
+    /// The duration of the slowest transfer.
     longest: Duration,
 }
 
@@ -72,19 +72,19 @@ impl Ledger {
         self.took(other.longest);
     }
 
-    /// How many transfers ended like this.
+    /// Counts the transfers with this outcome.
     pub fn count(&self, outcome: Outcome) -> usize {
         self.transfers.values().filter(|(_, ended)| *ended == outcome).count()
     }
 
-    /// Says where what a reader was given differs from what was done.
+    /// Reports differences between the consumed records and the ledger.
     pub fn compare(&self, given: &History) -> Vec<String> {
         let (mut findings, mut seen) = (Vec::new(), BTreeMap::<Id, Vec<Leg>>::new());
         for (partition, record) in given.records() {
             match Leg::parse(&record.key, &record.value) {
                 Some(leg) => seen.entry(leg.id).or_default().push(leg),
                 None => findings.push(format!(
-                    "nobody transferred {:?} of {:?}, which is at offset {} of partition {partition}",
+                    "unknown transfer {:?} for account {:?} at offset {} of partition {partition}",
                     record.value, record.key, record.offset
                 )),
             }
@@ -104,13 +104,14 @@ impl Ledger {
             };
             if !is_right {
                 findings.push(format!(
-                    "transfer {} of teller {} is {outcome:?} and was {legs:?}, but {seen:?} was seen",
+                    "transfer {} of producer {} is {outcome:?} and was {legs:?}, but {seen:?} was \
+                     consumed",
                     id.1, id.0
                 ));
             }
         }
         findings.extend(seen.keys().map(|(producer, number)| {
-            format!("transfer {number} of teller {producer} was seen, but never made")
+            format!("transfer {number} of producer {producer} was consumed but never produced")
         }));
         findings
     }

@@ -1,5 +1,5 @@
-//! A transactional producer of librdkafka that goes on through every fault: it repeats what can be repeated,
-//! and aborts what has to be aborted.
+//! A librdkafka transactional producer that survives every fault: it retries retriable errors and aborts on abortable
+//! ones.
 
 use crate::chaos::load;
 use anyhow::{Context, Result};
@@ -10,23 +10,23 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedPr
 use rdkafka::topic_partition_list::TopicPartitionList;
 use std::time::{Duration, Instant};
 
-/// No fault lasts as long.
+/// Longer than any fault.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer than any fault: a transaction that is at work is never aborted for its age.
+/// Longer than any fault, so that an active transaction never times out.
 const TRANSACTION_TIMEOUT_MS: &str = "120000";
 const TRY: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub struct Client(ThreadedProducer<DefaultProducerContext>);
 
-/// How a transaction ended, and the client if it can go on.
+/// The outcome of a transaction, and the client if it is still usable.
 pub struct Ended {
     pub is_committed: bool,
     pub client: Option<Client>,
 }
 
 impl Client {
-    /// Takes over a transactional id: what another one left open ends.
+    /// Initializes a transactional id, which ends any transaction left open by a previous producer.
     pub fn start(clients: &ClientConfig, id: &str) -> Result<Self> {
         let mut config = load::producer_config(clients);
         config
@@ -34,8 +34,10 @@ impl Client {
             .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS)
             .set("message.timeout.ms", TRANSACTION_TIMEOUT_MS)
             .set("linger.ms", "1");
-        let client = Self(config.create().context("making a transactional producer")?);
-        client.repeat(TIMEOUT, || client.0.init_transactions(TRY)).context("taking over the id")?;
+        let client = Self(config.create().context("creating a transactional producer")?);
+        client
+            .repeat(TIMEOUT, || client.0.init_transactions(TRY))
+            .context("initializing the transactional id")?;
         Ok(client)
     }
 
@@ -48,7 +50,7 @@ impl Client {
         self.0.send(record).map_err(|(error, _)| error).context("sending")
     }
 
-    /// Gives what was sent so much time to arrive. The library's own `flush` takes at least 100 ms.
+    /// Waits up to `within` for outstanding records. The library's own `flush` takes at least 100 ms.
     pub fn flush(&self, within: Duration) {
         let started = Instant::now();
         while self.0.in_flight_count() > 0 && !self.is_over() && started.elapsed() < within {
@@ -56,7 +58,7 @@ impl Client {
         }
     }
 
-    /// Makes a group's offsets part of the transaction. False if it has to be aborted.
+    /// Adds a group's offsets to the transaction. Returns false if the transaction must be aborted.
     pub fn send_offsets(&self, offsets: &TopicPartitionList, group: &ConsumerGroupMetadata) -> Result<bool> {
         let sent = self.repeat(TIMEOUT, || self.0.send_offsets_to_transaction(offsets, group, TRY));
         match sent {
@@ -65,7 +67,7 @@ impl Client {
         }
     }
 
-    /// Commits, or aborts where the library says that nothing else is left.
+    /// Commits, or aborts if the library requires it.
     pub fn commit(self) -> Result<Ended> {
         self.flush(TRY);
         match self.repeat(TIMEOUT, || self.0.commit_transaction(TRY)) {
@@ -75,7 +77,7 @@ impl Client {
         }
     }
 
-    /// Commits, with too little time for it perhaps; whether that worked.
+    /// Attempts a commit with a timeout that may be too short. Returns whether it succeeded.
     pub fn commit_in_vain(&self, within: Duration) -> bool {
         self.0.commit_transaction(within).is_ok()
     }
@@ -83,8 +85,8 @@ impl Client {
     pub fn abort(self) -> Result<Ended> {
         let client = match self.repeat(TIMEOUT, || self.0.abort_transaction(TRY)) {
             Ok(()) => Some(self),
-            // The library does not know whether its partitions were added before something failed. If they
-            // were not, there is nothing to abort: it is told so, and takes that as the end of the client.
+            // The library does not know whether its partitions were added before the failure. If they were not, the
+            // broker responds that there is nothing to abort, which the library treats as fatal.
             Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::InvalidTransactionalState) => {
                 None
             }
@@ -105,8 +107,8 @@ impl Client {
         }
     }
 
-    /// Whether the client can't go on: another one has taken over, for example. What it was about to send
-    /// again when it heard so, it neither sends nor gives up, and a flush would wait for that in vain.
+    /// Returns whether the client had a fatal error, such as being fenced. Records that were awaiting a retry are then
+    /// neither sent nor failed, so a flush would never complete.
     fn is_over(&self) -> bool {
         self.0.client().fatal_error().is_some()
     }

@@ -1,5 +1,5 @@
-//! What readers with `read_committed` are given: one that reads along all the time, and one that reads
-//! everything again in the end.
+//! The records that `read_committed` consumers receive. One consumer tails the topics, and another re-reads everything
+//! at the end.
 
 use anyhow::{Context, Result, bail};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -23,14 +23,14 @@ pub struct Record {
     pub value: String,
 }
 
-/// All that a reader was given of one topic, in its order.
+/// The records that a consumer received from one topic, in order.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct History {
     partitions: BTreeMap<i32, Vec<Record>>,
 }
 
 impl History {
-    /// Notes a record; what is wrong with its place.
+    /// Adds a record. Returns a finding if its offset is out of order.
     pub fn give(&mut self, partition: i32, offset: i64, key: &str, value: &str) -> Option<String> {
         let records = self.partitions.entry(partition).or_default();
         let before = records.last().map(|record| record.offset);
@@ -40,7 +40,7 @@ impl History {
             .map(|before| format!("partition {partition}: offset {offset} came after {before}"))
     }
 
-    /// Every record with its partition.
+    /// Returns every record with its partition.
     pub fn records(&self) -> impl Iterator<Item = (i32, &Record)> {
         self.partitions
             .iter()
@@ -51,7 +51,7 @@ impl History {
         self.partitions.values().map(Vec::len).sum()
     }
 
-    /// Says where a reader that came later was given something else.
+    /// Reports differences from the history of a later consumer.
     pub fn compare(&self, later: &Self) -> Vec<String> {
         let mut findings = Vec::new();
         let partitions: BTreeSet<i32> =
@@ -62,7 +62,7 @@ impl History {
             let same = first.iter().zip(&again).take_while(|(first, again)| first == again).count();
             if first.len().max(again.len()) > same {
                 findings.push(format!(
-                    "partition {partition}: a reader was given {:?} where another one was given {:?} later",
+                    "partition {partition}: a consumer received {:?} where a later one received {:?}",
                     first.get(same),
                     again.get(same)
                 ));
@@ -72,12 +72,12 @@ impl History {
     }
 }
 
-/// A topic and how many partitions it has.
+/// A topic and its partition count.
 pub type Topic = (&'static str, i32);
-/// By topic.
+/// The history of each topic.
 pub type Histories = BTreeMap<String, History>;
 
-/// Reads along all the time.
+/// A consumer that tails the topics throughout the run.
 pub struct TailingReader {
     state: Arc<State>,
     thread: Option<JoinHandle<()>>,
@@ -104,11 +104,11 @@ impl TailingReader {
             let state = Arc::clone(&state);
             move || {
                 while !state.stop.load(Ordering::SeqCst) {
-                    // Waits without the lock.
+                    // Poll without holding the lock.
                     let polled = consumer.poll(POLL);
                     if let Err(failure) = take(polled, &mut state.histories()) {
                         let mut failures = state.failures.lock().unwrap_or_else(PoisonError::into_inner);
-                        failures.insert(format!("reading along: {failure:#}"));
+                        failures.insert(format!("tailing consumer: {failure:#}"));
                     }
                 }
             }
@@ -116,12 +116,12 @@ impl TailingReader {
         Ok(Self { state, thread: Some(thread) })
     }
 
-    /// Records of a topic so far.
+    /// Returns the number of records received from a topic so far.
     pub fn count(&self, topic: &str) -> usize {
         self.state.histories().get(topic).map_or(0, History::count)
     }
 
-    /// What it was given, once it has as much as another reader has; and what was wrong meanwhile.
+    /// Waits until this consumer has as many records as `other`, then returns its histories and failures.
     pub fn finish(&mut self, other: &Histories, within: Duration) -> (Histories, Vec<String>) {
         let started = Instant::now();
         let lacks = || other.iter().any(|(topic, history)| self.count(topic) < history.count());
@@ -144,7 +144,7 @@ impl Drop for TailingReader {
     }
 }
 
-/// Reads everything from the beginning up to what is stable now.
+/// Reads from the beginning up to the last stable offset.
 pub fn read_all(clients: &ClientConfig, topics: &[Topic], within: Duration) -> Result<Histories> {
     let consumer = reader(clients, topics)?;
     let mut histories = Histories::new();
@@ -155,7 +155,7 @@ pub fn read_all(clients: &ClientConfig, topics: &[Topic], within: Duration) -> R
             bail!("{left} partitions with transactions could not be read to their end within {within:?}");
         }
         match consumer.poll(POLL) {
-            // Comes once for each partition, as long as nothing is written any more.
+            // Reported once per partition, as long as nothing more is written.
             Some(Err(KafkaError::PartitionEOF(_))) => left -= 1,
             polled => take(polled, &mut histories)?,
         }
@@ -174,9 +174,9 @@ fn take(polled: Option<KafkaResult<BorrowedMessage<'_>>>, histories: &mut Histor
             })
         }
         Some(Err(error)) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::AutoOffsetReset) => {
-            Err(error).context("what was there is gone")
+            Err(error).context("records are missing from the log")
         }
-        // Leaders that move are asked again by the client.
+        // The client retries after a leader change.
         Some(Err(_)) | None => Ok(()),
     }
 }
@@ -190,7 +190,7 @@ fn reader(clients: &ClientConfig, topics: &[Topic]) -> Result<BaseConsumer> {
         .set("auto.offset.reset", "error")
         .set("enable.partition.eof", "true")
         .set("check.crcs", "true");
-    let consumer: BaseConsumer = config.create().context("making a reader of transactions")?;
+    let consumer: BaseConsumer = config.create().context("creating a read_committed consumer")?;
     let mut all = TopicPartitionList::new();
     for (topic, partitions) in topics {
         for partition in 0..*partitions {

@@ -1,4 +1,4 @@
-//! The Java side of what uses transactions (`Processors.java`), in a process that is killed all the time.
+//! The Java transactional workload (`Processors.java`), in a process that is killed repeatedly.
 
 use super::history::Topic;
 use super::{BANK, JavaEnvironment, panicked};
@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 pub const PROCESSED: Topic = ("chaos-java-processed", 4);
 pub const BALANCES: Topic = ("chaos-balances", 4);
 const SOURCE: &str = include_str!("Processors.java");
-/// Seconds until the process is killed: it needs some until its groups let it in.
+/// Seconds until the process is killed. It needs several to join its groups.
 const STAYS: std::ops::Range<u64> = 15..40;
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(50);
 
-/// The process and who kills it.
+/// The process and the thread that kills it.
 pub struct Java {
     state: Arc<State>,
     thread: Option<JoinHandle<Result<()>>>,
@@ -28,13 +28,14 @@ pub struct Java {
 #[derive(Default)]
 struct State {
     stop: AtomicBool,
-    /// Nobody waits for what it still does.
+    /// Set when the process no longer needs to finish its work.
     is_abandoned: AtomicBool,
     starts: AtomicUsize,
 }
 
 impl Java {
-    /// Compiles the program, and runs it until it is stopped. What Kafka Streams stores has so many replicas.
+    /// Compiles the program and runs it until stopped. `replicas` is the replication factor of Kafka Streams' internal
+    /// topics.
     pub fn start(place: &JavaEnvironment<'_>, replicas: i32, seed: u64) -> Result<Self> {
         let (source, classes) = (place.home.join("Processors.java"), place.home.join("classes"));
         std::fs::write(&source, SOURCE).with_context(|| format!("writing {}", source.display()))?;
@@ -44,7 +45,7 @@ impl Java {
         ensure!(compiled.status.success(), "javac: {}", String::from_utf8_lossy(&compiled.stderr));
 
         let log = place.home.join("processors.log");
-        let log = File::create(&log).with_context(|| format!("making {}", log.display()))?;
+        let log = File::create(&log).with_context(|| format!("creating {}", log.display()))?;
         let mut command = java::command(place.home);
         command
             .arg("--class-path")
@@ -72,12 +73,12 @@ impl Java {
         Ok(Self { state, thread: Some(thread) })
     }
 
-    /// How often it was started.
+    /// Returns the number of starts.
     pub fn starts(&self) -> usize {
         self.state.starts.load(Ordering::Relaxed)
     }
 
-    /// Lets it end; what should not have happened.
+    /// Stops the process and returns its failure, if any.
     pub fn finish(&mut self) -> Option<String> {
         self.state.stop.store(true, Ordering::SeqCst);
         let outcome = self.thread.take()?.join().unwrap_or_else(|_| panicked());
@@ -88,30 +89,30 @@ impl Java {
 impl Drop for Java {
     fn drop(&mut self) {
         self.state.is_abandoned.store(true, Ordering::SeqCst);
-        // Nobody is left to be told.
+        // A failure cannot be reported from `drop`.
         let _ = self.finish();
     }
 }
 
-/// Kills the process when its time is over, or lets it end when all do.
+/// Kills the process when its time is up, or stops it cleanly at the end of the run.
 fn watch(mut process: Child, stays: Duration, state: &State) -> Result<()> {
     let started = Instant::now();
     while !state.stop.load(Ordering::SeqCst) {
         let ended = process.try_wait().context("waiting for java")?;
-        ensure!(ended.is_none(), "the Java processors ended by themselves: {ended:?}");
+        ensure!(ended.is_none(), "the Java processors exited unexpectedly: {ended:?}");
         if started.elapsed() > stays {
             process.kill().context("killing java")?;
             return process.wait().map(drop).context("waiting for java");
         }
         std::thread::sleep(POLL);
     }
-    // The end of its input is what it waits for.
+    // The process exits when its stdin closes.
     drop(process.stdin.take());
     let started = Instant::now();
     while process.try_wait().context("waiting for java")?.is_none() {
         if started.elapsed() > ENDS_WITHIN || state.is_abandoned.load(Ordering::SeqCst) {
             process.kill().and_then(|()| process.wait()).context("killing java")?;
-            bail!("the Java processors did not end within {} s", ENDS_WITHIN.as_secs());
+            bail!("the Java processors did not exit within {} s", ENDS_WITHIN.as_secs());
         }
         std::thread::sleep(POLL);
     }

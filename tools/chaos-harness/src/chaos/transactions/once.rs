@@ -1,15 +1,14 @@
-//! What those who read, process and write must have made of their input: each record of it counts exactly
-//! once.
+//! Checks that consume-transform-produce workloads processed each input record exactly once.
 
 use super::history::{History, Record};
 use std::collections::BTreeMap;
 
-/// What is written for one record of the input: where that was, and what it said.
+/// Returns the output for an input record: its partition, offset and value.
 pub fn processed(partition: i32, offset: i64, value: &str) -> String {
     format!("{partition} {offset} {value}")
 }
 
-/// Says which records of the input were not processed exactly once.
+/// Reports the input records that were not processed exactly once.
 pub fn compare(input: &History, output: &History) -> Vec<String> {
     let mut found = BTreeMap::<&str, Vec<(i32, i64)>>::new();
     for (partition, record) in output.records() {
@@ -26,7 +25,7 @@ pub fn compare(input: &History, output: &History) -> Vec<String> {
         }
     }
     findings
-        .extend(found.iter().map(|(value, places)| format!("{value:?} at {places:?} comes from nowhere")));
+        .extend(found.iter().map(|(value, places)| format!("{value:?} at {places:?} has no matching input")));
     findings
 }
 

@@ -1,6 +1,5 @@
-//! A group that reads transfers, and writes something for each, in one transaction with the group's offsets,
-//! with librdkafka. Its members go away all the time, in the middle of whatever they do, and come back with
-//! the same transactional ids.
+//! A librdkafka group that consumes transfers and writes an output for each, in one transaction with the group's
+//! offsets. Members are dropped at arbitrary points and restart with the same transactional ids.
 
 use super::client::Client;
 use super::history::Topic;
@@ -19,9 +18,9 @@ use std::time::{Duration, Instant};
 pub const OUTPUT: Topic = ("chaos-processed", 4);
 const GROUP: &str = "chaos-processors";
 const MEMBERS: u64 = 2;
-/// A member goes away after so many milliseconds.
+/// A member's lifetime, in milliseconds.
 const STAYS: std::ops::Range<u64> = 3_000..15_000;
-/// What is read together is written together.
+/// The maximum number of records per transaction.
 const BATCH: usize = 100;
 const BATCH_WITHIN: Duration = Duration::from_millis(100);
 
@@ -54,19 +53,19 @@ impl Processors {
                         }
                     }
                 }
-                // Ends what the last client may have left open.
+                // Ends any transaction that the last client left open.
                 Client::start(&clients, &id(number)).map(drop)
             })
         });
         Self { threads: threads.collect(), state }
     }
 
-    /// How often a member was started.
+    /// Returns the number of member starts.
     pub fn starts(&self) -> usize {
         self.state.starts.load(Ordering::Relaxed)
     }
 
-    /// Ends it, and tells what should not have happened.
+    /// Stops the group and returns its failures.
     pub fn finish(&mut self) -> Vec<String> {
         self.state.stop.store(true, Ordering::SeqCst);
         let ended = self.threads.drain(..).map(|thread| thread.join().unwrap_or_else(|_| panicked()));
@@ -89,7 +88,7 @@ struct Member {
     client: Option<Client>,
 }
 
-/// Counts them: what was read before one may be another member's now.
+/// Counts rebalances. Records read before a rebalance may now belong to another member.
 #[derive(Default)]
 struct Rebalances(AtomicUsize);
 
@@ -116,16 +115,16 @@ impl Member {
             .set("enable.auto.commit", "false")
             .set("auto.offset.reset", "earliest")
             .set("isolation.level", "read_committed")
-            // Members come and go every few seconds; one that could not leave must not hold up the next ones.
+            // Members restart every few seconds. One that failed to leave must not delay its successors.
             .set("session.timeout.ms", "6000")
             .set("heartbeat.interval.ms", "500");
         let consumer: BaseConsumer<Rebalances> =
-            config.create_with_context(Rebalances::default()).context("making a member of the group")?;
+            config.create_with_context(Rebalances::default()).context("creating a group member")?;
         consumer.subscribe(&[BANK.0]).context("subscribing")?;
         Ok(Self { consumer, client: Some(client) })
     }
 
-    /// Processes what there is; false if the member has to be started again.
+    /// Processes the available records. Returns false if the member must be restarted.
     fn step(&mut self, random: &mut fastrand::Rng) -> Result<bool> {
         let batch = self.read();
         if batch.is_empty() {
@@ -134,7 +133,7 @@ impl Member {
         let Some(client) = self.client.take() else { return Ok(false) };
         client.begin()?;
         if random.u8(0..100) < 3 {
-            // Goes away with some of it written.
+            // Drop the client with the batch partly written.
             let _ = write(&client, &batch[..random.usize(0..batch.len())]);
             client.flush(Duration::from_millis(random.u64(0..50)));
             return Ok(false);
@@ -166,8 +165,8 @@ impl Member {
         batch
     }
 
-    /// Reads again what was not committed; false if that can't be done. Where a partition has become another
-    /// member's, this changes nothing: whoever gets it begins at the committed offset.
+    /// Seeks back to the uncommitted records. Returns false if that fails. Has no effect on a revoked partition, whose
+    /// new owner starts at the committed offset.
     fn go_back(&self, batch: &[Read]) -> bool {
         let mut first = BTreeMap::new();
         for (partition, offset, ..) in batch {
@@ -180,7 +179,7 @@ impl Member {
     }
 }
 
-/// Where the group goes on after a batch.
+/// Returns the offsets to commit after a batch.
 fn next_offsets(batch: &[Read]) -> Result<TopicPartitionList> {
     let next: BTreeMap<i32, i64> =
         batch.iter().map(|(partition, offset, ..)| (*partition, offset + 1)).collect();

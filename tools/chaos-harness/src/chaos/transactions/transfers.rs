@@ -1,6 +1,7 @@
-//! Tellers make transfers, each in one transaction with librdkafka. Some are aborted on purpose. Sometimes a
-//! teller goes away in the middle, and another one with the same transactional id takes over; the first one
-//! may even come back and try to go on.
+//! Produces transfers with librdkafka, one per transaction.
+//!
+//! Some transactions are aborted on purpose. Sometimes a producer is dropped mid-transaction and another takes over its
+//! transactional id. The first may then return as a zombie and try to continue.
 
 use super::BANK;
 use super::bank::{Id, Ledger, Leg, Outcome};
@@ -14,15 +15,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const PRODUCERS: u16 = 2;
-/// Transfers a second of each teller.
+/// Transfers per second for each producer.
 const RATE: f64 = 15.0;
 const ACCOUNTS: u32 = 60;
 const LEGS: std::ops::RangeInclusive<usize> = 2..=5;
 const AMOUNT: i64 = 1000;
-/// A transfer that took so long is told, to be looked up in the nodes' logs.
+/// Slower transfers are printed, for correlation with the node logs.
 const WORTH_A_LINE: Duration = Duration::from_secs(5);
 
-/// The running tellers.
+/// The running transfer producers.
 pub struct TransferProducers {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<(Ledger, Vec<String>)>>,
@@ -44,7 +45,7 @@ impl TransferProducers {
         Self { threads: threads.collect(), stop }
     }
 
-    /// Lets each end its transfer; what they did, and what went wrong.
+    /// Lets each producer finish its transfer. Returns the combined ledger and the failures.
     pub fn finish(&mut self) -> (Ledger, Vec<String>) {
         self.stop.store(true, Ordering::SeqCst);
         let (mut ledger, mut failures) = (Ledger::default(), Vec::new());
@@ -83,19 +84,23 @@ impl TransferProducer {
                 self.ledger.took(started.elapsed());
                 if started.elapsed() > WORTH_A_LINE {
                     let (number, took) = (self.number, started.elapsed().as_secs_f64());
-                    eprintln!("chaos:            transfer {next} of teller {number} took {took:.1} s");
+                    eprintln!("chaos:            transfer {next} of producer {number} took {took:.1} s");
                 }
                 next += 1;
                 if let Err(error) = outcome {
-                    failures.push(format!("teller {}, transfer {}: {error:#}", self.number, next - 1));
+                    failures.push(format!(
+                        "transfer producer {}, transfer {}: {error:#}",
+                        self.number,
+                        next - 1
+                    ));
                     client = None;
                 }
             }
             std::thread::sleep(pace.until_next());
         }
-        // Ends what the last client may have left open.
+        // Ends any transaction that the last client left open.
         if let Err(error) = self.client() {
-            failures.push(format!("teller {}: {error:#}", self.number));
+            failures.push(format!("transfer producer {}: {error:#}", self.number));
         }
         (self.ledger, failures)
     }
@@ -104,10 +109,10 @@ impl TransferProducer {
         Client::start(&self.clients, &format!("chaos-transfer-{}", self.number))
     }
 
-    /// Makes one transfer, in one of several ways; `client` is none afterwards if it is gone.
+    /// Runs one transfer in a randomly chosen way. Leaves `client` empty if the client was dropped.
     fn transfer(&mut self, client: &mut Option<Client>, id: Id) -> Result<()> {
         let legs = self.draw(id);
-        // Counts until something else is known.
+        // The outcome is unknown until determined below.
         self.ledger.ended(id, legs.clone(), Outcome::Unknown);
         let producer = match client.take() {
             Some(producer) => producer,
@@ -117,20 +122,20 @@ impl TransferProducer {
         let (before, after) = legs.split_at(self.random.usize(0..=legs.len()));
         let is_sent = send(&producer, before).is_ok();
         let (outcome, stays) = match self.random.u8(0..100) {
-            // Goes away with an open transaction.
+            // Drop the client with an open transaction.
             0..4 => (Outcome::Aborted, None),
-            // The next one with the same id is there before this one goes on.
+            // A new producer with the same id fences this one before it continues.
             4..8 => {
                 producer.flush(Duration::from_millis(self.random.u64(0..50)));
                 let successor = self.client()?;
-                // What it may still write must not be seen either.
+                // Writes of the fenced producer must not be visible either.
                 let _ = send(&producer, after);
                 if producer.commit().is_ok_and(|ended| ended.is_committed) {
                     bail!("a producer committed after another one had taken over its transactional id");
                 }
                 (Outcome::Aborted, Some(successor))
             }
-            // Goes away while it commits.
+            // Drop the client during the commit.
             8..12 if is_sent && send(&producer, after).is_ok() => {
                 match producer.commit_in_vain(Duration::from_millis(self.random.u64(0..20))) {
                     true => (Outcome::Committed, Some(producer)),
@@ -141,7 +146,7 @@ impl TransferProducer {
                 let ended = producer.commit()?;
                 (if ended.is_committed { Outcome::Committed } else { Outcome::Aborted }, ended.client)
             }
-            // On purpose, or because the client takes no more for this transaction.
+            // Abort on purpose, or because the client rejects further records in this transaction.
             _ => {
                 producer.flush(Duration::from_millis(self.random.u64(0..50)));
                 (Outcome::Aborted, producer.abort()?.client)
@@ -152,7 +157,7 @@ impl TransferProducer {
         Ok(())
     }
 
-    /// Between accounts on different partitions, sorted by account; the amounts add up to nothing.
+    /// Draws a transfer between accounts on different partitions, sorted by account. The amounts sum to zero.
     fn draw(&mut self, id: Id) -> Vec<Leg> {
         let (_, partitions) = BANK;
         let count = self.random.usize(LEGS);
