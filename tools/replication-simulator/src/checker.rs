@@ -1,4 +1,4 @@
-//! The promises that are checked at every step, and the history that is needed for that.
+//! The invariants that are checked at every step, and the history that they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use crate::log::{Batch, SimLog, latest};
 use crate::plan::Plan;
 use crate::transactions::Outcomes;
 
-/// A promise that was broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The partition, if it is about one.
+    /// The affected partition, if any.
     pub tp: Option<Tp>,
-    /// What happened.
+    /// The description.
     pub text: String,
 }
 
@@ -38,17 +38,17 @@ impl std::fmt::Display for Violation {
 /// The history of one partition.
 #[derive(Debug, Default)]
 struct PartitionHistory {
-    /// Everything that was ever below a high watermark, in order. It must never change.
+    /// Every batch that was ever below a high watermark, in order. These must never change.
     committed: Vec<Arc<Batch>>,
     /// The first offset that is not in `committed`.
     end: i64,
-    /// The last sequence of each producer in it.
+    /// The last committed sequence of each producer.
     sequences: BTreeMap<i64, i32>,
     /// How much the leader of each epoch has committed.
     by_epoch: BTreeMap<i32, i64>,
     /// Which leader acknowledged in each epoch.
     leaders: BTreeMap<i32, NodeId>,
-    /// An unclean election was allowed and happened.
+    /// Whether an unclean election was allowed and happened.
     may_lose: bool,
 }
 
@@ -59,14 +59,14 @@ impl PartitionHistory {
     }
 }
 
-/// The history of all promises, and the first one that was broken.
+/// The history for all invariants, and the first violation.
 #[derive(Debug)]
 pub(crate) struct Checker {
     /// The topic that is compacted.
     compacted: Option<u8>,
     has_transactions: bool,
     known: BTreeMap<Tp, PartitionHistory>,
-    /// The last offset that each group was told is committed.
+    /// The last acknowledged offset commit of each group.
     offsets: BTreeMap<usize, i64>,
     producer_ids: BTreeSet<i64>,
     pub(crate) transactions: Outcomes,
@@ -98,15 +98,14 @@ impl Checker {
         self.found.take()
     }
 
-    /// Reports a broken promise. Only the first one counts.
+    /// Reports a violation. Only the first one is kept.
     pub(crate) fn report(&mut self, tp: Option<Tp>, text: String) {
         if self.found.is_none() {
             self.found = Some(Violation { tp, text });
         }
     }
 
-    /// An unclean election was allowed and happened. So nothing is promised any more for the earlier records
-    /// of this partition.
+    /// Records an allowed unclean election, which voids the guarantees for the partition's earlier records.
     pub(crate) fn allow_loss(&mut self, tp: Tp) {
         if let Some(known) = self.known.get_mut(&tp) {
             known.may_lose = true;
@@ -117,9 +116,8 @@ impl Checker {
         self.known.get(&tp).is_none_or(|known| known.may_lose)
     }
 
-    /// A node begins to lead in an epoch. Its log must have everything that leaders of earlier epochs
-    /// committed (points 1 and 2). If it hears late of its election, leaders of later epochs may have
-    /// committed more.
+    /// Checks that a new leader's log has everything that leaders of earlier epochs committed (points 1 and 2). If it
+    /// learns of its election late, leaders of later epochs may have committed more.
     pub(crate) fn on_leader(&mut self, tp: Tp, node: NodeId, epoch: i32, log: &SimLog) {
         let Some(known) = self.known.get(&tp) else { return };
         let end = known.by_epoch.range(..epoch).map(|(_, end)| *end).max().unwrap_or(0);
@@ -128,26 +126,26 @@ impl Checker {
         }
     }
 
-    /// The committed records that are missing in a log, except those below its start.
+    /// Describes the committed records that a log lacks, except those below its start.
     pub(crate) fn missing_at_end(&self, tp: Tp, log: &SimLog) -> Option<String> {
         self.missing(tp, log, self.known.get(&tp)?.end)
     }
 
-    /// Checks the state that a compacted log leads to: the last value of each key, and no deleted ones.
-    /// Returns what is wrong.
+    /// Checks the state of a compacted log: the last value of each key, and no deleted keys. Returns the mismatch.
     pub(crate) fn wrong_state(&self, tp: Tp, log: &SimLog) -> Option<String> {
         let known = self.known.get(&tp).filter(|known| !known.may_lose)?;
         let start = log.log_start();
         let counts = |batch: &&Arc<Batch>| self.transactions.is_shown(tp, batch);
         let expected = latest(known.committed.iter().filter(|batch| batch.base >= start).filter(counts));
         let found = latest(log.batches().iter().filter(counts));
-        (found != expected).then(|| format!("its keys are {found:?}, committed are {expected:?}"))
+        (found != expected)
+            .then(|| format!("its keys are {found:?}, but the committed keys are {expected:?}"))
     }
 
     fn missing(&self, tp: Tp, log: &SimLog, end: i64) -> Option<String> {
         let known = self.known.get(&tp).filter(|known| !known.may_lose && end > 0)?;
         if log.log_end() < end {
-            return Some(format!("its log ends at {}, committed is {end}", log.log_end()));
+            return Some(format!("its log ends at {}, but the committed end is {end}", log.log_end()));
         }
         // If two logs have the same batch of the same epoch, everything before it is equal too. So comparing
         // the last batch is enough, and the high watermarks are compared at every step.
@@ -158,24 +156,24 @@ impl Checker {
         match log.at(last.base) {
             Some(batch) if batch.was(last) => None,
             None if self.compacted == Some(tp.topic) => None,
-            found => Some(format!("at {} it has {found:?}, committed is {last:?}", last.base)),
+            found => Some(format!("at {} it has {found:?}, but {last:?} is committed", last.base)),
         }
     }
 
-    /// All that is committed of a partition.
+    /// Returns the committed batches of a partition.
     pub(crate) fn committed(&self, tp: Tp) -> &[Arc<Batch>] {
         self.known.get(&tp).map_or(&[], |known| &known.committed)
     }
 
-    /// A leader's high watermark is `end` in its epoch.
+    /// Records that a leader's high watermark is `end` in its epoch.
     pub(crate) fn on_leader_high_watermark(&mut self, tp: Tp, epoch: i32, end: i64) {
         if let Some(known) = self.known.get_mut(&tp) {
             known.by_epoch.insert(epoch, end);
         }
     }
 
-    /// A replica's high watermark moved. What it covers must equal what every other replica had there (points
-    /// 2 and 4), with each producer's records once and in order (point 7).
+    /// Checks a replica's high watermark advance. The covered records must match every other replica (points 2 and 4),
+    /// with each producer's records once and in order (point 7).
     pub(crate) fn on_committed(&mut self, tp: Tp, node: NodeId, log: &SimLog, from: i64, to: i64) {
         let Some(known) = self.known.get_mut(&tp).filter(|known| !known.may_lose) else { return };
         let mut wrong = None;
@@ -202,7 +200,7 @@ impl Checker {
         }
     }
 
-    /// A leader acknowledges a range of offsets to a producer that waits for the ISR (points 1 and 3).
+    /// Checks a leader's acknowledgement of an offset range to an `acks=all` producer (points 1 and 3).
     pub(crate) fn on_ack(&mut self, tp: Tp, epoch: i32, node: NodeId, all: Option<(i64, i64)>) {
         self.acknowledged += 1;
         let Some(known) = self.known.get_mut(&tp) else { return };
@@ -212,45 +210,48 @@ impl Checker {
             self.report(Some(tp), format!("n{first} and n{node} acknowledge in epoch {epoch}"));
         }
         if let Some((base, to)) = all.filter(|(_, to)| *to > end && !may_lose) {
-            self.report(Some(tp), format!("n{node} acknowledges {base}..{to}, committed is {end}"));
+            self.report(
+                Some(tp),
+                format!("n{node} acknowledges {base}..{to}, but the committed end is {end}"),
+            );
         }
     }
 
-    /// The current leader lacks records of a producer, although the producer only continues after an
-    /// acknowledgement (point 7).
+    /// Reports that the current leader lacks records of a producer, which only continues after an acknowledgement
+    /// (point 7).
     pub(crate) fn on_gap(&mut self, tp: Tp, node: NodeId, producer: Option<(i64, i32)>) {
         if !self.may_lose(tp) {
-            self.report(Some(tp), format!("n{node} misses what {producer:?} was acknowledged before"));
+            self.report(Some(tp), format!("n{node} lacks acknowledged records before {producer:?}"));
         }
     }
 
-    /// A consumer reads from a node. What it reads must be committed and never change (point 2).
+    /// Checks that a consumed batch is committed and never changes (point 2).
     pub(crate) fn on_read(&mut self, tp: Tp, node: NodeId, batch: &Arc<Batch>) {
         self.reads += 1;
         let Some(known) = self.known.get(&tp).filter(|known| !known.may_lose) else { return };
         let committed = known.from(batch.base).first();
         if !committed.is_some_and(|committed| batch.was(committed)) {
-            let text = format!("a consumer read {batch:?} at n{node}, committed is {committed:?}");
+            let text = format!("a consumer read {batch:?} at n{node}, but {committed:?} is committed");
             self.report(Some(tp), text);
         }
     }
 
-    /// A group was told that its offset is committed.
+    /// Records an acknowledged offset commit.
     pub(crate) fn on_offset_committed(&mut self, group: usize, offset: i64) {
         let last = self.offsets.entry(group).or_insert(offset);
         *last = (*last).max(offset);
     }
 
-    /// The coordinator in office showed a group's offset.
+    /// Checks an offset fetched from the current coordinator.
     pub(crate) fn on_offset_fetched(&mut self, group: usize, offset: i64) {
         let committed = self.offsets.get(&group).copied().unwrap_or(-1);
         if offset < committed && !self.may_lose(crate::groups::GROUPS) {
-            let text = format!("group {group} committed {committed} and is shown {offset}");
+            let text = format!("group {group} committed {committed} but fetched {offset}");
             self.report(Some(crate::groups::GROUPS), text);
         }
     }
 
-    /// A producer was given an id.
+    /// Checks that an allocated producer id is unique.
     pub(crate) fn on_producer_id(&mut self, id: i64) {
         if !self.producer_ids.insert(id) {
             self.report(None, format!("two producers got the id {id}"));

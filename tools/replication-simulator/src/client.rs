@@ -1,5 +1,5 @@
-//! Clients: producers whose records must not be lost, doubled or reordered, consumers, and groups that commit
-//! offsets.
+//! Simulated clients: producers whose records must not be lost, duplicated or reordered, consumers, and groups that
+//! commit offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::rng::Rng;
 use crate::transactions::Writer;
 use crate::world::World;
 
-/// How long a client waits for an answer before it asks again, in microseconds.
+/// How long a client waits for a response before it retries, in microseconds.
 const REQUEST_TIMEOUT_US: u64 = 2_500_000;
-/// How long after the last fault groups go on to commit, in microseconds.
+/// How long groups keep committing after the last fault, in microseconds.
 const LAST_COMMITS_US: u64 = 2_000_000;
 /// Producers with a transactional id; two share each id.
 const WRITERS: usize = 4;
 
-/// What a client does.
+/// A client's workload.
 #[derive(Debug)]
 enum Workload {
     Producer {
@@ -99,12 +99,12 @@ impl Client {
         kinds.into_iter().enumerate().map(client).collect()
     }
 
-    /// The group that the client commits for: one of its own.
+    /// Returns the client's group. Each client has its own.
     pub(crate) fn group(&self) -> usize {
         self.number
     }
 
-    /// The partition for which it still waits for an acknowledgement, if any.
+    /// Returns the partition from which the client still awaits an acknowledgement, if any.
     pub(crate) fn unfinished(&self) -> Option<Tp> {
         match &self.kind {
             Workload::Producer { tp, batch: Some(_), .. } => Some(*tp),
@@ -112,7 +112,7 @@ impl Client {
         }
     }
 
-    /// Where it reads next, if it reads with `read_committed`.
+    /// Returns the fetch positions of a `read_committed` consumer.
     pub(crate) fn committed_positions(&mut self) -> Option<&mut BTreeMap<Tp, i64>> {
         match &mut self.kind {
             Workload::Committed { positions } => Some(positions),
@@ -135,7 +135,7 @@ impl World {
         self.schedule.at(at, Event::Client(client));
     }
 
-    /// The leader of a partition as some node that is up tells it.
+    /// Returns a partition's leader according to a random running node.
     fn guess_leader(&mut self, client: usize, tp: Tp) -> Option<NodeId> {
         let up: Vec<NodeId> =
             self.nodes.iter().filter(|node| node.on && !node.paused).map(|n| n.id).collect();
@@ -147,7 +147,7 @@ impl World {
         (leader > 0 && is_news).then_some(leader)
     }
 
-    /// The client continues, with a new record or with a retry.
+    /// Sends the client's next record or a retry.
     pub(crate) fn client_next(&mut self, number: usize) {
         if self.clients[number].waiting {
             return;
@@ -200,13 +200,13 @@ impl World {
         let client = &mut self.clients[number];
         let (rng, is_writer) = (&mut client.rng, client.writer.is_some());
         let (delay, lost) = (rng.about(500), rng.chance(5));
-        // A request that somebody has given up may arrive all the same, much later.
+        // An abandoned request may still arrive much later.
         let may_repeat = client.writer.as_ref().is_some_and(|writer| writer.may_repeat(&request));
         let late = is_writer && rng.chance(30) && may_repeat;
         let late_us = if late { rng.about(1_500_000) } else { 0 };
         let process = self.process(leader);
         if lost || !self.is_on(leader) {
-            // A refused connection is known at once, a lost request by the time that passes.
+            // A refused connection is noticed immediately, a lost request only by its timeout.
             if !lost {
                 self.clients[number].waiting = false;
                 self.again(number, 40_000);
@@ -220,7 +220,7 @@ impl World {
         self.schedule.at(self.now + delay, Event::Node(process, NodeEvent::Request(requester, tp, request)));
     }
 
-    /// A node answers a client; some answers are lost.
+    /// Sends a response to a client. Some responses are lost.
     pub(crate) fn respond(&mut self, id: NodeId, requester: ClientAttempt, reply: Reply) {
         let rng = &mut self.node_mut(id).rng;
         let (delay, lost) = (rng.about(500), rng.chance(5));
@@ -238,8 +238,7 @@ impl World {
         }
     }
 
-    /// A producer that is not idempotent must continue with another record, because a retry could double this
-    /// one.
+    /// Moves a non-idempotent producer to its next record, because a retry could create a duplicate.
     fn give_up_unrepeatable(&mut self, number: usize) {
         if let Workload::Producer { idempotent: false, batch, .. } = &mut self.clients[number].kind {
             *batch = None;
@@ -294,7 +293,7 @@ impl World {
         }
     }
 
-    /// Reads at the leader or at any other replica, up to what is committed there.
+    /// Fetches from the leader or any other replica, up to its high watermark.
     fn consume(&mut self, number: usize) {
         self.again(number, 30_000);
         let Workload::Consumer { positions } = &self.clients[number].kind else { return };
@@ -323,7 +322,7 @@ impl World {
     }
 }
 
-/// Commits an offset for the group of its own, or asks for it.
+/// Returns a request that commits or fetches the offset of the client's group.
 fn offsets_request(number: usize, committing: i64, fetching: bool) -> group::GroupRequest {
     let group_id: Arc<str> = format!("group-{number}").into();
     let topic: Arc<str> = crate::world::TOPICS[0].into();

@@ -1,5 +1,5 @@
-//! Chains of faults around the leadership of one partition, which chance would rarely produce. Each makes two
-//! nodes believe that they lead, or delivers a message of an earlier epoch in a later one.
+//! Fault sequences around one partition's leadership that random faults would rarely produce. Each makes two nodes
+//! believe that they lead, or delivers a message of an earlier epoch in a later one.
 
 use chronik_base::NodeId;
 use chronik_meta::Command;
@@ -9,8 +9,7 @@ use crate::plan::Fault;
 use crate::world::{World, topic_id};
 
 impl World {
-    /// The leader of a partition and two other members of its ISR, in the order in which they would be
-    /// elected.
+    /// Returns a partition's leader and two other ISR members, in election order.
     fn cast(&self, tp: Tp) -> Option<(NodeId, NodeId, NodeId)> {
         let partition = self.decided(tp).filter(|partition| !partition.is_reassigned())?;
         let mut others = partition.isr.iter().copied().filter(|id| *id != partition.leader);
@@ -21,7 +20,7 @@ impl World {
         self.schedule.at(self.now + ms * 1000, Event::Fault(fault));
     }
 
-    /// Has the first replica of `order` lead.
+    /// Elects the first replica of `order`.
     pub(crate) fn lead(&mut self, tp: Tp, order: Vec<NodeId>) {
         let (topic, partition) = (topic_id(tp.topic), tp.index);
         let target = Some(order);
@@ -32,8 +31,8 @@ impl World {
         self.submit(Origin::Detached, commands);
     }
 
-    /// The old leader goes on sending to a follower that already follows the new leader, but hears little
-    /// from it. The new leader counts on this follower, and loses its power.
+    /// The old leader keeps sending to a follower that already follows the new leader but receives little from it. The
+    /// new leader relies on this follower, and loses power.
     pub(crate) fn coup(&mut self, tp: Tp) {
         let Some((old, new, follower)) = self.cast(tp) else { return };
         let ms = self.rng.between(2_500, 4_000);
@@ -65,8 +64,8 @@ impl World {
         self.later(at, Fault::PowerLoss { nodes: vec![leader], down_ms });
     }
 
-    /// A follower that still follows the leader of two epochs ago hears of the epoch in between, whose leader
-    /// does not know that it is over.
+    /// A follower of the leader from two epochs ago learns of the epoch in between, whose leader does not know that it
+    /// was replaced.
     pub(crate) fn straggler(&mut self, tp: Tp) {
         let Some((leader, other, follower)) = self.cast(tp) else { return };
         let by_ms = self.rng.between(1_900, 2_600);

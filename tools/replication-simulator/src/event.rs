@@ -1,4 +1,4 @@
-//! The events, and their order.
+//! The events and their schedule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,38 +28,38 @@ impl std::fmt::Display for Tp {
     }
 }
 
-/// The process that an event is for. If it has ended, the event is lost.
+/// The target process of an event. The event is dropped if the process has exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     /// The node.
     pub node: NodeId,
-    /// Raised with each start.
+    /// Incremented at each start.
     pub boot: u64,
 }
 
 /// A connection: the two nodes, and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// Who dialled.
+    /// The node that dialled.
     pub from: NodeId,
-    /// Who was dialled.
+    /// The node that accepted.
     pub to: NodeId,
-    /// Its number.
+    /// The connection number.
     pub number: u64,
 }
 
 /// Messages between nodes.
 #[derive(Clone, Debug)]
 pub enum Body {
-    /// A follower asks for a stream.
+    /// A follower requests a stream.
     Subscribe(SubscriptionRequest),
-    /// The leader's answer.
+    /// The leader's response to a subscription.
     Subscribed(StreamId, SubscriptionResponse),
     /// Batches, and whether a request waits for their flush.
     Append(Append, Vec<Arc<Batch>>, bool),
     /// A follower has flushed.
     Ack(Ack),
-    /// A follower's disk takes nothing of the stream.
+    /// A follower cannot write the stream to its disk.
     Unable(StreamId),
 }
 
@@ -68,39 +68,39 @@ pub enum Body {
 pub enum Request {
     /// Append a batch.
     Produce {
-        /// What it is.
+        /// The batch's identity.
         id: u64,
-        /// How many records.
+        /// The record count.
         count: i64,
         /// Producer id and sequence.
         producer: Option<(i64, i32)>,
-        /// Wait for the ISR, else for the leader.
+        /// Whether to wait for the ISR (`acks=all`) or only for the leader.
         all: bool,
     },
     /// Append a batch of a transaction.
     Write(TransactionContext, Batch),
     /// Commit offsets with a transaction.
     Offsets(TransactionContext, group::TxnOffsetCommitRequest),
-    /// A request to the group's coordinator.
+    /// A request to the group coordinator.
     Group(group::GroupRequest),
-    /// A request to the transactions' coordinator.
+    /// A request to the transaction coordinator.
     Transaction(TransactionRequest),
 }
 
-/// The answer to a client.
+/// A response to a client.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// To [`GroupRequest::Produce`] and [`GroupRequest::Write`].
+    /// To [`Request::Produce`] and [`Request::Write`].
     Produced(Result<(), ErrorCode>),
-    /// To [`GroupRequest::Group`].
+    /// To [`Request::Group`].
     Group(group::GroupResponse),
-    /// To [`GroupRequest::Transaction`].
+    /// To [`Request::Transaction`].
     Transaction(TransactionResponse),
-    /// From the quorum: the first of the producer ids asked for.
+    /// From the quorum: the first allocated producer id.
     ProducerId(Option<i64>),
 }
 
-/// The sender: a client's number and the number of its attempt.
+/// The sender of a request: a client's number and its attempt number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientAttempt {
     /// The client.
@@ -112,7 +112,7 @@ pub struct ClientAttempt {
 /// The sender of commands to the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A node, under that number.
+    /// A node, with its request number.
     Node(Process, u64),
     /// A client.
     Client(ClientAttempt),
@@ -123,23 +123,23 @@ pub enum Origin {
 /// An event at a node's process.
 #[derive(Clone, Debug)]
 pub enum NodeEvent {
-    /// Time for what is due now and then.
+    /// The periodic tick.
     Tick,
-    /// The disk is done with the flush of that number.
+    /// The flush with this number has completed.
     Flushed(u64),
-    /// Something arrived on a connection.
+    /// A message arrived on a connection.
     Message(Connection, Tp, Body),
-    /// A connection is there.
+    /// A connection was established.
     Connected(Connection),
-    /// A connection is gone.
+    /// A connection was closed.
     Disconnected(Connection),
     /// The dialled node refused the connection.
     Refused(NodeId),
-    /// Another node, or this one, asks or answers about transactions.
+    /// A transaction request or response from a node, possibly this one.
     Call(Process, Call),
-    /// A client asks.
+    /// A client request.
     Request(ClientAttempt, Tp, Request),
-    /// Metadata arrived, of that term of the quorum's leader.
+    /// A metadata image arrived, with the term of the quorum's leader.
     Image(u64, Arc<Image>),
     /// The results of commands, the number of the last command at that time, and the term.
     Results(u64, Results, u64, u64),
@@ -147,14 +147,14 @@ pub enum NodeEvent {
     RegisterAgain(i64),
 }
 
-/// Anything that happens.
+/// A simulation event.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// At a node.
     Node(Process, NodeEvent),
     /// A connection attempt.
     Dial(Process, NodeId),
-    /// A connection has been silent for too long because of a cut, if the cut still exists.
+    /// A connection has timed out because of a network partition, if that still exists.
     Silent(Connection),
     /// Commands arrived at the quorum.
     Submit(Origin, Vec<Command>),
@@ -162,29 +162,29 @@ pub enum Event {
     Heartbeat(Process, BrokerHeartbeat),
     /// The quorum's leader of this term has made its commands durable.
     Committed(u64),
-    /// Time for the quorum's leader to look at sessions.
+    /// The quorum's leader checks broker sessions.
     QuorumTick(u64),
-    /// The quorum hears that a broker's connection broke, or (true) that the broker refuses connections.
+    /// The quorum learns that a broker's connection broke, or (true) that the broker refuses connections.
     BrokerGone(NodeId, bool),
     /// It is this client's turn.
     Client(usize),
-    /// A client's attempt has taken too long.
+    /// A client's attempt has timed out.
     ClientTimeout(ClientAttempt),
-    /// A client is answered.
+    /// A response arrives at a client.
     Response(ClientAttempt, Reply),
     /// A fault begins.
     Fault(Fault),
     /// A process starts.
     Start(NodeId),
-    /// A process stops in order.
+    /// A process shuts down cleanly.
     Stop(Process),
     /// A fault ends.
     End(Fault),
-    /// All faults end, for good.
+    /// All faults end permanently.
     Heal,
 }
 
-/// Events in the order of time, and of their making within one moment.
+/// Events ordered by time, then by insertion.
 #[derive(Debug, Default)]
 pub struct Schedule {
     events: BTreeMap<(u64, u64), Event>,
@@ -192,13 +192,13 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Has `event` happen at `at_us`.
+    /// Schedules `event` at `at_us`.
     pub fn at(&mut self, at_us: u64, event: Event) {
         self.made += 1;
         self.events.insert((at_us, self.made), event);
     }
 
-    /// The next event.
+    /// Removes and returns the next event.
     pub fn pop(&mut self) -> Option<(u64, Event)> {
         self.events.pop_first().map(|((at, _), event)| (at, event))
     }

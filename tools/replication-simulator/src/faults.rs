@@ -1,4 +1,4 @@
-//! Faults begin and end.
+//! Injects and ends faults.
 
 use chronik_base::NodeId;
 use chronik_meta::Command;
@@ -106,7 +106,7 @@ impl World {
                 ends(self, *ms);
             }
             Fault::MinInsync { topic, to } => {
-                // More than there are replicas would refuse producers for good.
+                // A value above the replication factor would reject producers permanently.
                 let replicas = self.plan.topics.get(usize::from(*topic)).and_then(|of| of.first());
                 let to = (*to).min(replicas.map_or(1, Vec::len));
                 let changes = vec![("min.insync.replicas".to_owned(), Some(to.to_string()))];
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Everything works from now on, and everybody is back.
+    /// Ends all faults permanently and restarts every node.
     pub(crate) fn heal(&mut self) {
         self.healed = true;
         self.trace.line(self.now, || "all faults end".to_owned());
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    /// Ends a process. Its machine stays on (`machine_on`) or loses its power.
+    /// Stops a process. Its machine stays on (`machine_on`) or loses power.
     fn stop(&mut self, id: NodeId, machine_on: bool, power_lost: bool, down_ms: u64) {
         if !self.is_on(id) {
             return;
@@ -247,13 +247,13 @@ impl World {
         self.submit(Origin::Detached, vec![command]);
     }
 
-    /// The leader deletes old committed records. Its followers hear where its log starts now.
+    /// Deletes old committed records at the leader. Followers learn the new log start offset.
     fn delete_old(&mut self, tp: Tp) {
         let Some(leader) = self.decided(tp).map(|partition| partition.leader).filter(|id| *id > 0) else {
             return;
         };
         if self.plan.has_transactions() && tp.topic >= OFFSETS {
-            // What coordinators wrote is compacted, and never too old.
+            // Coordinator topics are compacted and never expire.
             return;
         }
         let keep = 100;

@@ -1,4 +1,4 @@
-//! A follower: its subscription, the batches that it takes, and its acknowledgements.
+//! The follower: subscription, appends and acknowledgements.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::mutant::Mutant;
 use crate::node::{Following, ReplicaRole};
 use crate::world::World;
 
-/// A subscription without an answer is made again after that, in microseconds.
+/// A subscription without a response is retried after this time, in microseconds.
 const SUBSCRIBE_RETRY_US: u64 = 1_000_000;
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         }
     }
 
-    /// Asks the leader for a stream, where there is a connection to it.
+    /// Requests a stream from the leader, if connected.
     pub(crate) fn subscribe(&mut self, id: NodeId, tp: Tp) {
         let now = self.now;
         let full = self.node(id).disk_full;
@@ -34,7 +34,7 @@ impl World {
         following.retry_us = now + SUBSCRIBE_RETRY_US;
         let Some(on) = self.net.connection(id, leader) else { return };
         let stream = self.node_mut(id).next_stream();
-        // A leader that has this replica in sync again would wait for it.
+        // The leader would add this replica back to the ISR and then wait for it.
         if full {
             return self.send(id, on, tp, Body::Unable(stream));
         }
@@ -45,7 +45,7 @@ impl World {
             return;
         };
         let subscription = following.machine.subscribe(stream, log, log.flushed());
-        self.trace.line(now, || format!("n{id} asks n{leader} {tp} {subscription:?}"));
+        self.trace.line(now, || format!("n{id} subscribes at n{leader} {tp} {subscription:?}"));
         self.send(id, on, tp, Body::Subscribe(subscription));
     }
 
@@ -147,7 +147,7 @@ impl World {
             Some(Mutant::AckBeforeFlush) => machine.on_flushed(log.log_end()),
             _ => None,
         };
-        self.trace.line(now, || format!("n{id} takes from n{from} {tp} {append:?}"));
+        self.trace.line(now, || format!("n{id} appends from n{from} {tp} {append:?}"));
         self.after_following(id, tp, before);
         if let Some(ack) = ack {
             self.acknowledge(id, tp, ack);
@@ -204,7 +204,7 @@ impl World {
                 Some(ReplicaRole::Follower(following))
                     if on.from == id && following.machine.leader() == on.to =>
                 {
-                    // A newer connection may have been made before the end of this one was heard of.
+                    // A newer connection may have been established before this one was reported closed.
                     Follower::on_disconnected(&mut following.machine);
                     following.retry_us = 0;
                 }
@@ -232,8 +232,7 @@ impl World {
 }
 
 impl World {
-    /// The node's disk begins to flush everything that is written, if that is needed and it is not already
-    /// flushing.
+    /// Starts flushing all written data, if needed and no flush is in progress.
     pub(crate) fn begin_flush(&mut self, id: NodeId) {
         let now = self.now;
         let process = self.process(id);

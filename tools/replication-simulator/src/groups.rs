@@ -20,8 +20,8 @@ use crate::world::{OFFSETS, World};
 pub(crate) const GROUPS: Tp = Tp { topic: OFFSETS, index: 0 };
 
 impl World {
-    /// The coordinator begins to serve when everything that the log held at the start of the leadership is
-    /// committed. It then reads the log.
+    /// Loads the coordinator from the log, once everything that the log held at the start of the leadership is
+    /// committed.
     pub(crate) fn load_groups(&mut self, id: NodeId) {
         let now = self.now_at(id);
         let has_transactions = self.plan.has_transactions();
@@ -35,7 +35,7 @@ impl World {
         if leading.machine.high_watermark() < leading.machine.epoch_start() {
             return;
         }
-        // Where there are transactions, it matters what happens while it reads.
+        // With transactions, events during loading matter.
         let end = log.log_end();
         if has_transactions && groups.loading.is_none() {
             groups.loading = Some(end);
@@ -163,7 +163,7 @@ impl World {
         let epoch = groups.epoch;
         let current = self.decided(GROUPS).is_some_and(|partition| partition.leader_epoch == epoch);
         let group = self.clients[requester.client].group();
-        self.trace.line(self.now, || format!("n{id} answers client {} {response:?}", requester.client));
+        self.trace.line(self.now, || format!("n{id} responds to client {} {response:?}", requester.client));
         match &response {
             GroupResponse::OffsetCommit(committed) => {
                 let errors = committed.topics.iter().flat_map(|topic| &topic.partitions);
@@ -171,7 +171,7 @@ impl World {
                     self.checker.on_offset_committed(group, offset);
                 }
             }
-            // A coordinator that was replaced without knowing may show old offsets. The current one must not.
+            // A stale coordinator may return old offsets. The current one must not.
             GroupResponse::OffsetFetch(fetched) if current && fetched.error == ErrorCode::None => {
                 let offsets = fetched.topics.iter().flat_map(|topic| &topic.partitions);
                 let shown = offsets.filter_map(|(_, found)| found.as_ref()).map(|found| found.offset).next();
@@ -179,7 +179,7 @@ impl World {
             }
             _ => {}
         }
-        // Kafka has the same gap: a client that goes on from an old offset processes its inputs twice.
+        // Kafka has the same gap: a client that resumes from an old offset processes its inputs twice.
         let is_old = !current && matches!(response, GroupResponse::OffsetFetch(_));
         let response = match is_old && self.clients[requester.client].writer.is_some() {
             true => GroupResponse::OffsetFetch(OffsetFetchResponse {
@@ -192,7 +192,7 @@ impl World {
     }
 }
 
-/// Which transaction of its epoch a client has noted beside an offset.
+/// Returns the transaction number within the epoch, which the client stored with the offset.
 fn transaction_of_epoch(record: &GroupRecord) -> Option<u64> {
     match record {
         GroupRecord::OffsetCommit { value: Some(value), .. } => value.metadata.parse().ok(),
@@ -200,7 +200,7 @@ fn transaction_of_epoch(record: &GroupRecord) -> Option<u64> {
     }
 }
 
-/// The offset in a commit request.
+/// Returns the offset in a commit request.
 fn committing(request: &GroupRequest) -> i64 {
     let GroupRequest::OffsetCommit(request) = request else { return -1 };
     let offsets = request.topics.iter().flat_map(|topic| &topic.partitions);

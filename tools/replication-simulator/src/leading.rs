@@ -1,4 +1,4 @@
-//! A leader: appends, streams, acknowledgements, and its proposals of an ISR.
+//! The leader: appends, streams, acknowledgements and ISR proposals.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::node::{Leading, Outgoing, QuorumRequest, ReplicaRole, Waiter};
 use crate::transactions::{Caller, Write, judge};
 use crate::world::{LAG_MS, OFFSETS, TRANSACTIONS, World, topic_id};
 
-/// A wait for an acknowledgement ends after that, in milliseconds.
+/// The timeout of a wait for an acknowledgement, in milliseconds.
 const TIMEOUT_MS: u64 = 6_000;
 /// How much longer than `replica.lag.time.max.ms` an acknowledgement may take if only followers delay it, in
 /// microseconds.
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    /// Appends at the leader. [`World::complete_waiter`] answers the client when the wait is over.
+    /// Appends at the leader. [`World::complete_waiter`] responds to the client when the wait ends.
     pub(crate) fn append(
         &mut self,
         id: NodeId,
@@ -77,7 +77,7 @@ impl World {
         let (base, end) = match judge(log, &batch, guard, leading.led, high_watermark, now_ms, mutant) {
             Sequence::Refused(error) => return Err(error),
             Sequence::Gap => {
-                // A deposed leader that does not know yet may miss what its successor has.
+                // A stale leader may lack records that its successor has.
                 let epoch = leading.epoch;
                 if self.decided(tp).is_some_and(|decided| decided.leader_epoch == epoch) {
                     self.checker.on_gap(tp, id, batch.producer);
@@ -109,7 +109,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells a waiting client how its request ended, and checks that it did not wait too long.
+    /// Responds to a waiting client, and checks that it did not wait too long.
     pub(crate) fn complete_waiter(&mut self, id: NodeId, requester: Waiter, result: Result<(), ErrorCode>) {
         match requester {
             Waiter::Produce { attempt, arrived_us, all, .. } => {
@@ -134,7 +134,7 @@ impl World {
         let slow =
             self.node(id).disk_slow || self.quorum.slow.contains(&id) || self.quorum.late.contains_key(&id);
         if waited > LAG_MS * 1000 + SLACK_US && disturbed < arrived_us && !cut_off && !slow {
-            let text = format!("a producer waited {} ms at n{id} and was told {result:?}", waited / 1000);
+            let text = format!("a producer waited {} ms at n{id} and received {result:?}", waited / 1000);
             self.checker.report(None, text);
         }
     }
@@ -193,7 +193,8 @@ impl World {
                 Err(_) => return,
             }
         }
-        self.trace.line(self.now, || format!("n{id} answers n{from} {tp} {subscription:?}: {response:?}"));
+        self.trace
+            .line(self.now, || format!("n{id} responds to n{from} {tp} {subscription:?}: {response:?}"));
         self.send(id, on, tp, Body::Subscribed(subscription.stream, response));
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
@@ -245,7 +246,7 @@ impl World {
             now_ms,
             |requester| settled.push((requester, AckOutcome::Acknowledged)),
         );
-        self.trace.line(self.now, || format!("n{id} hears from n{from} {tp} {ack:?}: {taken:?}"));
+        self.trace.line(self.now, || format!("n{id} receives from n{from} {tp} {ack:?}: {taken:?}"));
         self.after_progress(id, tp, before);
         self.settle(id, tp, settled);
         self.propose(id, tp);
@@ -258,11 +259,11 @@ impl World {
         if leading.streams.get(&from).is_some_and(|outgoing| outgoing.stream == stream) {
             leading.streams.remove(&from);
         }
-        self.trace.line(self.now, || format!("n{id} hears that n{from} can't write {tp}"));
+        self.trace.line(self.now, || format!("n{id} learns that n{from} cannot write {tp}"));
         self.propose(id, tp);
     }
 
-    /// The high watermark may have moved from `before`.
+    /// Handles a possible advance of the high watermark from `before`.
     pub(crate) fn after_progress(&mut self, id: NodeId, tp: Tp, before: i64) {
         let now = self.node(id).high_watermark(tp);
         if now > before
@@ -282,7 +283,7 @@ impl World {
         self.stable(id, tp);
     }
 
-    /// Asks the quorum for another ISR, if the leader would like one.
+    /// Submits the leader's ISR change to the quorum, if it has one.
     pub(crate) fn propose(&mut self, id: NodeId, tp: Tp) {
         let now_ms = self.now / 1000;
         let mutant = self.mutant;
@@ -320,7 +321,7 @@ impl World {
         self.stream_out(id, tp, false);
     }
 
-    /// With `news`, also the high watermark where it is news.
+    /// Sends missing batches and, with `news`, also a changed high watermark.
     fn stream_out(&mut self, id: NodeId, tp: Tp, news: bool) {
         let (is_compacted, frame_batches) = (self.is_compacted(tp), self.plan.capacities.frame_batches);
         let node = self.node_mut(id);
@@ -360,7 +361,7 @@ impl World {
         }
     }
 
-    /// What is due at a leader now and then.
+    /// Runs the leader's periodic work.
     pub(crate) fn tick_leader(&mut self, id: NodeId, tp: Tp) {
         let now_ms = self.now / 1000;
         let Some(leading) = self.leading(id, tp) else { return };
@@ -380,7 +381,10 @@ impl World {
         self.propose(id, tp);
         let proposes = self.leading(id, tp).is_some_and(|leading| leading.machine.is_proposing());
         if (failed || proposes && !was_proposing) && due.is_none_or(|due| due > now_ms) {
-            self.checker.report(Some(tp), format!("n{id} had something due at {now_ms} ms and said {due:?}"));
+            self.checker.report(
+                Some(tp),
+                format!("n{id} had work due at {now_ms} ms but reported the deadline {due:?}"),
+            );
         }
         self.stream_out(id, tp, true);
     }

@@ -1,16 +1,17 @@
-//! A cluster of the state machines in a deterministic simulation: one seed always gives the same history.
+//! A deterministic simulation of a cluster of the state machines: a seed always produces the same history.
 //!
-//! The product's own code runs here, as far as it has no I/O: the partition's leader and follower
-//! (`replica`), the metadata image with its commands and sessions (`meta`), the coordinators of groups and of
-//! transactions (`coordinator`), and what a log knows of producers and their transactions (`log`). The rest
-//! is simulated: the clock, connections that break, disks that flush late and forget unflushed data,
-//! processes that are killed, paused and wiped, and clients. The metadata quorum is a register with delays
-//! and outages. [`plan`] chooses the faults of a seed, and [`checker`] checks the promises at each step. At
-//! the end all faults are removed, and the cluster must recover completely.
+//! The product's I/O-free code runs unchanged: the partition leader and follower (`replica`), the metadata image with
+//! its commands and sessions (`meta`), the group and transaction coordinators (`coordinator`), and the log's producer
+//! and transaction state (`log`).
 //!
-//! - [`run`] runs one seed, [`shorten`] looks for fewer faults that cause the same failure, [`search`] runs
-//!   many seeds.
-//! - A [`Mutant`] is a known mistake. The simulation must find each of them.
+//! The rest is simulated: the clock, connections that break, disks that flush late and lose unflushed data, processes
+//! that are killed, paused and wiped, and clients. The metadata quorum is a register with delays and outages. [`plan`]
+//! chooses the faults of a seed, and [`checker`] checks the invariants at each step. At the end all faults are removed,
+//! and the cluster must recover completely.
+//!
+//! - [`run`] runs one seed, [`shorten`] looks for fewer faults that cause the same failure, and [`search`] runs many
+//!   seeds.
+//! - A [`Mutant`] is an injected bug. The simulation must catch each of them.
 
 pub mod checker;
 mod client;

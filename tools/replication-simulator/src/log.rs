@@ -1,4 +1,4 @@
-//! A replica's log on a simulated disk: batches, how far they are flushed, and what a crash leaves.
+//! A replica's log on a simulated disk: its batches, the flushed offset, and the state after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,15 +17,15 @@ const KEYS: u64 = 6;
 /// `delete.retention.ms` of a compacted partition, in microseconds.
 const DELETE_RETENTION_US: u64 = 100_000;
 
-/// What a coordinator wrote.
+/// The coordinator records in a batch.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Records {
     /// A client wrote the batch, or it is a marker.
     #[default]
     Others,
-    /// Of groups.
+    /// Group coordinator records.
     Groups(Arc<Vec<GroupRecord>>),
-    /// Of transactional ids.
+    /// Transaction coordinator records.
     Transactions(Arc<Vec<TransactionRecord>>),
 }
 
@@ -34,11 +34,11 @@ pub enum Records {
 pub struct Batch {
     /// The offset of its first record.
     pub base: i64,
-    /// How many records.
+    /// The record count.
     pub count: i64,
     /// The leader epoch it was appended in.
     pub epoch: i32,
-    /// What the producer made it as: stands for the bytes.
+    /// The identity assigned by the producer, which stands for the payload.
     pub id: u64,
     /// Producer id and sequence, if the producer is idempotent.
     pub producer: Option<(i64, i32)>,
@@ -46,47 +46,47 @@ pub struct Batch {
     pub transaction: Option<InTransaction>,
     /// Records of a coordinator.
     pub records: Records,
-    /// Compaction took its records; the header stayed.
+    /// Whether compaction removed the records and kept the header.
     pub is_hollow: bool,
 }
 
 impl Batch {
-    /// The offset after its last record.
+    /// Returns the offset after the last record.
     pub fn end(&self) -> i64 {
         self.base + self.count
     }
 
-    /// The key that all its records have in a compacted partition.
+    /// Returns the key that all the batch's records have in a compacted partition.
     pub fn key(&self) -> u64 {
         self.id % KEYS
     }
 
-    /// Whether it ends a transaction.
+    /// Returns whether the batch ends a transaction.
     pub fn is_marker(&self) -> bool {
         self.transaction.is_some_and(|transaction| transaction.marker.is_some())
     }
 
-    /// Whether its records are tombstones there.
+    /// Returns whether the records are tombstones in a compacted partition.
     pub fn deletes(&self) -> bool {
         (self.id / KEYS).is_multiple_of(3)
     }
 
-    /// Whether it is the same batch, or was before compaction.
+    /// Returns whether both are the same batch, ignoring compaction.
     pub fn was(&self, other: &Self) -> bool {
         *self == *other || Self { is_hollow: other.is_hollow, ..self.clone() } == *other
     }
 }
 
-/// What a producer's sequence means to a log.
+/// The result of validating a producer's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sequence {
-    /// It is the next one.
+    /// The expected sequence.
     Fresh,
-    /// It is here already, up to that offset.
+    /// A duplicate of the batch that ends at this offset.
     Duplicate(i64),
-    /// Some before it are missing.
+    /// Earlier sequences are missing.
     Gap,
-    /// It does not fit the transactions of its producer.
+    /// The batch conflicts with its producer's transaction state.
     Refused(ErrorCode),
 }
 
@@ -97,23 +97,23 @@ pub struct SimLog {
     end: i64,
     flushed: i64,
     batches: Vec<Arc<Batch>>,
-    /// Raised with each cut, so that a flush that began before a cut doesn't count for later batches.
+    /// Incremented at each truncation, so that a flush that began earlier doesn't count for later batches.
     pub truncations: u64,
-    /// The last sequence of each producer and where its batch ends. Follows the log.
+    /// Each producer's last sequence and the end offset of its batch. Derived from the log.
     producers: BTreeMap<i64, (i32, i64)>,
-    /// The same as of the log's start.
+    /// The producer state at the log start offset.
     producers_at_start: BTreeMap<i64, (i32, i64)>,
-    /// What the product's log knows of the producers that have transactions.
+    /// The product's producer state, for transactional producers.
     pub transactions: ProducerState,
-    /// When compaction met each tombstone first, by base offset.
+    /// When compaction first saw each tombstone, by base offset.
     met_us: BTreeMap<i64, u64>,
-    /// Below it tombstones may be gone.
+    /// Tombstones below this offset may have been removed.
     forgotten_to: i64,
     /// Where the key map of the last pass of compaction ended.
     cleaned_to: i64,
 }
 
-/// The last batch of each key, without deleted keys.
+/// Returns the last batch of each key, omitting deleted keys.
 pub fn latest<'a>(batches: impl Iterator<Item = &'a Arc<Batch>>) -> BTreeMap<u64, u64> {
     let mut latest = BTreeMap::new();
     for batch in batches.filter(|batch| !batch.is_hollow) {
@@ -127,32 +127,32 @@ pub fn latest<'a>(batches: impl Iterator<Item = &'a Arc<Batch>>) -> BTreeMap<u64
 }
 
 impl SimLog {
-    /// How far it is on the disk.
+    /// Returns the flushed offset.
     pub fn flushed(&self) -> i64 {
         self.flushed
     }
 
-    /// All batches.
+    /// Returns all batches.
     pub fn batches(&self) -> &[Arc<Batch>] {
         &self.batches
     }
 
-    /// The batches, beginning with the one that has `offset`.
+    /// Returns the batches from the one that contains `offset`.
     pub fn from(&self, offset: i64) -> &[Arc<Batch>] {
         let at = self.batches.partition_point(|batch| batch.end() <= offset);
         self.batches.get(at..).unwrap_or_default()
     }
 
-    /// The batch that has `offset`.
+    /// Returns the batch that contains `offset`.
     pub fn at(&self, offset: i64) -> Option<&Arc<Batch>> {
         self.from(offset).first().filter(|batch| batch.base <= offset)
     }
 
-    /// What the sequence of a batch means.
+    /// Validates a batch's sequence.
     pub fn sequence(&self, producer: Option<(i64, i32)>) -> Sequence {
         let Some((id, sequence)) = producer else { return Sequence::Fresh };
         match self.producers.get(&id) {
-            // A producer that the log doesn't know may begin anywhere, as in Kafka.
+            // An unknown producer may start at any sequence, as in Kafka.
             None => Sequence::Fresh,
             Some((last, _)) if sequence == last + 1 => Sequence::Fresh,
             Some((last, end)) if sequence == *last => Sequence::Duplicate(*end),
@@ -179,26 +179,26 @@ impl SimLog {
         }
     }
 
-    /// Whether the producer of a batch has a transaction open here.
+    /// Returns whether the batch's producer has an open transaction here.
     pub fn has_open(&self, batch: &Batch) -> bool {
         let of = |other: &Batch| other.transaction.map(|transaction| transaction.producer.id);
         let last = self.batches.iter().rfind(|other| of(other).is_some() && of(other) == of(batch));
         last.is_some_and(|last| !last.is_marker())
     }
 
-    /// The last stable offset where that is the high watermark.
+    /// Returns the last stable offset for this high watermark.
     pub fn last_stable_offset(&mut self, high_watermark: i64) -> i64 {
         self.transactions.last_stable_offset(self.start, high_watermark, self.flushed)
     }
 
-    /// The disk has everything below `end`, if nothing was cut since `truncations`.
+    /// Marks everything below `end` as flushed, unless the log was truncated since `truncations`.
     pub fn on_flushed(&mut self, end: i64, truncations: u64) {
         if truncations == self.truncations {
             self.flushed = self.flushed.max(end.min(self.end));
         }
     }
 
-    /// Cuts whole batches from `end` on.
+    /// Truncates whole batches from `end` on.
     pub fn truncate(&mut self, end: i64) {
         let keep = self.batches.partition_point(|batch| batch.end() <= end);
         self.batches.truncate(keep);
@@ -233,13 +233,13 @@ impl SimLog {
         self.transactions.advance_start(self.start);
     }
 
-    /// Below it tombstones may be gone.
+    /// Returns the offset below which tombstones may have been removed.
     pub fn forgotten_to(&self) -> i64 {
         self.forgotten_to
     }
 
-    /// Compacts what is stable, as far as a map of `key_map` keys reaches. Tombstones and lone markers from `copied_from` on stay. With
-    /// `forgets_markers`, those go that still have batches of their transaction before them.
+    /// Compacts the stable batches, as far as a map of `key_map` keys reaches. Keeps tombstones and lone markers from
+    /// `copied_from` on. With `forgets_markers`, also removes markers whose transactions still have batches.
     pub fn compact(
         &mut self,
         committed: i64,
@@ -270,7 +270,7 @@ impl SimLog {
         }
         let last = settled.checked_sub(1).and_then(|at| self.batches.get(at)).map(|batch| batch.base);
         let is_kept_empty = self.transactions.kept_empty(to);
-        // The producers of whose transactions batches were met since their last marker.
+        // The producers with transactional batches since their last marker.
         let (mut met, mut lone_markers) = (BTreeSet::new(), Vec::new());
         for batch in std::mem::take(&mut self.batches) {
             if batch.base >= mapped_to {
@@ -311,8 +311,8 @@ impl SimLog {
         self.transactions.forget_aborted(&lone_markers);
     }
 
-    /// The machine lost its power. Unflushed batches survive up to a random one. The next one is torn, and
-    /// recovery cuts it off.
+    /// Simulates a power loss. Unflushed batches survive up to a random one. The next is torn, and recovery truncates
+    /// it.
     pub fn lose_power(&mut self, rng: &mut Rng) {
         let unflushed: Vec<i64> = self.from(self.flushed).iter().map(|batch| batch.end()).collect();
         let survives = usize::try_from(rng.below(unflushed.len() as u64 + 1)).unwrap_or(0);
@@ -321,9 +321,9 @@ impl SimLog {
         self.truncate(end);
     }
 
-    /// A process starts with this log. Everything that recovery found is flushed before it counts.
+    /// Recovers the log at process start. All recovered data is flushed before use.
     pub fn recover(&mut self) {
-        // A checkpoint was made at some time, and what came after it is read again.
+        // Restore from a checkpoint and replay the batches after it.
         let checkpoint = self.flushed;
         self.transactions = self.transactions.restored(checkpoint);
         let after = self.batches.iter().filter(|batch| batch.base >= checkpoint);

@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use chronik_replication_simulator::{Failure, Mutant, Search, run, search, shorten};
 
-/// Lines of the history that are shown of a failing seed.
+/// The number of trace lines shown for a failing seed.
 const SHOWN: usize = 120;
-/// Seeds within which each mutant must be found.
+/// Each mutant must be caught within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 
 const USAGE: &str = "usage: chronik-replication-simulator [--seeds N] [--from S] | --seed S [--trace] [--mutant NAME] | --mutants [--seeds N]";
 
-/// What was asked for.
+/// The command-line arguments.
 #[derive(Debug, Default)]
 struct Args {
     seeds: Option<u64>,
@@ -41,7 +41,9 @@ fn parse() -> Result<Args, String> {
                 let name = words.next().unwrap_or_default();
                 let found = Mutant::ALL.into_iter().find(|mutant| format!("{mutant:?}") == name);
                 args.mutant =
-                    Some(found.ok_or_else(|| format!("no mutant {name:?}: there are {:?}", Mutant::ALL))?);
+                    Some(found.ok_or_else(|| {
+                        format!("unknown mutant {name:?}; the mutants are {:?}", Mutant::ALL)
+                    })?);
             }
             _ => return Err(format!("{word:?}: {USAGE}")),
         }
@@ -107,7 +109,7 @@ fn many(from: u64, seeds: u64, mutant: Option<Mutant>) -> bool {
     found.failures.is_empty()
 }
 
-/// Each mutant must be found.
+/// Checks that each mutant is caught.
 fn mutants(from: u64, seeds: u64) -> bool {
     let mut all = true;
     for mutant in Mutant::ALL {
@@ -128,7 +130,7 @@ fn mutants(from: u64, seeds: u64) -> bool {
     all
 }
 
-/// A failing seed with as few faults as break it, and the end of its history.
+/// Prints a failing seed's minimized faults and the end of its trace.
 fn show_shortened(seed: u64, mutant: Option<Mutant>) {
     let Some((plan, outcome)) = shorten(seed, mutant) else {
         println!("seed {seed} does not fail when it is run again: the simulation is not deterministic");
@@ -139,7 +141,7 @@ fn show_shortened(seed: u64, mutant: Option<Mutant>) {
         println!("  {:>9.3} ms {fault:?}", *at as f64 / 1000.0);
     }
     let Some(violation) = outcome.violation else { return };
-    println!("breaks: {violation}");
+    println!("violation: {violation}");
     let about = violation.tp.map(|tp| tp.to_string());
     let concerns = |line: &&str| {
         let general = ["FAULT", "END", "starts", "quorum", "VIOLATION", "all faults"].iter();
@@ -150,5 +152,5 @@ fn show_shortened(seed: u64, mutant: Option<Mutant>) {
     for line in lines.get(lines.len().saturating_sub(SHOWN)..).unwrap_or_default() {
         println!("{}", line.chars().take(400).collect::<String>());
     }
-    println!("the whole of it: cargo xtask simulate --seed {seed} --trace");
+    println!("full trace: cargo xtask simulate --seed {seed} --trace");
 }

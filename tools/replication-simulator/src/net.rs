@@ -16,7 +16,7 @@ struct Link {
     /// When the last message in each direction arrives (to the dialled node, to the dialler). Later messages
     /// arrive after it.
     last_us: [u64; 2],
-    /// What a cut holds back.
+    /// Messages delayed by a network partition.
     held: Vec<(NodeId, Tp, Body)>,
 }
 
@@ -25,7 +25,7 @@ struct Link {
 pub(crate) struct Net {
     pub(crate) rng: Rng,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// How often each direction is cut, as cuts overlap.
+    /// The number of overlapping network partitions in each direction.
     cuts: BTreeMap<(NodeId, NodeId), u32>,
     slow: BTreeSet<(NodeId, NodeId)>,
     numbers: u64,
@@ -51,7 +51,7 @@ impl Net {
         self.rng.about(typical)
     }
 
-    /// The connection that `dialler` made to `to`, if it is there.
+    /// Returns the connection from `dialler` to `to`, if any.
     pub(crate) fn connection(&self, dialler: NodeId, to: NodeId) -> Option<Connection> {
         let link = self.links.get(&(dialler, to)).filter(|link| link.up)?;
         Some(Connection { from: dialler, to, number: link.number })
@@ -59,7 +59,7 @@ impl Net {
 }
 
 impl World {
-    /// Sends on a connection, if it still is there.
+    /// Sends on a connection, if it is still open.
     pub(crate) fn send(&mut self, sender: NodeId, on: Connection, tp: Tp, body: Body) {
         let receiver = if on.from == sender { on.to } else { on.from };
         let delay = self.net.delay(sender, receiver);
@@ -83,7 +83,7 @@ impl World {
         self.schedule.at(at, Event::Node(process, NodeEvent::Message(on, tp, body)));
     }
 
-    /// What a dead connection had under way: lost, late, or twice.
+    /// Handles a message in flight on a closed connection: it is lost, delayed or duplicated.
     fn deliver_late(&mut self, receiver: NodeId, on: Connection, tp: Tp, body: Body) {
         for _ in 0..self.net.rng.below(3) {
             let at = self.now + self.net.rng.about(400_000);
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// Whether a message arrives. If its connection broke meanwhile, it may be lost or delayed.
+    /// Returns whether a message arrives. If its connection has broken, it may be lost or delayed.
     pub(crate) fn arrives(&mut self, receiver: NodeId, on: Connection, tp: Tp, body: &Body) -> bool {
         if self.net.connection(on.from, on.to) == Some(on) {
             return true;
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// A connection breaks; each end hears of it in its time.
+    /// Breaks a connection. Each end notices after its own delay.
     fn break_link(&mut self, key: (NodeId, NodeId), slowly: bool) {
         let Some(link) = self.net.links.get_mut(&key).filter(|link| link.up) else { return };
         link.up = false;
@@ -154,7 +154,7 @@ impl World {
         self.schedule.at(at, Event::Dial(process, key.1));
     }
 
-    /// Every connection of a node breaks: `slowly` where its machine can't say so.
+    /// Breaks all connections of a node, `slowly` if its machine cannot reset them.
     pub(crate) fn break_links_of(&mut self, node: NodeId, slowly: bool) {
         let keys: Vec<_> = self.net.links.keys().filter(|(a, b)| *a == node || *b == node).copied().collect();
         for key in keys {
@@ -213,7 +213,7 @@ impl World {
         }
     }
 
-    /// A connection over a cut has been silent for long.
+    /// Times out a connection across a network partition.
     pub(crate) fn silent(&mut self, on: Connection) {
         let still = self.net.connection(on.from, on.to) == Some(on);
         if still && (self.net.is_cut(on.from, on.to) || self.net.is_cut(on.to, on.from)) {

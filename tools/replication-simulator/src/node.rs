@@ -1,4 +1,4 @@
-//! A broker: its disk, its knowledge, and its roles.
+//! A simulated broker: its disk, its metadata and its roles.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +15,21 @@ use crate::rng::Rng;
 use crate::transactions::{MarkerFor, PendingVerification, TransactionCoordinatorState};
 use crate::world::{World, topic_id};
 
-/// How often a broker does what is due now and then, in microseconds.
+/// The interval of a broker's periodic work, in microseconds.
 const TICK_US: u64 = 50_000;
-/// How long it waits for an answer of the quorum, in microseconds.
+/// The timeout of a quorum request, in microseconds.
 const SUBMIT_US: u64 = 1_200_000;
 
-/// Who waits for an acknowledgement.
+/// A party that waits for an acknowledgement.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A producer.
     Produce { requester: ClientAttempt, arrived_us: u64, all: bool, base: i64, end: i64 },
     /// The group coordinator.
     Group(WriteToken, i64, i64),
-    /// The coordinator of transactions.
+    /// The transaction coordinator.
     Ids(WriteToken, i64, i64),
-    /// Who wants a marker.
+    /// A coordinator that requested a marker.
     Marker { from: Process, marker: MarkerFor, base: i64, end: i64 },
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Outgoing {
     pub(crate) on: Connection,
     pub(crate) next: i64,
     pub(crate) sent_high_watermark: i64,
-    /// The epoch that the follower knows; the leader's, unless that was not checked.
+    /// The follower's epoch. Equals the leader's, unless a mutant skipped the check.
     pub(crate) epoch: i32,
 }
 
@@ -54,10 +54,10 @@ pub(crate) enum ReplicaRole {
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) machine: Leader<Waiter>,
-    /// The leader epoch in the metadata; the machine's, unless epochs are used twice.
+    /// The leader epoch in the metadata. Equals the state machine's, unless a mutant reuses epochs.
     pub(crate) epoch: i32,
     pub(crate) streams: BTreeMap<NodeId, Outgoing>,
-    /// Since when it leads, in milliseconds, and from which offset on.
+    /// The start of the leadership: the time in milliseconds, and the offset.
     pub(crate) led: (i64, i64),
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Following {
     pub(crate) retry_us: u64,
 }
 
-/// What a node asked the quorum for.
+/// A node's request to the quorum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum QuorumRequest {
     Register,
@@ -82,10 +82,10 @@ pub(crate) enum QuorumRequest {
 pub(crate) struct Groups {
     pub(crate) machine: GroupCoordinator,
     pub(crate) epoch: i32,
-    /// Where the log ended when loading began.
+    /// The log end offset when loading began.
     pub(crate) loading: Option<i64>,
     pub(crate) loaded: bool,
-    /// The clients that wait, each with the offset of its commit.
+    /// The waiting clients, each with the offset of its commit.
     pub(crate) requesters: BTreeMap<u64, (ClientAttempt, i64)>,
     pub(crate) requests: u64,
 }
@@ -95,16 +95,16 @@ pub(crate) struct Groups {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) rng: Rng,
-    // Of the machine.
+    // Machine state.
     pub(crate) machine_on: bool,
     pub(crate) logs: BTreeMap<Tp, SimLog>,
     pub(crate) checkpoints: BTreeMap<Tp, i64>,
-    /// Raised when the disk is lost.
+    /// Incremented when the disk is lost.
     pub(crate) disk: u32,
     pub(crate) disk_slow: bool,
     pub(crate) disk_full: bool,
     pub(crate) clock_jump_ms: i64,
-    // Of the process.
+    // Process state.
     pub(crate) on: bool,
     pub(crate) boot: u64,
     pub(crate) paused: bool,
@@ -128,7 +128,7 @@ pub(crate) struct Node {
     pub(crate) verifications: Vec<PendingVerification>,
     /// Calls to coordinators so far.
     pub(crate) calls: u64,
-    /// The last time that something slowed it down.
+    /// The last time that a fault delayed this node.
     pub(crate) disturbed_us: u64,
 }
 
@@ -169,7 +169,7 @@ impl Node {
         }
     }
 
-    /// Everything that a process forgets.
+    /// Clears all in-memory state.
     pub(crate) fn forget(&mut self) {
         self.on = false;
         self.paused = false;
@@ -185,12 +185,12 @@ impl Node {
         self.verifications.clear();
     }
 
-    /// The node's partition, as its metadata has it.
+    /// Returns a partition from the node's metadata.
     pub(crate) fn partition(&self, tp: Tp) -> Option<&Partition> {
         self.image.topic_by_id(&topic_id(tp.topic))?.partitions.get(tp.index)
     }
 
-    /// What is known to be committed of a partition here.
+    /// Returns this node's high watermark for a partition.
     pub(crate) fn high_watermark(&self, tp: Tp) -> i64 {
         match self.roles.get(&tp) {
             Some(ReplicaRole::Leader(leading)) => leading.machine.high_watermark(),
@@ -206,7 +206,7 @@ impl Node {
 }
 
 impl World {
-    /// A process starts.
+    /// Starts a process.
     pub(crate) fn start(&mut self, id: NodeId) {
         if self.is_on(id) {
             return;
@@ -267,7 +267,7 @@ impl World {
         let late: Vec<QuorumRequest> =
             late.iter().filter_map(|number| pending.remove(number)).map(|(a, _)| a).collect();
         for pending in late {
-            // What is asked for again takes its time again.
+            // A retried request adds to the delay.
             self.node_mut(id).disturbed_us = now;
             self.proposal_failed(id, pending, ProposalFailure::Unknown);
         }
@@ -286,7 +286,7 @@ impl World {
         self.begin_flush(id);
     }
 
-    /// Compacts a log, now and then.
+    /// Occasionally compacts a log.
     fn compact(&mut self, id: NodeId, tp: Tp) {
         let (now, mutant, key_map) = (self.now, self.mutant, self.plan.capacities.key_map);
         let node = self.node_mut(id);
@@ -331,7 +331,7 @@ impl World {
         }
     }
 
-    /// Gives commands to the quorum.
+    /// Submits commands to the quorum.
     pub(crate) fn request_from_quorum(&mut self, id: NodeId, what: QuorumRequest, commands: Vec<Command>) {
         let process = self.process(id);
         let now = self.now;
@@ -360,7 +360,7 @@ impl World {
         self.take_results(id);
     }
 
-    /// What the quorum answered counts once this node's image has it.
+    /// Applies the quorum's results once this node's image includes them.
     fn take_results(&mut self, id: NodeId) {
         let node = self.node_mut(id);
         let (offset, term) = (node.image.offset(), node.term);
@@ -401,7 +401,7 @@ impl World {
         }
     }
 
-    /// The leader epoch as the mutant lets a node see it.
+    /// Returns the leader epoch that a node sees under the active mutant.
     pub(crate) fn seen_epoch(&self, epoch: i32) -> i32 {
         if self.mutant == Some(Mutant::ReuseEpoch) { epoch / 2 } else { epoch }
     }

@@ -14,121 +14,121 @@ pub enum Fault {
     Kill {
         /// The node.
         node: NodeId,
-        /// Until it starts again, in milliseconds.
+        /// The downtime, in milliseconds.
         down_ms: u64,
     },
-    /// Machines lose their power together: what was not flushed may be gone or torn.
+    /// Machines lose power together. Unflushed data may be lost or torn.
     PowerLoss {
         /// The nodes.
         nodes: Vec<NodeId>,
-        /// Until they start again, in milliseconds.
+        /// The downtime, in milliseconds.
         down_ms: u64,
     },
-    /// A machine's disk is lost with it.
+    /// A machine fails and loses its disk.
     Wipe {
         /// The node.
         node: NodeId,
-        /// Until it starts again, in milliseconds.
+        /// The downtime, in milliseconds.
         down_ms: u64,
     },
     /// SIGSTOP.
     Pause {
         /// The node.
         node: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// SIGTERM: the broker says so first, and stops when its leaderships are gone.
+    /// SIGTERM: the broker announces a controlled shutdown, and stops once its leaderships have moved.
     Shutdown {
         /// The node.
         node: NodeId,
-        /// Until it starts again, in milliseconds.
+        /// The downtime, in milliseconds.
         down_ms: u64,
     },
-    /// Nothing passes from one node to another.
+    /// A one-way network partition between two nodes.
     Cut {
         /// The sender.
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// Nothing passes between one node and all others, the quorum among them.
+    /// A node is partitioned from all other nodes and from the quorum.
     Isolate {
         /// The node.
         node: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// A node does not hear the quorum, or (`mute`) is not heard by it.
+    /// A node receives nothing from the quorum, or (`mute`) cannot send to it.
     CutQuorum {
         /// The node.
         node: NodeId,
-        /// Which way.
+        /// Whether the direction to the quorum is the one that fails.
         mute: bool,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
     /// Connections between two nodes break.
     Reset {
-        /// One.
+        /// One node.
         from: NodeId,
-        /// The other.
+        /// The other node.
         to: NodeId,
     },
-    /// Messages from one node to another take long.
+    /// Messages from one node to another are delayed.
     SlowLink {
         /// The sender.
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// A node hears of metadata late.
+    /// A node receives metadata late.
     SlowMetadata {
         /// The node.
         node: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
     /// The quorum has no majority.
     QuorumOutage {
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// Another node leads the quorum.
+    /// The quorum's leader changes.
     QuorumFailover,
-    /// Flushes take long.
+    /// Flushes are slow.
     SlowDisk {
         /// The node.
         node: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// The disk takes no more.
+    /// The disk is full.
     FullDisk {
         /// The node.
         node: NodeId,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
     /// The wall clock jumps.
     ClockJump {
         /// The node.
         node: NodeId,
-        /// By how much, in milliseconds.
+        /// The jump, in milliseconds.
         by_ms: i64,
     },
-    /// A partition moves.
+    /// A partition is reassigned.
     Reassign {
         /// The partition.
         tp: Tp,
-        /// Where to; `None` takes it back.
+        /// The target replicas. `None` cancels the reassignment.
         target: Option<Vec<NodeId>>,
     },
-    /// Make the first replica the leader.
+    /// Elect the preferred leader.
     ElectPreferred {
         /// The partition.
         tp: Tp,
@@ -140,8 +140,7 @@ pub enum Fault {
         /// The order.
         order: Vec<NodeId>,
     },
-    /// The leader is cut off from the quorum and goes on leading, while the newly elected one loses its
-    /// power.
+    /// The leader is partitioned from the quorum and keeps leading, while the newly elected one loses power.
     Coup {
         /// The partition.
         tp: Tp,
@@ -152,26 +151,25 @@ pub enum Fault {
         /// The partition.
         tp: Tp,
     },
-    /// A follower hears late of two elections in a row. The leader of the first one never hears of the
-    /// second.
+    /// A follower learns late of two consecutive elections. The winner of the first never learns of the second.
     Straggler {
         /// The partition.
         tp: Tp,
     },
-    /// A node hears of metadata in order, but late.
+    /// A node receives metadata in order, but late.
     LateMetadata {
         /// The node.
         node: NodeId,
-        /// How late, in milliseconds.
+        /// The delay, in milliseconds.
         by_ms: u64,
-        /// For how long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
     /// `min.insync.replicas` of a topic changes.
     MinInsync {
         /// The topic.
         topic: u8,
-        /// To what.
+        /// The new value.
         to: usize,
     },
     /// Old records of a partition are deleted.
@@ -193,7 +191,7 @@ pub struct Capacities {
 }
 
 impl Capacities {
-    /// A third of all histories have tiny ones, so that running out of room is the usual case there.
+    /// Draws the capacities. A third of all histories get tiny ones, so that the limits are hit often.
     fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed, 9);
         if !rng.chance(333) {
@@ -204,7 +202,7 @@ impl Capacities {
     }
 }
 
-/// The shape of a history.
+/// The cluster configuration and the faults of a history.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Brokers, numbered from 1.
@@ -228,7 +226,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Returns the plan of a seed.
     pub fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed, 1);
         // Almost half of the histories are about leadership, with enough time in between for the ISR to
@@ -262,7 +260,7 @@ impl Plan {
         }
         let heal_us = rng.between(8, 20) * 1_000_000;
         let unclean = rng.chance(100);
-        // Drawn apart, so that nothing else depends on it.
+        // Drawn from a separate generator, so that nothing else depends on it.
         let compacted = Rng::new(seed, 6).chance(500);
         if !unclean && (!compacted || Rng::new(seed, 8).chance(400)) {
             let mut rng = Rng::new(seed, 7);
@@ -277,7 +275,7 @@ impl Plan {
         let mut plan =
             Self { nodes, starts_us, topics, min_insync, unclean, compacted, capacities, faults, heal_us };
         let mut at = 1_500_000;
-        // Some histories are calm, some are not.
+        // Vary the fault rate between histories.
         let pace = if coups { 2_000_000 } else { rng.between(100, 900) * 1000 };
         while at < heal_us {
             if coups && rng.chance(850) {
@@ -291,7 +289,7 @@ impl Plan {
         plan
     }
 
-    /// Whether clients write in transactions.
+    /// Returns whether clients use transactions.
     pub fn has_transactions(&self) -> bool {
         self.topics.len() > usize::from(TRANSACTIONS)
     }
@@ -316,7 +314,7 @@ impl Plan {
         self.faults.push((at, fault));
     }
 
-    /// One fault, or a few that together are worse.
+    /// Adds one fault, or a few that compound each other.
     fn burst(&mut self, rng: &mut Rng, at: u64) {
         let node = rng.between(1, self.nodes as u64) as NodeId;
         let other = 1 + (node - 1 + rng.between(1, self.nodes as u64 - 1) as NodeId) % self.nodes;
@@ -357,7 +355,7 @@ impl Plan {
             88..90 => add(0, Fault::Retention { tp }),
             90..92 => self.coup(rng, at),
             92..96 => {
-                // Leadership goes to and fro while one node hears of it late.
+                // Leadership moves back and forth while one node learns of it late.
                 add(0, Fault::SlowMetadata { node, ms: 2_500 });
                 add(20_000, Fault::Pause { node: other, ms: rng.between(1_600, 2_400) });
                 add(rng.between(1_800_000, 2_600_000), Fault::ElectPreferred { tp });

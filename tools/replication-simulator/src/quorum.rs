@@ -1,5 +1,5 @@
-//! The metadata quorum as a linearizable register. It decides on commands one by one, makes them durable
-//! before it answers, and takes its time. It can fail, and its leader can change at any moment.
+//! Models the metadata quorum as a linearizable register. It applies commands one by one, with latency, and makes them
+//! durable before it responds. It can fail, and its leader can change at any moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::mutant::Mutant;
 use crate::rng::Rng;
 use crate::world::World;
 
-/// How long a broker may be silent, in milliseconds.
+/// The broker session timeout, in milliseconds.
 const SESSION_MS: u64 = 1_500;
 
 /// The register.
@@ -20,7 +20,7 @@ const SESSION_MS: u64 = 1_500;
 pub(crate) struct Quorum {
     pub(crate) rng: Rng,
     pub(crate) image: Arc<Image>,
-    /// What is durable; the same as `image` unless the quorum answers too early.
+    /// The durable image. Equals `image` unless a mutant responds too early.
     durable: Arc<Image>,
     pub(crate) term: u64,
     pub(crate) up: bool,
@@ -31,11 +31,11 @@ pub(crate) struct Quorum {
     pub(crate) unheard: BTreeSet<NodeId>,
     pub(crate) deaf: BTreeSet<NodeId>,
     pub(crate) slow: BTreeSet<NodeId>,
-    /// How late some brokers hear of it, in microseconds.
+    /// The metadata delay of some brokers, in microseconds.
     pub(crate) late: BTreeMap<NodeId, u64>,
-    /// The last image that each broker said it has.
+    /// The last image that each broker has reported.
     has: BTreeMap<NodeId, u64>,
-    /// The last time that it was out of order.
+    /// The last time that a fault affected the quorum.
     pub(crate) disturbed_us: u64,
 }
 
@@ -67,7 +67,7 @@ impl Quorum {
 }
 
 impl World {
-    /// Commands go to the quorum; now and then they are lost, or arrive twice.
+    /// Sends commands to the quorum. They are occasionally lost or duplicated.
     pub(crate) fn submit(&mut self, origin: Origin, commands: Vec<Command>) {
         if let Origin::Node(process, _) = origin
             && self.quorum.unheard.contains(&process.node)
@@ -113,7 +113,7 @@ impl World {
         self.quorum.durable = self.quorum.image.clone();
     }
 
-    /// Applies what is pending, tells who asked, and has the brokers hear of it.
+    /// Applies the pending commands, responds to their senders, and publishes the image to the brokers.
     fn decide(&mut self) {
         let before = self.quorum.image.clone();
         for (origin, commands) in std::mem::take(&mut self.quorum.pending) {
@@ -138,7 +138,7 @@ impl World {
             let image = &self.quorum.image;
             self.trace.line(self.now, || match &result {
                 Ok(_) => format!("quorum {} {command:?}", image.offset()),
-                Err(error) => format!("quorum refuses {command:?}: {error}"),
+                Err(error) => format!("quorum rejects {command:?}: {error}"),
             });
             results.push(result);
         }
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// Another node leads the quorum. Commands under way are decided without an answer, or lost.
+    /// Changes the quorum's leader. In-flight commands are applied without a response, or lost.
     pub(crate) fn quorum_failover(&mut self) {
         self.quorum.term += 1;
         self.quorum.committing = false;

@@ -1,4 +1,4 @@
-//! The end of a history: with all faults gone, everything comes to rest, whole.
+//! The final checks of a history: after all faults end, the cluster must converge with its data intact.
 
 use chronik_replica::EpochLog;
 
@@ -7,10 +7,10 @@ use crate::event::Tp;
 use crate::world::{World, topic_id};
 
 impl World {
-    /// Whether all has come to rest; else what has not.
+    /// Checks that the cluster has converged.
     pub(crate) fn check_rest(&self) -> Result<(), Violation> {
         if self.quorum.image.topic_count() < self.plan.topics.len() {
-            return Err(Violation::at(None, "the topics were never made".to_owned()));
+            return Err(Violation::at(None, "the topics were never created".to_owned()));
         }
         for tp in self.partitions() {
             if self.is_dead(tp) {
@@ -19,18 +19,18 @@ impl World {
             self.check_partition(tp).map_err(|text| Violation::at(Some(tp), text))?;
         }
         if let Some(tp) = self.checker.open_transaction().filter(|_| !self.is_any_dead()) {
-            return Err(Violation::at(Some(tp), "a transaction goes on".to_owned()));
+            return Err(Violation::at(Some(tp), "a transaction is still open".to_owned()));
         }
         for client in &self.clients {
             let is_excused = |tp: &Tp| self.is_dead(*tp) || client.writer.is_some() && self.is_any_dead();
             if let Some(tp) = client.unfinished().filter(|tp| !is_excused(tp)) {
-                return Err(Violation::at(Some(tp), format!("a producer goes on waiting: {client:?}")));
+                return Err(Violation::at(Some(tp), format!("a producer is still waiting: {client:?}")));
             }
         }
         Ok(())
     }
 
-    /// Every copy that may lead was lost with its disk.
+    /// Returns whether every replica that is eligible to lead has lost its disk.
     pub(crate) fn is_dead(&self, tp: Tp) -> bool {
         self.decided(tp).is_some_and(|partition| {
             partition.leader == -1 && partition.isr.is_empty() && partition.eligible_leaders.is_empty()
@@ -41,7 +41,7 @@ impl World {
         self.partitions().into_iter().any(|tp| self.is_dead(tp))
     }
 
-    /// No transaction takes longer than its timeout.
+    /// Checks that no transaction outlasts its timeout.
     pub(crate) fn check_hanging(&mut self) -> Result<(), Violation> {
         match self.checker.hanging(self.plan.heal_us).filter(|_| !self.is_any_dead()) {
             Some((tp, text)) => Err(Violation::at(Some(tp), text)),
@@ -50,9 +50,9 @@ impl World {
     }
 
     fn check_partition(&self, tp: Tp) -> Result<(), String> {
-        let partition = self.decided(tp).ok_or("it is not in the metadata")?;
+        let partition = self.decided(tp).ok_or("the partition is not in the metadata")?;
         if partition.leader < 0 {
-            return Err(format!("nobody leads: {partition:?}"));
+            return Err(format!("no leader: {partition:?}"));
         }
         if partition.is_reassigned() || partition.isr.len() < partition.replicas.len() {
             return Err(format!("not all replicas are in sync: {partition:?}"));
@@ -69,7 +69,7 @@ impl World {
         Ok(())
     }
 
-    /// All that was committed is there, and the same everywhere (points 1 and 4).
+    /// Checks that all committed records are present and identical on all replicas (points 1 and 4).
     pub(crate) fn check_end(&mut self) -> Result<(), Violation> {
         for tp in self.partitions().into_iter().filter(|tp| !self.is_dead(*tp)) {
             let Some(partition) = self.decided(tp) else { continue };

@@ -8,14 +8,14 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The numbers of `seed` for the part that `part` names.
+    /// Creates the generator of `seed` for the component `part`.
     pub fn new(seed: u64, part: u64) -> Self {
         let mut rng = Self { state: seed ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93) };
         rng.next();
         rng
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     #[allow(clippy::should_implement_trait, reason = "there is no end to iterate to")]
     pub fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -25,33 +25,33 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number from 0 on, below `end` (0 if `end` is 0).
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         if end == 0 { 0 } else { self.next() % end }
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True in `of_1000` of 1000 cases.
+    /// Returns true in `of_1000` of 1000 cases.
     pub fn chance(&mut self, of_1000: u64) -> bool {
         self.below(1000) < of_1000
     }
 
-    /// One of `from`.
+    /// Returns a random element of `from`.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         from.get(usize::try_from(self.below(from.len() as u64)).ok()?)
     }
 
-    /// A time about `typical`, now and then ten times as long.
+    /// Returns a duration near `typical`, occasionally ten times as long.
     pub fn about(&mut self, typical: u64) -> u64 {
         let time = self.between(typical / 2, typical * 2);
         if self.chance(30) { time * 10 } else { time }
     }
 
-    /// Puts `items` in any order.
+    /// Shuffles `items`.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for end in (1..items.len()).rev() {
             let other = usize::try_from(self.below(end as u64 + 1)).unwrap_or(0);

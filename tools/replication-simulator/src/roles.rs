@@ -12,7 +12,7 @@ use crate::transactions::{IDS, TransactionCoordinatorState};
 use crate::world::{LAG_MS, OFFSETS, World, topic_id};
 
 impl World {
-    /// Brings a node's role in a partition up to its metadata.
+    /// Updates a node's role for a partition from its metadata.
     pub(crate) fn follow_metadata(&mut self, id: NodeId, tp: Tp) {
         let node = self.node(id);
         // Metadata from before the registration may name this node as the leader of an epoch that an earlier
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// The members of the ISR as the leader counts them.
+    /// Returns the ISR members that the leader counts.
     fn counted(&self, id: NodeId, isr: &[NodeId]) -> Vec<NodeId> {
         if self.mutant == Some(Mutant::LeaderAlone) { vec![id] } else { isr.to_vec() }
     }
@@ -145,7 +145,7 @@ impl World {
         self.propose(id, tp);
     }
 
-    /// The node has no role for the partition any more. It keeps the known high watermark.
+    /// Ends the node's role for the partition. The known high watermark is kept.
     pub(crate) fn give_up(&mut self, id: NodeId, tp: Tp) {
         let high_watermark = self.node(id).high_watermark(tp);
         let node = self.node_mut(id);
@@ -153,7 +153,7 @@ impl World {
         let Some(ReplicaRole::Leader(mut leading)) = node.roles.remove(&tp) else { return };
         let mut failed = Vec::new();
         leading.machine.fail_all(|waiter| failed.push(waiter));
-        self.trace.line(self.now, || format!("n{id} leads {tp} no more"));
+        self.trace.line(self.now, || format!("n{id} no longer leads {tp}"));
         for waiter in failed {
             self.complete_waiter(id, waiter, Err(ErrorCode::NotLeaderOrFollower));
         }
@@ -165,7 +165,7 @@ impl World {
         }
     }
 
-    /// Answers clients that waited at a leader.
+    /// Responds to clients that were waiting at a leader.
     pub(crate) fn settle(&mut self, id: NodeId, tp: Tp, settled: Vec<(Waiter, AckOutcome)>) {
         let epoch = match self.node(id).roles.get(&tp) {
             Some(ReplicaRole::Leader(leading)) => leading.machine.epoch(),

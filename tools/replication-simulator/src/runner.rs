@@ -1,4 +1,4 @@
-//! Running seeds: one, with fewer faults, many.
+//! Runs seeds, singly or in bulk, and minimizes failures.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,46 +8,46 @@ use crate::mutant::Mutant;
 use crate::plan::{Fault, Plan};
 use crate::world::World;
 
-/// What became of a history.
+/// The result of a history.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The promise that was broken, if one was.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
     /// When the history ended, in simulated microseconds.
     pub ended_us: u64,
-    /// Acknowledgements given.
+    /// The number of acknowledgements.
     pub acknowledged: u64,
     /// Batches read by consumers.
     pub reads: u64,
-    /// Elections of a leader.
+    /// The number of leader elections.
     pub elections: u64,
     /// The trace, if it was requested.
     pub trace: String,
 }
 
-/// A seed that broke a promise.
+/// A seed that violated an invariant.
 #[derive(Debug)]
 pub struct Failure {
     /// The seed.
     pub seed: u64,
-    /// The broken promise.
+    /// The violated invariant.
     pub violation: Violation,
 }
 
-/// What many seeds gave.
+/// The combined results of many seeds.
 #[derive(Debug, Default)]
 pub struct Search {
     /// Seeds that ran.
     pub seeds: u64,
-    /// The seeds that broke a promise.
+    /// The seeds that violated an invariant.
     pub failures: Vec<Failure>,
-    /// Acknowledgements in all.
+    /// Total acknowledgements.
     pub acknowledged: u64,
-    /// Batches read in all.
+    /// Total batches read.
     pub reads: u64,
-    /// Elections in all.
+    /// Total elections.
     pub elections: u64,
-    /// Simulated time in all, in microseconds.
+    /// Total simulated time, in microseconds.
     pub simulated_us: u64,
 }
 
@@ -56,7 +56,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Outcome {
     run_plan(seed, Plan::new(seed), mutant, trace)
 }
 
-/// Runs one seed with a plan of its own.
+/// Runs one seed with the given plan.
 pub fn run_plan(seed: u64, plan: Plan, mutant: Option<Mutant>, trace: bool) -> Outcome {
     let mut world = World::new(seed, plan, mutant, trace);
     let violation = world.run().err();
@@ -70,9 +70,8 @@ pub fn run_plan(seed: u64, plan: Plan, mutant: Option<Mutant>, trace: bool) -> O
     }
 }
 
-/// Looks for fewer faults that still break a promise in the same partition. It leaves out half of the faults,
-/// then fewer, as long as the failure remains. With other faults the history changes too, so the failure may
-/// be described in other words.
+/// Looks for fewer faults that still violate an invariant in the same partition. Drops half of the faults, then fewer,
+/// as long as the failure remains. Dropping faults changes the history, so the violation's text may differ.
 pub fn shorten(seed: u64, mutant: Option<Mutant>) -> Option<(Plan, Outcome)> {
     let breaks = |faults: Vec<(u64, Fault)>| {
         let plan = Plan { faults, ..Plan::new(seed) };
@@ -99,8 +98,7 @@ pub fn shorten(seed: u64, mutant: Option<Mutant>) -> Option<(Plan, Outcome)> {
     Some((plan, outcome))
 }
 
-/// Runs `seeds` seeds, beginning with `first`, on all processors. With `enough`, it stops after this many
-/// failures.
+/// Runs `seeds` seeds from `first` on all CPUs. With `enough`, stops after that many failures.
 pub fn search(first: u64, seeds: u64, mutant: Option<Mutant>, enough: Option<usize>) -> Search {
     let next = AtomicU64::new(first);
     let found = Mutex::new(Search::default());

@@ -1,4 +1,4 @@
-//! Everything there is in one history, and the loop that lets it happen.
+//! The state of one history, and its event loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::transactions::MarkerKey;
 
-/// The topics; the last ones are those of the coordinators. Not every history has that of transactions.
+/// The topics, with the coordinators' topics last. Not every history has the transaction topic.
 pub(crate) const TOPICS: [&str; 4] = ["orders", "events", "__consumer_offsets", "__transaction_state"];
 /// The number of the group coordinator's topic.
 pub(crate) const OFFSETS: u8 = 2;
@@ -25,9 +25,9 @@ pub(crate) const OFFSETS: u8 = 2;
 pub(crate) const TRANSACTIONS: u8 = 3;
 /// `replica.lag.time.max.ms` of every broker.
 pub(crate) const LAG_MS: u64 = 2_000;
-/// A history ends at the latest so long after its faults did, in microseconds.
+/// The maximum time that a history runs after its faults end, in microseconds.
 const CALM_US: u64 = 40_000_000;
-/// How often it is looked whether all has come to rest, in microseconds.
+/// The interval of the convergence check, in microseconds.
 const LOOK_US: u64 = 500_000;
 
 /// One history.
@@ -44,7 +44,7 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     pub(crate) rng: Rng,
     pub(crate) healed: bool,
-    /// Batches made so far: each has a number of its own.
+    /// The number of batches created so far. Each gets a unique number.
     pub(crate) batch_ids: u64,
     /// The markers that their coordinators know to be written.
     pub(crate) marked: BTreeSet<MarkerKey>,
@@ -52,7 +52,7 @@ pub(crate) struct World {
     seen: BTreeMap<Tp, Partition>,
 }
 
-/// The identifier of a topic.
+/// Returns a topic's id.
 pub(crate) fn topic_id(topic: u8) -> TopicId {
     Uuid([topic + 1; 16])
 }
@@ -89,7 +89,7 @@ impl World {
         world
     }
 
-    /// The topics, once their replicas are there.
+    /// Creates the topics, once their brokers have registered.
     pub(crate) fn create_topics(&mut self) {
         let mut commands = Vec::new();
         for (topic, (name, assignments)) in (0u8..).zip(TOPICS.iter().zip(&self.plan.topics)) {
@@ -110,7 +110,7 @@ impl World {
         self.submit(Origin::Detached, commands);
     }
 
-    /// Runs all events until nothing is left to happen. Returns the broken promise, if any.
+    /// Runs events until the history ends. Returns the violation, if any.
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         let outcome = self.run_to_rest();
         if let Err(violation) = &outcome {
@@ -141,7 +141,7 @@ impl World {
                 return Err(violation);
             }
         }
-        Err(Violation::at(None, "the simulation came to an end by itself".to_owned()))
+        Err(Violation::at(None, "the simulation ran out of events".to_owned()))
     }
 
     fn step(&mut self, event: Event) {
@@ -165,7 +165,7 @@ impl World {
         }
     }
 
-    /// An event for a process: lost if that process is gone, kept if it is paused.
+    /// Delivers an event to a process. It is dropped if the process has exited, and queued if it is paused.
     fn node_event(&mut self, process: Process, event: NodeEvent) {
         if !self.is_running(process) {
             return;
@@ -185,7 +185,7 @@ impl World {
         &mut self.nodes[id as usize - 1]
     }
 
-    /// The process that runs, or ran last, on a node.
+    /// Returns a node's current or last process.
     pub(crate) fn process(&self, id: NodeId) -> Process {
         Process { node: id, boot: self.node(id).boot }
     }
@@ -199,7 +199,7 @@ impl World {
         node.on && node.boot == process.boot
     }
 
-    /// Every partition of the plan.
+    /// Returns every partition of the plan.
     pub(crate) fn partitions(&self) -> Vec<Tp> {
         let topics = (0u8..).zip(&self.plan.topics);
         topics.flat_map(|(topic, of)| (0..of.len() as i32).map(move |index| Tp { topic, index })).collect()
@@ -209,12 +209,12 @@ impl World {
         self.plan.compacted && tp.topic == 1
     }
 
-    /// A partition as the quorum has it.
+    /// Returns a partition from the quorum's image.
     pub(crate) fn decided(&self, tp: Tp) -> Option<&Partition> {
         self.quorum.image.topic_by_id(&topic_id(tp.topic))?.partitions.get(tp.index)
     }
 
-    /// Tells the checker and the trace what the quorum changed.
+    /// Reports the quorum's changes to the checker and the trace.
     pub(crate) fn trace_partitions(&mut self) {
         for tp in self.partitions() {
             let Some(now) = self.decided(tp).cloned() else { continue };

@@ -1,4 +1,4 @@
-//! What is left on the disk when a run ends.
+//! The state of the disk after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -6,35 +6,35 @@ use std::sync::{Arc, Mutex};
 
 use crate::{Change, Contents, Entry, Inode, SimulatedDisk, apply, hold};
 
-/// What survives a torn write is a multiple of this.
+/// The granularity of a torn write.
 pub(crate) const SECTOR: usize = 512;
 
 /// How a run of the node ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process is killed: what it wrote is there, and the system has brought it to the disk since.
+    /// The process is killed. Its writes survive, and the operating system has since flushed them.
     Kill,
-    /// The process is killed, and the next one comes at once. What was not flushed can be read, and a later power
-    /// loss may still take it.
+    /// The process is killed and restarts immediately. Unflushed data is readable, but a later power loss may still
+    /// lose it.
     KillUnflushed,
-    /// The machine loses its power: what was not flushed is there, is not there, or is torn, by chance.
+    /// The machine loses power. Unflushed data randomly survives, is lost or is torn.
     PowerLoss,
 }
 
 impl SimulatedDisk {
-    /// The disk as the next start finds it. This one answers nothing any more.
+    /// Returns the disk as the next start finds it. All further operations on this disk fail.
     pub fn crash(&self, how: Crash) -> Self {
         hold(&self.contents).stopped = true;
         self.copy(how)
     }
 
-    /// From now on a folder is renamed atomically with its content, and an interrupted write ends between
-    /// two sectors, as on a journaling file system.
+    /// From now on, renames a directory atomically with its contents, and ends an interrupted write on a sector
+    /// boundary, as a journaling file system does.
     pub fn journal(&self) {
         hold(&self.contents).is_journaled = true;
     }
 
-    /// A snapshot: the disk as such a crash would leave it. This disk continues to work.
+    /// Returns a snapshot of the disk as such a crash would leave it. This disk continues to work.
     pub fn copy(&self, how: Crash) -> Self {
         let mut contents = hold(&self.contents);
         let mut next = Contents {
@@ -59,7 +59,7 @@ impl SimulatedDisk {
             Entry::File(id) => Some(*id),
             Entry::Folder => None,
         });
-        // In order, so that the seed decides what becomes of each.
+        // Iterate in order, so that the seed determines each file's outcome.
         for id in named.collect::<BTreeSet<u64>>() {
             let Some(inode) = contents.inodes.get(&id).cloned() else { continue };
             let on_disk = |bytes: Vec<u8>| Inode { now: bytes.clone(), flushed: bytes, ..Inode::default() };
@@ -74,10 +74,10 @@ impl SimulatedDisk {
     }
 }
 
-/// What a power loss leaves of the names of files and folders.
+/// Returns the directory entries that survive a power loss.
 fn surviving_names(contents: &mut Contents) -> BTreeMap<PathBuf, Entry> {
     let mut names = contents.flushed_names.clone();
-    // Changes of names that were not flushed may have come through; each by itself.
+    // Each unflushed directory change may have been persisted, independently of the others.
     let all: Vec<PathBuf> = contents.names.keys().chain(contents.flushed_names.keys()).cloned().collect();
     for path in all {
         if contents.random(2) == 0 {
@@ -94,7 +94,7 @@ fn surviving_names(contents: &mut Contents) -> BTreeMap<PathBuf, Entry> {
     names
 }
 
-/// What a power loss leaves of a file.
+/// Returns the contents of a file after a power loss.
 fn survivors(contents: &mut Contents, inode: Inode) -> Vec<u8> {
     let mut bytes = inode.flushed;
     for change in &inode.since_flush {

@@ -1,5 +1,5 @@
-//! A disk in memory that behaves as badly as a real one may: it forgets what was never flushed, tears writes,
-//! fills up, fails flushes, flips bits. For the tests of the log and of those who build on it.
+//! An in-memory disk with the failure modes of a real one: it loses unflushed data, tears writes, fills up, fails fsync
+//! and flips bits. Used by the tests of the log and of the crates built on it.
 
 mod crash;
 
@@ -25,7 +25,7 @@ struct Inode {
     now: Vec<u8>,
     flushed: Vec<u8>,
     since_flush: Vec<Change>,
-    /// The most bytes that one flush found to be written.
+    /// The most bytes written by one flush.
     largest_flush: usize,
     modified_ms: i64,
 }
@@ -37,7 +37,7 @@ enum Entry {
 }
 
 impl Inode {
-    /// Bytes written since the last flush.
+    /// Returns the bytes written since the last flush.
     fn unflushed(&self) -> usize {
         let written = self.since_flush.iter().map(|change| match change {
             Change::Write { bytes, .. } => bytes.len(),
@@ -47,58 +47,58 @@ impl Inode {
     }
 }
 
-/// What is to be done once, before the next use of a file with this in its path.
+/// A hook that runs once, before the next use of a file whose path contains the string.
 type Meanwhile = (String, Box<dyn FnOnce() + Send>);
 
-/// What is on the disk, and how it is to behave.
+/// The contents of the disk and its fault settings.
 #[derive(Default)]
 struct Contents {
     inodes: HashMap<u64, Inode>,
     names: BTreeMap<PathBuf, Entry>,
     flushed_names: BTreeMap<PathBuf, Entry>,
-    /// How often each folder was flushed.
+    /// The number of flushes of each directory.
     folder_flushes: HashMap<PathBuf, u64>,
     next_inode: u64,
     random: u64,
-    /// Operations that change something, so far.
+    /// The number of mutating operations so far.
     operations: u64,
-    /// At this operation the run ends: it is done in part, and all later ones fail.
+    /// The operation at which the run ends: it completes partially, and all later ones fail.
     stop_at: Option<u64>,
     stopped: bool,
     capacity: Option<usize>,
     /// The capacity is a quota, which the free bytes don't show.
     is_quota: bool,
-    /// Files and folders that the disk can hold.
+    /// The maximum number of files and directories.
     inode_limit: Option<usize>,
-    /// At this operation the disk is as full as it is by then.
+    /// The operation at which the disk becomes full.
     full_at: Option<u64>,
-    /// Changes of files with this in their path are lost, and said to be done.
+    /// Changes to files whose path contains this are silently dropped.
     lost: Option<String>,
     fail_flushes: bool,
     fail_writes: bool,
-    /// Operations, and the times that something was opened, listed or read.
+    /// The number of mutating operations, opens, listings and reads.
     uses: u64,
-    /// This use fails, and no other.
+    /// The single use that fails.
     fail_at: Option<u64>,
-    /// A folder is renamed with its content, atomically and durably, and a write ends only between sectors.
+    /// Directories are renamed atomically and durably with their contents, and writes end only on sector boundaries.
     is_journaled: bool,
-    /// No space can be reserved.
+    /// Preallocation is unsupported.
     reserves_nothing: bool,
-    /// The thread of this name waits before it lists a folder.
+    /// The thread with this name blocks before it lists a directory.
     held_thread: Option<String>,
-    /// Files and folders that can still be opened.
+    /// The number of files and directories that can still be opened.
     opens_left: Option<u64>,
-    /// So many more can be opened before some can't, and so many can't then.
+    /// The number of opens that succeed first, and the number that then fail.
     failing_opens: (u64, u64),
-    /// Flushes that find more bytes than this written wait.
+    /// Flushes of more than this many bytes block.
     slow_from: Option<usize>,
     time_ms: i64,
     meanwhile: Option<Meanwhile>,
-    /// The same before one is opened.
+    /// The hook that runs before a file is opened.
     before_open: Option<Meanwhile>,
 }
 
-/// See the module's description. Clones share the disk.
+/// An in-memory disk with fault injection. Clones share the disk.
 #[derive(Clone, Default)]
 pub struct SimulatedDisk {
     contents: Arc<Mutex<Contents>>,
@@ -114,7 +114,7 @@ fn hold(contents: &Mutex<Contents>) -> MutexGuard<'_, Contents> {
     contents.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
-/// The same for the use of a file, after what was to happen before that.
+/// Locks the contents for the use of a file, after running any hook that is due.
 fn hold_for(contents: &Mutex<Contents>, is_used: impl Fn(&Path, Entry) -> bool) -> MutexGuard<'_, Contents> {
     let mut held = hold(contents);
     if let Some(what) = held.due(is_used) {
@@ -130,7 +130,7 @@ fn stopped() -> io::Error {
 }
 
 impl Contents {
-    /// A flush of this file waits.
+    /// Returns whether a flush of this file blocks.
     fn stalls(&self, inode: u64) -> bool {
         let unflushed = self.inodes.get(&inode).map_or(0, Inode::unflushed);
         self.slow_from.is_some_and(|over| unflushed > over)
@@ -149,7 +149,7 @@ impl Contents {
         (z ^ (z >> 31)) % below.max(1)
     }
 
-    /// What is to be done before a file is used, if anything.
+    /// Takes the hook to run before a file is used, if any.
     fn due(&mut self, is_used: impl Fn(&Path, Entry) -> bool) -> Option<Box<dyn FnOnce() + Send>> {
         let (part, _) = self.meanwhile.as_ref()?;
         let is_it = |(path, entry): (&PathBuf, &Entry)| {
@@ -168,7 +168,7 @@ impl Contents {
         if self.fail_at == Some(self.uses) { Err(io::Error::from_raw_os_error(5)) } else { Ok(()) }
     }
 
-    /// Opens a file or folder, if one more can be.
+    /// Counts the opening of a file or directory, which may exceed the limit.
     fn count_open(&mut self) -> io::Result<()> {
         self.count_use()?;
         // EMFILE
@@ -189,7 +189,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Counts an operation. `Ok(true)` if it is to be done in part, as the last one.
+    /// Counts an operation. Returns `Ok(true)` if it is the last one and must complete only partially.
     fn operation(&mut self) -> io::Result<bool> {
         if self.stopped {
             return Err(stopped());
@@ -231,12 +231,12 @@ impl Contents {
         names.iter().filter(|(path, _)| path.parent() == Some(folder)).map(|(p, e)| (p.clone(), *e)).collect()
     }
 
-    /// Whether a change of this file is lost.
+    /// Returns whether changes to this file are dropped.
     fn loses(&self, path: &Path) -> bool {
         self.lost.as_ref().is_some_and(|part| path.to_string_lossy().contains(part.as_str()))
     }
 
-    /// The same, of an open file.
+    /// Returns whether changes to this open file are dropped.
     fn loses_of(&self, inode: u64) -> bool {
         self.lost.is_some() && self.names.iter().any(|(path, e)| *e == Entry::File(inode) && self.loses(path))
     }
@@ -265,53 +265,51 @@ fn apply(bytes: &mut Vec<u8>, change: &Change) {
 }
 
 impl SimulatedDisk {
-    /// The time that files are written at from now on, in milliseconds since the Unix epoch; 0 at first.
+    /// Sets the modification time for later writes, in milliseconds since the Unix epoch. Initially 0.
     pub fn set_time(&self, ms: i64) {
         hold(&self.contents).time_ms = ms;
     }
 
-    /// An empty disk. `seed` decides what a power loss takes.
+    /// Creates an empty disk. `seed` determines what a power loss destroys.
     pub fn new(seed: u64) -> Self {
         let disk = Self::default();
         hold(&disk.contents).random = seed;
         disk
     }
 
-    /// Ends the run at the operation that comes after `operations` more: it is done in part, and all later
-    /// ones fail.
+    /// Ends the run after `operations` more operations. The next one completes partially, and all later ones fail.
     pub fn stop_after(&self, operations: u64) {
         let mut contents = hold(&self.contents);
         contents.stop_at = Some(contents.operations + operations);
     }
 
-    /// Operations so far that change something.
+    /// Returns the number of mutating operations so far.
     pub fn operations(&self) -> u64 {
         hold(&self.contents).operations
     }
 
-    /// Operations so far, and the times that something was opened, listed or read.
+    /// Returns the number of mutating operations, opens, listings and reads so far.
     pub fn uses(&self) -> u64 {
         hold(&self.contents).uses
     }
 
-    /// The use that comes after so many more fails with an I/O error, and does nothing. All others work.
+    /// Fails the use that follows `uses` more with an I/O error and no effect. All others succeed.
     pub fn fail_after(&self, uses: u64) {
         let mut contents = hold(&self.contents);
         contents.fail_at = Some(contents.uses + uses + 1);
     }
 
-    /// From now on, and after every crash, it is a file system that can't reserve space.
+    /// Makes preallocation unsupported, also after crashes.
     pub fn reserve_nothing(&self) {
         hold(&self.contents).reserves_nothing = true;
     }
 
-    /// Lets the thread of this name wait before it lists a folder, until this is lifted with `None` or the run
-    /// ends.
+    /// Blocks the named thread before it lists a directory, until lifted with `None` or the run ends.
     pub fn hold_thread(&self, name: Option<&str>) {
         hold(&self.contents).held_thread = name.map(str::to_owned);
     }
 
-    /// The most bytes that one flush of a file with `part` in its path found to be written.
+    /// Returns the most bytes written by one flush of a file with `part` in its path.
     pub fn largest_flush(&self, part: &str) -> usize {
         let contents = hold(&self.contents);
         let files = contents.names.keys().filter(|path| path.to_string_lossy().contains(part));
@@ -319,17 +317,17 @@ impl SimulatedDisk {
         inodes.map(|inode| inode.largest_flush).max().unwrap_or(0)
     }
 
-    /// How often a folder was flushed.
+    /// Returns the number of flushes of a directory.
     pub fn folder_flushes(&self, folder: &Path) -> u64 {
         hold(&self.contents).folder_flushes.get(folder).copied().unwrap_or(0)
     }
 
-    /// True once the run has ended.
+    /// Returns whether the run has ended.
     pub fn is_stopped(&self) -> bool {
         hold(&self.contents).stopped
     }
 
-    /// Limits the bytes that all files together may have; `None` lifts the limit.
+    /// Limits the total size of all files. `None` lifts the limit.
     pub fn set_capacity(&self, bytes: Option<usize>) {
         let mut contents = hold(&self.contents);
         (contents.capacity, contents.full_at) = (bytes, None);
@@ -341,65 +339,61 @@ impl SimulatedDisk {
         (contents.capacity, contents.is_quota) = (Some(bytes), true);
     }
 
-    /// Lets only `more` further files and folders fit; `None` lifts the limit.
+    /// Allows only `more` further files and directories. `None` lifts the limit.
     pub fn limit_inodes(&self, more: Option<usize>) {
         let mut contents = hold(&self.contents);
         contents.inode_limit = more.map(|more| contents.names.len() + more);
     }
 
-    /// The disk is full at the operation that comes after `operations` more, until
-    /// [`SimulatedDisk::set_capacity`] says otherwise.
+    /// Makes the disk full after `operations` more operations, until [`SimulatedDisk::set_capacity`] is called.
     pub fn fill_after(&self, operations: u64) {
         let mut contents = hold(&self.contents);
         contents.full_at = Some(contents.operations + operations + 1);
     }
 
-    /// Loses what is written to files with `part` in their path, and where they are cut, renamed or removed, as
-    /// if whoever uses the disk had forgotten that step. `None` ends it.
+    /// Silently drops writes, truncations, renames and removals of files with `part` in their path, as if the caller
+    /// had omitted that step. `None` ends this.
     pub fn lose_changes(&self, part: Option<&str>) {
         hold(&self.contents).lost = part.map(str::to_owned);
     }
 
-    /// Lets every flush fail, or work again.
+    /// Makes every flush fail, or succeed again.
     pub fn fail_flushes(&self, fail: bool) {
         hold(&self.contents).fail_flushes = fail;
     }
 
-    /// Lets every flush that finds more than so many bytes written wait until this is lifted with `None`, as
-    /// on a disk that is slow to write them.
+    /// Blocks every flush of more than `over` bytes until lifted with `None`, as on a slow disk.
     pub fn stall_flushes(&self, over: Option<usize>) {
         hold(&self.contents).slow_from = over;
     }
 
-    /// Does `what` once, as if another thread did it at that moment: just before a file with `part` in its
-    /// path is next read, written to or removed.
+    /// Runs `what` once, as if on another thread, just before a file with `part` in its path is next read, written or
+    /// removed.
     pub fn meanwhile(&self, part: &str, what: impl FnOnce() + Send + 'static) {
         hold(&self.contents).meanwhile = Some((part.to_owned(), Box::new(what)));
     }
 
-    /// The same just before a file with `part` in its path is next opened.
+    /// Runs `what` once, just before a file with `part` in its path is next opened.
     pub fn before_open(&self, part: &str, what: impl FnOnce() + Send + 'static) {
         hold(&self.contents).before_open = Some((part.to_owned(), Box::new(what)));
     }
 
-    /// After so many more files and folders, none can be opened, as where a process has too many. `None` lifts
-    /// the limit.
+    /// Fails all opens after `more` further ones, as when a process is out of file descriptors. `None` lifts the limit.
     pub fn limit_open_files(&self, more: Option<u64>) {
         hold(&self.contents).opens_left = more;
     }
 
-    /// After `before` more files and folders, `count` can't be opened, as where a process has too many for a
-    /// moment.
+    /// Fails `count` opens after `before` further ones, as when a process is briefly out of file descriptors.
     pub fn fail_opens(&self, before: u64, count: u64) {
         hold(&self.contents).failing_opens = (before, count);
     }
 
-    /// Lets every write fail, or work again.
+    /// Makes every write fail, or succeed again.
     pub fn fail_writes(&self, fail: bool) {
         hold(&self.contents).fail_writes = fail;
     }
 
-    /// Changes one bit of a file, for good. False if the file does not reach there.
+    /// Permanently flips one bit of a file. Returns false if the file is too short.
     pub fn flip(&self, path: &Path, position: usize, bit: u8) -> bool {
         let mut contents = hold(&self.contents);
         let Some(inode) = contents.inode_of(path).and_then(|id| contents.inodes.get_mut(&id)) else {
@@ -415,7 +409,7 @@ impl SimulatedDisk {
         done
     }
 
-    /// All files, with their lengths.
+    /// Returns all files with their lengths.
     pub fn files(&self) -> Vec<(PathBuf, usize)> {
         let contents = hold(&self.contents);
         let files = contents.names.iter().filter_map(|(path, entry)| match entry {
@@ -519,7 +513,7 @@ impl Disk for SimulatedDisk {
                 contents.operation()?;
                 contents.take_inode()?;
                 contents.names.insert(folder.to_owned(), Entry::Folder);
-                // The root of the disk, and what holds the data directory, was there before.
+                // The root and the parent of the data directory already existed.
                 if folder.parent().is_none_or(|p| p.parent().is_none()) {
                     contents.flushed_names.insert(folder.to_owned(), Entry::Folder);
                 }

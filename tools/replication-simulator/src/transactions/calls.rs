@@ -1,4 +1,4 @@
-//! What nodes ask each other for transactions. Calls and answers get lost, come late, or come twice.
+//! Inter-node transaction requests. Requests and responses may be lost, delayed or duplicated.
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::transactions::TransactionRequest;
@@ -7,17 +7,17 @@ use super::coordinator::{Caller, MarkerFor};
 use crate::event::{Event, NodeEvent, Process};
 use crate::world::World;
 
-/// A call, or an answer.
+/// A request or a response.
 #[derive(Clone, Debug)]
 pub enum Call {
-    /// A partition's leader has the partition join a transaction, or asks whether it did; the number is its
-    /// own.
+    /// A partition leader adds the partition to a transaction, or verifies that it was added. The leader chooses the
+    /// number.
     Join(u64, TransactionRequest),
-    /// The answer.
+    /// The response to `Join`.
     Joined(u64, Result<(), ErrorCode>),
-    /// A coordinator wants a marker.
+    /// A coordinator requests a marker.
     Mark(MarkerFor),
-    /// The answer.
+    /// The response to `Mark`.
     Marked(MarkerFor, Result<(), ErrorCode>),
 }
 
@@ -47,8 +47,8 @@ impl World {
                 self.on_transaction_request(id, Caller::Node(from, number), request)
             }
             Call::Joined(number, result) => self.on_joined(id, number, result),
-            // A marker of the older kind ends whatever is open. So nothing may repeat it once it is confirmed:
-            // nodes have one connection for their calls, and ask again when the one before has failed.
+            // A marker of the older protocol ends any open transaction, so it must not be repeated once confirmed.
+            // Nodes use one connection for their calls, and retry only after the previous call has failed.
             Call::Mark(marker)
                 if !marker.marker.bumps_epoch
                     && self.marked.contains(&(marker.epoch, marker.ending, marker.tp)) => {}

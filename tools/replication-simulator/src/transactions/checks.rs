@@ -1,4 +1,4 @@
-//! The promises about transactions, where they are checked.
+//! The checks of the transaction invariants.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::world::World;
 use super::inputs::INPUT;
 
 impl World {
-    /// The last stable offset of a replica, after a check that it is right.
+    /// Verifies and returns a replica's last stable offset.
     pub(crate) fn stable(&mut self, id: NodeId, tp: Tp) -> i64 {
         let committed = self.node(id).high_watermark(tp);
         if !self.plan.has_transactions() {
@@ -40,7 +40,7 @@ impl Checker {
         }
     }
 
-    /// A consumer with `read_committed` is shown a batch, or leaves it out as aborted.
+    /// Checks a batch that a `read_committed` consumer received, or skipped as aborted.
     pub(super) fn on_committed_read(&mut self, tp: Tp, node: NodeId, batch: &Arc<Batch>, is_shown: bool) {
         self.reads += 1;
         if let Some(text) = self.transactions.wrong_read(tp, batch, is_shown) {
@@ -52,16 +52,16 @@ impl Checker {
         self.transactions.hangs(self.now_us, healed_us)
     }
 
-    /// The partition of a transaction that is open, if one is.
+    /// Returns the partition of an open transaction, if any.
     pub(crate) fn open_transaction(&self) -> Option<Tp> {
         self.transactions.is_any_open()
     }
 
-    /// What is wrong with a transaction when all have ended.
+    /// Describes a violation after all transactions have ended, if any.
     pub(crate) fn wrong_transaction(&self) -> Option<String> {
         let inputs = self.committed(INPUT);
         let missing = self.transactions.missing_input(inputs.iter());
-        let missing = missing.map(|input| format!("the input at {input} was left out"));
+        let missing = missing.map(|input| format!("the input at {input} was skipped"));
         self.transactions.wrong_at_end().or(missing)
     }
 }

@@ -1,5 +1,5 @@
-//! Producers with a transactional id. Two share each id: when one pauses in the middle of a transaction, the
-//! other one takes over, and the first comes back as a ghost.
+//! Transactional producers. Two share each id: when one pauses mid-transaction, the other takes over, and the first
+//! returns as a zombie.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::log::Batch;
 use crate::rng::Rng;
 use crate::world::{OFFSETS, World};
 
-/// How long a transaction may take, in milliseconds.
+/// The transaction timeout, in milliseconds.
 pub(crate) const TIMEOUT_MS: i32 = 2_000;
-/// How long a client that was fenced leaves its id to the other one, in microseconds.
+/// How long a fenced client leaves its id to the other one, in microseconds.
 const YIELD_US: u64 = 2_500_000;
 
 /// Where a client is in its transaction.
@@ -29,13 +29,13 @@ const YIELD_US: u64 = 2_500_000;
 enum Step {
     /// Between two transactions.
     Idle,
-    /// So many batches are still to be written.
+    /// This many batches remain to be written.
     Write(u64),
-    /// What it has read to goes with the transaction.
+    /// Adds the consumed offsets to the transaction.
     Offsets,
-    /// It commits, or else aborts.
+    /// Commits if true, otherwise aborts.
     End(bool),
-    /// After an error it asks for a new epoch, and has its transaction aborted by that (KIP-360).
+    /// Requests a new epoch after an error, which aborts the transaction (KIP-360).
     Renew,
 }
 
@@ -48,16 +48,16 @@ pub(crate) struct Writer {
     /// The next sequence number in each partition.
     sequences: BTreeMap<Tp, i32>,
     step: Step,
-    /// What is being written: where, its number, and its records.
+    /// The batch being written: its partition, number and record count.
     batch: Option<(Tp, u64, i64)>,
-    /// The number of the last batch that it has sent.
+    /// The number of the last batch sent.
     sent: u64,
     is_away: bool,
-    /// The last leader epoch of each partition that it has heard of.
+    /// The last known leader epoch of each partition.
     leaders: BTreeMap<Tp, i32>,
-    /// What it reads, if it reads, processes and writes.
+    /// The input state of a consume-transform-produce client.
     pub(super) inputs: Option<Inputs>,
-    /// If it is of the older generation.
+    /// The state of a client that predates KIP-890.
     older: Option<Older>,
 }
 
@@ -78,31 +78,31 @@ impl Writer {
         }
     }
 
-    /// Some node says who leads. Clients do not go back to an earlier leader; where coordinators are, they
-    /// hear without an epoch.
+    /// Records a leader reported by some node. Clients never go back to an earlier leader, but coordinator lookups
+    /// carry no epoch.
     pub(crate) fn hears_of_leader(&mut self, tp: Tp, epoch: i32) -> bool {
         let last = self.leaders.entry(tp).or_insert(epoch);
         *last = epoch.max(*last);
         *last == epoch || tp.topic >= OFFSETS
     }
 
-    /// Whether this request may arrive once more after its answer.
+    /// Returns whether this request may arrive again after its response.
     pub(crate) fn may_repeat(&self, request: &Request) -> bool {
         self.older.as_ref().is_none_or(|older| older.may_repeat(request))
     }
 
-    /// The transaction that it is in.
+    /// Returns the current transaction.
     fn which(&self) -> Option<TransactionKey> {
         Some((self.producer?, self.older.as_ref().map(|older| older.number)))
     }
 
-    /// The partition that it waits for. Who is away or between two transactions waits for nothing.
+    /// Returns the partition that the client is waiting for. A paused or idle client waits for none.
     pub(crate) fn unfinished(&self) -> Option<Tp> {
         let waits = !self.is_away && self.step != Step::Idle;
         waits.then(|| self.batch.map_or(IDS, |(tp, ..)| tp))
     }
 
-    /// What it asks for next. `None` if it pauses.
+    /// Returns the next request, or `None` if the client pauses.
     fn next(&mut self, rng: &mut Rng, batch_ids: &mut u64) -> Option<(Tp, Request)> {
         if rng.chance(12) {
             self.is_away = true;
@@ -149,12 +149,12 @@ impl Writer {
         Some((tp, Request::Write(within, batch)))
     }
 
-    /// The input that it is processing.
+    /// Returns the input being processed.
     fn input(&self) -> Option<i64> {
         self.inputs.as_ref()?.taken.front().copied()
     }
 
-    /// It has a new epoch, or none.
+    /// Resets the client with a new epoch, or none.
     fn begin_anew(&mut self, producer: Option<ProducerIdAndEpoch>) {
         self.producer = producer;
         self.sequences.clear();
@@ -163,7 +163,7 @@ impl Writer {
         self.older = self.older.take().map(|_| Older::default());
     }
 
-    /// Its transaction has ended. `next` is what it has for the next one.
+    /// Ends the transaction. `next` is the producer id and epoch for the next one.
     fn ended(&mut self, next: ProducerIdAndEpoch) {
         let Some(older) = &mut self.older else { return self.begin_anew(Some(next)) };
         older.go_on();
@@ -171,13 +171,13 @@ impl Writer {
         self.batch = None;
     }
 
-    /// Whether it has to read before it can go on.
+    /// Returns whether the client must consume before it can continue.
     fn has_to_read(&self) -> bool {
         let reads = |inputs: &Inputs| inputs.position.is_some() && inputs.taken.is_empty();
         self.producer.is_some() && self.step == Step::Idle && self.inputs.as_ref().is_some_and(reads)
     }
 
-    /// A batch is written.
+    /// Records that a batch was written.
     fn written(&mut self, commits: bool) {
         if let Some(inputs) = &mut self.inputs {
             inputs.taken.pop_front();
@@ -189,7 +189,7 @@ impl Writer {
         };
     }
 
-    /// Whether it gives up the batch that it has sent; then it aborts.
+    /// Returns whether the client abandons the batch that it has sent, in which case it aborts.
     fn gives_up(&mut self) -> bool {
         let Some(older) = self.older.as_mut().filter(|older| older.gives_up) else { return false };
         (older.gives_up, older.has_given_up) = (false, true);
@@ -197,14 +197,14 @@ impl Writer {
         true
     }
 
-    /// A write has failed, and may still succeed.
+    /// Records a failed write that may still succeed.
     fn doubt(&mut self) {
         if let Some(older) = &mut self.older {
             older.is_in_doubt = true;
         }
     }
 
-    /// Its transaction is aborted, or somebody else has its id: what it has read does not count.
+    /// Discards the consumed inputs, after an abort or after being fenced.
     fn forget_inputs(&mut self) {
         if let Some(inputs) = &mut self.inputs {
             *inputs = Inputs::default();
@@ -246,7 +246,7 @@ impl World {
         self.request(number, tp, request);
     }
 
-    /// Who holds its id must not be refused for good.
+    /// Checks that the holder of an id is not permanently rejected.
     fn check_refusal(&mut self, number: usize, reply: &Reply) {
         let Some(error) = refusal(reply) else { return };
         let Some(writer) = &self.clients[number].writer else { return };
@@ -256,12 +256,12 @@ impl World {
         if self.checker.transactions.holders.is(&writer.id, number) && !self.is_any_lost() {
             let tp = writer.batch.map_or(IDS, |(tp, ..)| tp);
             let (id, step) = (&writer.id, writer.step);
-            let text = format!("client {number} holds {id}, and is refused with {error:?} at {step:?}");
+            let text = format!("client {number} holds {id}, but is rejected with {error:?} at {step:?}");
             self.checker.report(Some(tp), text);
         }
     }
 
-    /// Whether a partition lost records, with all its copies or by an unclean election.
+    /// Returns whether a partition lost records, through the loss of all replicas or an unclean election.
     fn is_any_lost(&self) -> bool {
         self.partitions().into_iter().any(|tp| self.is_dead(tp) || self.checker.may_lose(tp))
     }
@@ -339,7 +339,7 @@ impl World {
     }
 }
 
-/// The error of an answer, if it is one that the client can't get over by asking again.
+/// Returns the error of a response, if it is not retriable.
 fn refusal(reply: &Reply) -> Option<ErrorCode> {
     let error = match reply {
         Reply::Produced(result) => result.err(),
@@ -350,7 +350,7 @@ fn refusal(reply: &Reply) -> Option<ErrorCode> {
     error.filter(|error| !is_passing(*error))
 }
 
-/// Whether a client asks the same again after this error.
+/// Returns whether a client retries after this error.
 fn is_passing(error: ErrorCode) -> bool {
     matches!(
         error,

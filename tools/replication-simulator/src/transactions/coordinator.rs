@@ -1,5 +1,4 @@
-//! The transactions' coordinator on the node that leads its partition. Its records are replicated like any
-//! others.
+//! The transaction coordinator on the node that leads its partition. Its records are replicated like any others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,18 +21,18 @@ use crate::mutant::Mutant;
 use crate::node::{QuorumRequest, ReplicaRole, Waiter};
 use crate::world::{TOPICS, World};
 
-/// A marker that was not confirmed is written again after that, in microseconds.
+/// An unconfirmed marker is retried after this time, in microseconds.
 const AGAIN_US: u64 = 300_000;
 
-/// Who asked the coordinator.
+/// The sender of a request to the coordinator.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
     Client(ClientAttempt),
-    /// A partition's leader, under that number.
+    /// A partition leader, with its request number.
     Node(Process, u64),
 }
 
-/// A marker that a coordinator wants in a partition.
+/// A marker that a coordinator requests for a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct MarkerFor {
     /// The partition.
@@ -44,7 +43,7 @@ pub struct MarkerFor {
     pub(crate) epoch: i32,
 }
 
-/// Which marker: of which coordinator's epoch, for which end, and where.
+/// Identifies a marker: the coordinator epoch, the transaction end, and the partition.
 pub(crate) type MarkerKey = (i32, EndingId, Tp);
 
 /// The coordinator.
@@ -52,12 +51,12 @@ pub(crate) type MarkerKey = (i32, EndingId, Tp);
 pub(crate) struct TransactionCoordinatorState {
     machine: TransactionCoordinator,
     epoch: i32,
-    /// Where the log ended when loading began.
+    /// The log end offset when loading began.
     loading: Option<i64>,
     loaded: bool,
     callers: BTreeMap<u64, Caller>,
     requests: u64,
-    /// Markers that are not confirmed, each with the time when it was first and last asked for.
+    /// The unconfirmed markers, each with the times of its first and last request.
     markers: BTreeMap<(EndingId, Tp), (MarkerFor, u64, u64)>,
 }
 
@@ -84,12 +83,12 @@ fn tp_of(partition: &TopicPartition) -> Option<Tp> {
     Some(Tp { topic: topic as u8, index: partition.partition })
 }
 
-/// Has a partition join a transaction.
+/// Returns the partition list for adding `tp` to a transaction.
 pub(super) fn partitions(tp: Tp) -> Vec<TopicPartition> {
     vec![named(tp)]
 }
 
-/// What a partition's leader is told.
+/// Extracts the result for a partition leader.
 fn joined(response: &TransactionResponse) -> Result<(), ErrorCode> {
     let of_partition = match response {
         TransactionResponse::Verify(Ok(partitions)) => partitions.iter().map(|(_, error)| *error).next(),
@@ -104,8 +103,7 @@ impl World {
         Now { monotonic_ms: self.now / 1000, wall_ms }
     }
 
-    /// The coordinator begins to serve when everything that the log held at the start of the leadership is
-    /// committed, and read.
+    /// Loads the coordinator, once everything that the log held at the start of the leadership is committed.
     pub(crate) fn load_ids(&mut self, id: NodeId) {
         let now = self.now_at(id);
         let node = self.node_mut(id);
@@ -170,7 +168,7 @@ impl World {
         match caller {
             Caller::Client(requester) => {
                 self.trace
-                    .line(self.now, || format!("n{id} answers client {} {response:?}", requester.client));
+                    .line(self.now, || format!("n{id} responds to client {} {response:?}", requester.client));
                 self.respond(id, requester, Reply::Transaction(response));
             }
             Caller::Node(process, number) => {
@@ -265,7 +263,7 @@ impl World {
                 }
                 TransactionAction::LimitExceeded(_) => {}
                 TransactionAction::TimedOut { transactional_id, .. } => {
-                    self.trace.line(self.now, || format!("n{id} aborts {transactional_id}, which is late"));
+                    self.trace.line(self.now, || format!("n{id} aborts {transactional_id}, which timed out"));
                     self.checker.transactions.holders.on_late(&transactional_id);
                 }
             }
@@ -285,13 +283,13 @@ impl World {
         self.call(id, leader, Call::Mark(marker));
     }
 
-    /// A partition's leader has written a marker, or not.
+    /// Handles a partition leader's response to a marker request.
     pub(crate) fn on_marked(&mut self, id: NodeId, marker: &MarkerFor, result: Result<(), ErrorCode>) {
         let Some(ids) = self.node_mut(id).ids.as_mut().filter(|ids| ids.epoch == marker.epoch) else {
             return;
         };
         match result {
-            // Whoever has a later epoch there began after this transaction was over.
+            // A producer with a later epoch there began after this transaction had ended.
             Ok(()) | Err(ErrorCode::InvalidProducerEpoch) => {
                 ids.markers.remove(&(marker.ending, marker.tp));
                 self.marked.insert((marker.epoch, marker.ending, marker.tp));

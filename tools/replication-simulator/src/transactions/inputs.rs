@@ -1,5 +1,5 @@
-//! Clients that read, process and write: with each transaction go the offsets that it has read to. So each
-//! input counts exactly once.
+//! Consume-transform-produce clients. Each transaction includes the consumed offsets, so each input is processed
+//! exactly once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use super::{TransactionContext, TransactionKey};
 use crate::event::{Request, Tp};
 use crate::world::{TOPICS, World};
 
-/// What they read.
+/// The input partition.
 pub(super) const INPUT: Tp = Tp { topic: 0, index: 0 };
-/// Batches for one transaction.
+/// Batches per transaction.
 const TAKEN: usize = 4;
 
-/// Where such a client is.
+/// A client's progress in the input.
 #[derive(Debug, Default)]
 pub(crate) struct Inputs {
-    /// Where it goes on; `None` if it has to ask for that.
+    /// The next offset. `None` if it must be fetched from the coordinator.
     pub(super) position: Option<i64>,
-    /// What the transaction has still to process, by offset.
+    /// The offsets that the transaction has yet to process.
     pub(super) taken: VecDeque<i64>,
 }
 
@@ -30,7 +30,7 @@ fn group_id() -> Arc<str> {
     "inputs".into()
 }
 
-/// Asks where to go on.
+/// Returns a request for the committed offset.
 pub(super) fn fetch() -> Request {
     let topic =
         group::TopicPartitions { topic: TOPICS[0].into(), topic_id: TopicId::ZERO, partitions: vec![0] };
@@ -41,7 +41,7 @@ pub(super) fn fetch() -> Request {
     }))
 }
 
-/// The offset in an answer; `None` if a transaction may still change it, or nobody knows.
+/// Returns the offset in a response, or `None` if it is unknown or a transaction may still change it.
 pub(super) fn fetched(response: &group::GroupResponse) -> Option<i64> {
     let group::GroupResponse::OffsetFetch(fetched) = response else { return None };
     let topic = fetched.topics.first().filter(|topic| fetched.error.is_ok() && topic.unstable.is_empty())?;
@@ -49,7 +49,7 @@ pub(super) fn fetched(response: &group::GroupResponse) -> Option<i64> {
     Some(offset.as_ref().map_or(0, |found| found.offset))
 }
 
-/// How a commit ended.
+/// Returns the result of a commit.
 pub(super) fn committed(response: &group::GroupResponse) -> Result<(), ErrorCode> {
     let group::GroupResponse::OffsetCommit(done) = response else {
         return Err(ErrorCode::UnknownServerError);
@@ -58,7 +58,7 @@ pub(super) fn committed(response: &group::GroupResponse) -> Result<(), ErrorCode
     errors.find(|error| !error.is_ok()).map_or(Ok(()), Err)
 }
 
-/// Commits an offset with a transaction. Which one that is goes with the offset, for the checks.
+/// Returns a transactional offset commit. The transaction's identity is stored with the offset, for the checks.
 pub(super) fn commit(
     within: TransactionContext,
     (producer, of_epoch): TransactionKey,

@@ -1,5 +1,4 @@
-//! What a partition's leader does for transactions: it asks the coordinator before one is opened there, and
-//! writes markers.
+//! The partition leader's part in transactions: it verifies new transactions with the coordinator, and writes markers.
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::transactions::{AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest};
@@ -17,19 +16,19 @@ use crate::mutant::Mutant;
 use crate::node::{ReplicaRole, Waiter};
 use crate::world::World;
 
-/// How long the coordinator has, in microseconds.
+/// The timeout of a verification, in microseconds.
 const VERIFICATION_TIMEOUT_US: u64 = 1_500_000;
 
 /// What a client writes in a transaction.
 #[derive(Debug)]
 pub(crate) enum Write {
     Batch(Batch),
-    /// Through the group's coordinator.
+    /// Written through the group coordinator.
     Offsets(TxnOffsetCommitRequest),
 }
 
 impl Write {
-    /// The batch, as far as the log has to know it before it is written.
+    /// Returns the batch metadata that the log needs before the write.
     fn noted(&self) -> Option<LoggedBatch> {
         let Write::Offsets(request) = self else {
             let Write::Batch(batch) = self else { return None };
@@ -42,12 +41,12 @@ impl Write {
     }
 }
 
-/// Writes that wait until the coordinator has had their partition join, in their order.
+/// Writes that wait, in order, until the coordinator has added their partition to the transaction.
 #[derive(Debug)]
 pub(crate) struct PendingVerification {
     number: u64,
     tp: Tp,
-    /// The question that they wait for.
+    /// The verification that the writes wait for.
     guard: VerificationGuard,
     until_us: u64,
     within: TransactionContext,
@@ -55,7 +54,7 @@ pub(crate) struct PendingVerification {
 }
 
 impl World {
-    /// Writes in a transaction, at once or when the coordinator has said that it may.
+    /// Writes in a transaction, immediately or after verification.
     pub(crate) fn begin_write(
         &mut self,
         id: NodeId,
@@ -123,7 +122,7 @@ impl World {
         }
     }
 
-    /// The coordinator has answered.
+    /// Handles the coordinator's response.
     pub(crate) fn on_joined(&mut self, id: NodeId, number: u64, result: Result<(), ErrorCode>) {
         let node = self.node_mut(id);
         let Some(at) = node.verifications.iter().position(|verification| verification.number == number)
@@ -138,7 +137,7 @@ impl World {
                 log.transactions.cancel_verification(&header, verification.guard);
             }
             match result {
-                // The partition may have joined between the question and this write.
+                // The partition may have been added between the verification request and this write.
                 Err(ErrorCode::TransactionAbortable) if place > 0 => {
                     self.begin_write(id, requester, verification.tp, write, verification.within.clone());
                 }
@@ -148,7 +147,7 @@ impl World {
         }
     }
 
-    /// Refuses what waits for a coordinator that does not answer.
+    /// Rejects the writes whose verification has timed out.
     pub(crate) fn tick_verifications(&mut self, id: NodeId) {
         let now = self.now;
         let late: Vec<u64> =
@@ -173,7 +172,7 @@ impl World {
         }
     }
 
-    /// A marker is safe, or it may never be.
+    /// Handles a marker that is committed or has failed.
     pub(crate) fn on_marker_settled(
         &mut self,
         id: NodeId,
@@ -195,7 +194,7 @@ impl World {
     }
 }
 
-/// What the product's log says to a batch of a transaction, or to a marker.
+/// Validates a transactional batch or a marker against the product's producer state.
 pub(crate) fn judge(
     log: &mut SimLog,
     batch: &Batch,

@@ -1,5 +1,4 @@
-//! Transactions: their coordinator on the node that leads its partition, what a partition's leader does for
-//! them, and clients that write in them.
+//! Transactions: the coordinator, the partition leader's part, and transactional clients.
 
 mod calls;
 mod checks;
@@ -32,11 +31,11 @@ pub(crate) use reader::shown;
 /// The partition of the transactional ids.
 pub(crate) const IDS: Tp = Tp { topic: TRANSACTIONS, index: 0 };
 
-/// A transaction: its producer, and which one it is of that epoch. Clients of the older generation keep their
-/// epoch for many; `None` where each has one of its own (KIP-890).
+/// Identifies a transaction: its producer, and its number within the epoch. Older clients use one epoch for many
+/// transactions. The number is `None` if each has its own epoch (KIP-890).
 pub(crate) type TransactionKey = (ProducerIdAndEpoch, Option<u64>);
 
-/// What makes a batch part of a transaction.
+/// The transaction fields of a batch.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct InTransaction {
     /// The producer.
@@ -45,21 +44,21 @@ pub struct InTransaction {
     pub of_epoch: Option<u64>,
     /// Sequence number of the first record; -1 without one.
     pub sequence: i32,
-    /// If it is a marker, what it says.
+    /// The contents of the marker, if the batch is one.
     pub marker: Option<EndTransaction>,
 }
 
-/// What a client says of itself when it writes.
+/// The transaction context that a client sends with a write.
 #[derive(Clone, Debug)]
 pub struct TransactionContext {
-    /// Its transactional id.
+    /// The transactional id.
     pub id: Arc<str>,
-    /// Whether a partition joins by being written to; else it has to have joined before.
+    /// Whether a write adds the partition implicitly. Otherwise it must have been added before.
     pub joins: bool,
 }
 
 impl Batch {
-    /// The batch as the product's log would see it, if it belongs to a transaction.
+    /// Returns the batch as the product's log would see it, if it is transactional.
     pub(crate) fn noted(&self) -> Option<LoggedBatch> {
         let InTransaction { producer, sequence, marker, .. } = self.transaction?;
         let attributes = Attributes::default().with_transactional(true).with_control(marker.is_some());

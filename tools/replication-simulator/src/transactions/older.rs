@@ -1,5 +1,5 @@
-//! What clients of before KIP-890 do differently: a partition has to join before they write to it, and their
-//! epoch stays the same from one transaction to the next.
+//! The behaviour of clients that predate KIP-890: they add a partition before writing to it, and keep their epoch
+//! across transactions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,25 +10,25 @@ use super::IDS;
 use super::coordinator::partitions;
 use crate::event::{Request, Tp};
 
-/// What such a client keeps in mind.
+/// The state of such a client.
 #[derive(Debug, Default)]
 pub(super) struct Older {
-    /// Which transaction of its epoch this is.
+    /// The transaction's number within its epoch.
     pub(super) number: u64,
-    /// The partitions that have joined.
+    /// The partitions that have been added.
     joined: BTreeSet<Tp>,
     joining: Option<Tp>,
     /// A write has failed, and may still succeed. So the next transaction needs a new epoch.
     pub(super) is_in_doubt: bool,
-    /// It aborts without a look at the answer to the batch that it is sending for the first time, and takes the
-    /// batch's sequence for the next one. librdkafka does that with what it was about to send again.
+    /// Whether the client aborts without awaiting the response to the first send of its current batch, and reuses the
+    /// batch's sequence. librdkafka does that with batches awaiting a retry.
     pub(super) gives_up: bool,
-    /// It has done so in this epoch.
+    /// Whether it has abandoned a batch in this epoch.
     pub(super) has_given_up: bool,
 }
 
 impl Older {
-    /// Asks to have a partition join, if it has not.
+    /// Returns a request to add a partition, unless it was already added.
     pub(super) fn join(
         &mut self,
         tp: Tp,
@@ -48,9 +48,9 @@ impl Older {
         self.joined.extend(self.joining.take());
     }
 
-    /// Whether a request may arrive once more, long after it was answered. Nothing protects older clients from
-    /// that: their late EndTxn ends the transaction that is open then (KAFKA-14402), and offsets count with it.
-    /// So does a batch that they gave up.
+    /// Returns whether a request may arrive again long after its response. Older clients have no protection against
+    /// that: a late EndTxn ends the transaction that is open then (KAFKA-14402), and late offsets or an abandoned batch
+    /// become part of it.
     pub(super) fn may_repeat(&self, request: &Request) -> bool {
         match request {
             Request::Offsets(..) | Request::Transaction(TransactionRequest::End(_)) => false,
@@ -59,7 +59,7 @@ impl Older {
         }
     }
 
-    /// The next transaction has the same epoch.
+    /// Starts the next transaction in the same epoch.
     pub(super) fn go_on(&mut self) {
         self.number += 1;
         self.joined.clear();

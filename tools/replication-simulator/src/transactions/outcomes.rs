@@ -1,4 +1,4 @@
-//! What became of each transaction, and what its producer was told.
+//! Tracks each transaction's actual outcome and the outcome reported to its producer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use super::inputs::INPUT;
 use crate::event::Tp;
 use crate::log::Batch;
 
-/// How much longer than its timeout a transaction may take once all faults are over, in microseconds: leaders
-/// are elected, and answers that are lost are asked for again.
+/// How long a transaction may outlast its timeout after all faults end, in microseconds. Allows for leader elections
+/// and retries.
 const SLACK_US: u64 = 8_000_000;
 
 /// One transaction.
 #[derive(Debug, Default)]
 struct TransactionHistory {
-    /// Its producer asked to commit it.
+    /// Whether the producer requested a commit.
     commit_requested: bool,
-    /// What its producer was told.
+    /// The outcome reported to the producer.
     acknowledged: Option<bool>,
-    /// What a marker says.
+    /// The outcome in the markers.
     ended: Option<bool>,
     /// The batches whose write was acknowledged, and those that the marker of their partition covers.
     written: BTreeSet<(Tp, u64)>,
     covered: BTreeSet<(Tp, u64)>,
-    /// The markers that it has.
+    /// The transaction's markers.
     markers: BTreeSet<(Tp, i64)>,
 }
 
@@ -40,32 +40,32 @@ struct Open {
     batches: Vec<(TransactionKey, u64, i64)>,
 }
 
-/// What is committed of one partition.
+/// The committed state of one partition.
 #[derive(Debug, Default)]
 struct Partition {
     /// By producer.
     open: BTreeMap<i64, Open>,
-    /// Whether each batch of a transaction counts, by its offset.
+    /// Whether each transactional batch is committed, by its offset.
     counts: BTreeMap<i64, bool>,
     /// After each committed batch: where the log ends, and the first offset that is open then.
     stable: Vec<(i64, i64)>,
 }
 
-/// Everything about transactions.
+/// The history of all transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
     all: BTreeMap<TransactionKey, TransactionHistory>,
     partitions: BTreeMap<Tp, Partition>,
     pub(super) holders: Holders,
-    /// The last epoch that somebody began with, by producer id.
+    /// The last initialized epoch, by producer id.
     begun: BTreeMap<i64, i16>,
-    /// The inputs that batches were made of, by the batch's number.
+    /// The input of each output batch, by the batch's number.
     outputs: BTreeMap<u64, i64>,
-    /// The inputs that count.
+    /// The inputs whose outputs are committed.
     inputs: BTreeSet<i64>,
-    /// Inputs below it were deleted before somebody read them.
+    /// Inputs below this offset were deleted before they were read.
     deleted_to: i64,
-    /// How many were committed.
+    /// The number of committed transactions.
     pub(crate) committed: u64,
 }
 
@@ -88,7 +88,7 @@ impl Outcomes {
         self.all.entry(of).or_default().acknowledged = Some(commit);
     }
 
-    /// A client makes a batch of an input.
+    /// Records the output batch for an input.
     pub(super) fn on_output(&mut self, id: u64, input: i64) {
         self.outputs.insert(id, input);
     }
@@ -97,7 +97,7 @@ impl Outcomes {
         self.deleted_to = self.deleted_to.max(to);
     }
 
-    /// A further batch is committed. Returns what is wrong with that.
+    /// Records a committed batch. Returns the violation, if any.
     pub(crate) fn on_committed(&mut self, tp: Tp, batch: &Batch, now_us: u64) -> Option<String> {
         let partition = self.partitions.entry(tp).or_default();
         let mut wrong = None;
@@ -109,11 +109,13 @@ impl Outcomes {
                     partition.counts.insert(base, marker.commit);
                     let input = self.outputs.get(&id).filter(|_| marker.commit);
                     if let Some(input) = input.filter(|input| !self.inputs.insert(**input)) {
-                        wrong = Some(format!("the input at {input} counts twice, the second time in {of:?}"));
+                        wrong = Some(format!(
+                            "the input at {input} was processed twice, the second time in {of:?}"
+                        ));
                     }
                     let known = self.all.entry(of).or_default();
                     if !known.covered.insert((tp, id)) {
-                        wrong = Some(format!("batch {id} of {of:?} is there twice"));
+                        wrong = Some(format!("batch {id} of {of:?} is duplicated"));
                     }
                     known.markers.insert((tp, batch.base));
                     if known.markers.range((tp, 0)..=(tp, i64::MAX)).count() > 1 {
@@ -121,9 +123,11 @@ impl Outcomes {
                     }
                     let before = known.ended.replace(marker.commit);
                     if before.is_some_and(|before| before != marker.commit) {
-                        wrong = Some(format!("the transaction of {of:?} is committed in part: {known:?}"));
+                        wrong = Some(format!("the transaction of {of:?} is partially committed: {known:?}"));
                     } else if marker.commit && !known.commit_requested {
-                        wrong = Some(format!("the transaction of {of:?} is committed, unasked: {known:?}"));
+                        wrong = Some(format!(
+                            "the transaction of {of:?} is committed without a commit request: {known:?}"
+                        ));
                     }
                 }
             } else {
@@ -141,7 +145,7 @@ impl Outcomes {
         wrong
     }
 
-    /// What is wrong with a replica's last stable offset, if anything is.
+    /// Checks a replica's last stable offset. Returns the violation, if any.
     pub(super) fn wrong_stable(&self, tp: Tp, start: i64, committed: i64, stable: i64) -> Option<String> {
         let known = self.partitions.get(&tp)?;
         let here = known.stable.partition_point(|(end, _)| *end <= committed).checked_sub(1);
@@ -149,10 +153,10 @@ impl Outcomes {
         let lowest = committed.min(first.max(start));
         let highest = committed.min(known.stable.last().map_or(i64::MAX, |(_, first)| *first).max(start));
         let is_right = (lowest..=highest).contains(&stable);
-        (!is_right).then(|| format!("its last stable offset is {stable}, right is {lowest} to {highest}"))
+        (!is_right).then(|| format!("its last stable offset is {stable}, expected {lowest} to {highest}"))
     }
 
-    /// What is wrong with what a `read_committed` consumer was shown, or not shown.
+    /// Checks a batch that a `read_committed` consumer received or skipped. Returns the violation, if any.
     pub(super) fn wrong_read(&self, tp: Tp, batch: &Batch, is_shown: bool) -> Option<String> {
         let counts = self.counts(tp, batch.base);
         let verb = if is_shown { "shown" } else { "not shown" };
@@ -160,7 +164,7 @@ impl Outcomes {
             .then(|| format!("{batch:?} is {verb}; whether it is committed: {counts:?}"))
     }
 
-    /// A transaction that has been open for too long, at a time when all faults are over since `healed_us`.
+    /// Returns a transaction that has been open for too long, given that all faults ended at `healed_us`.
     pub(super) fn hangs(&self, now_us: u64, healed_us: u64) -> Option<(Tp, String)> {
         let most_us = TIMEOUT_MS as u64 * 1000 + SLACK_US;
         self.partitions.iter().find_map(|(tp, partition)| {
@@ -174,14 +178,14 @@ impl Outcomes {
         self.partitions.iter().find(|(_, partition)| !partition.open.is_empty()).map(|(tp, _)| *tp)
     }
 
-    /// An input that was left out, given all that there are.
+    /// Returns an input from `all` that was skipped.
     pub(crate) fn missing_input<'a>(&self, all: impl Iterator<Item = &'a Arc<Batch>>) -> Option<i64> {
         let last = *self.inputs.last()?;
         let mut inputs = all.filter(|batch| self.is_shown(INPUT, batch)).map(|batch| batch.base);
         inputs.find(|base| (self.deleted_to..last).contains(base) && !self.inputs.contains(base))
     }
 
-    /// Whether consumers are to see a batch.
+    /// Returns whether a batch must be visible to consumers.
     pub(crate) fn is_shown(&self, tp: Tp, batch: &Batch) -> bool {
         batch.transaction.is_none() || self.counts(tp, batch.base) == Some(true)
     }
@@ -190,7 +194,7 @@ impl Outcomes {
         self.partitions.get(&tp)?.counts.get(&base).copied()
     }
 
-    /// What is wrong at the end, when everything has come to rest.
+    /// Checks the final state after convergence. Returns the violation, if any.
     pub(super) fn wrong_at_end(&self) -> Option<String> {
         self.all.iter().find_map(|(producer, known)| {
             let is_misreported = known
@@ -198,8 +202,9 @@ impl Outcomes {
                 .zip(known.ended)
                 .is_some_and(|(acknowledged, ended)| acknowledged != ended);
             let lost = known.acknowledged == Some(true) && !known.written.is_subset(&known.covered);
-            (is_misreported || lost)
-                .then(|| format!("the transaction of {producer:?} is not as told: {known:?}"))
+            (is_misreported || lost).then(|| {
+                format!("the transaction of {producer:?} does not match its acknowledged outcome: {known:?}")
+            })
         })
     }
 }

@@ -1,4 +1,4 @@
-//! A consumer with `read_committed`, which leaves out what was aborted as Kafka's clients do.
+//! A `read_committed` consumer, which skips aborted batches as Kafka's clients do.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use crate::log::{Batch, SimLog};
 use crate::mutant::Mutant;
 use crate::world::World;
 
-/// The next batches below `stable`, each with whether a consumer shows it, and the offset after them. It does
-/// not hear of aborted transactions that began below `known_from`.
+/// Returns the next batches below `stable`, each with its visibility, and the offset after them. Aborted transactions
+/// that began below `known_from` are unknown to the consumer.
 pub(crate) fn shown(
     log: &SimLog,
     from: i64,
