@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The modules of one crate, each with its allowed dependencies.
-type Arrows = &'static [(&'static str, &'static [&'static str])];
+type DependencyTable = &'static [(&'static str, &'static [&'static str])];
 
 /// The crates whose module dependencies are checked.
-const CRATES: &[(&str, Arrows)] = &[("broker", BROKER), ("log", LOG)];
+const CRATES: &[(&str, DependencyTable)] = &[("broker", BROKER), ("log", LOG)];
 
 /// The log's modules, lowest layer first. Each depends only on modules listed before it.
-const LOG: Arrows = &[
+const LOG: DependencyTable = &[
     ("counters", &[]),
     ("decision", &[]),
     ("disk", &[]),
@@ -130,7 +130,7 @@ const LOG: Arrows = &[
 ];
 
 /// The broker's components, each with its own interface, and the layers between them and the requests.
-const BROKER: Arrows = &[
+const BROKER: DependencyTable = &[
     ("access", &["audit", "metadata", "metric_families", "node", "outcome", "settings", "tokens", "util"]),
     ("administration", &["audit", "metadata", "node", "refusal", "settings", "topic_names", "util"]),
     (
@@ -278,12 +278,12 @@ pub struct Source {
 }
 
 /// Returns the violations. `sources` returns the files of a crate.
-pub fn arrows(sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
-    CRATES.iter().flat_map(|(name, arrows)| violations(name, arrows, &sources(name))).collect()
+pub fn check_dependencies(sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
+    CRATES.iter().flat_map(|(name, table)| violations(name, table, &sources(name))).collect()
 }
 
-fn violations(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
-    let allowed: BTreeMap<&str, &[&str]> = arrows.iter().copied().collect();
+fn violations(name: &str, table: DependencyTable, sources: &[Source]) -> Vec<String> {
+    let allowed: BTreeMap<&str, &[&str]> = table.iter().copied().collect();
     let mut violations = Vec::new();
     if let Some(cycle) = cycle(&allowed) {
         violations.push(format!("{name}: the table allows a cycle: {}", cycle.join(" -> ")));
@@ -307,7 +307,7 @@ fn violations(name: &str, arrows: Arrows, sources: &[Source]) -> Vec<String> {
             }
         }
     }
-    for (module, others) in arrows {
+    for (module, others) in table {
         for other in *others {
             if !used.contains_key(&(*module, (*other).to_owned())) {
                 violations
@@ -424,7 +424,7 @@ mod tests {
 
     #[test]
     fn forbidden_dependencies_are_found_in_every_import_style() {
-        const TABLE: Arrows = &[("a", &["b"]), ("b", &[]), ("c", &["a"])];
+        const TABLE: DependencyTable = &[("a", &["b"]), ("b", &[]), ("c", &["a"])];
         let sources = [
             source("lib.rs", "mod a;\npub use a::{One, inner::Two};\npub use b::Three;\n"),
             source("a/mod.rs", "use crate::b::X;\nuse crate::{a::inner, Three};"),
@@ -445,7 +445,7 @@ mod tests {
 
     #[test]
     fn cycles_and_unused_entries_are_reported() {
-        const TABLE: Arrows = &[("a", &["b"]), ("b", &["c"]), ("c", &["b"])];
+        const TABLE: DependencyTable = &[("a", &["b"]), ("b", &["c"]), ("c", &["b"])];
         let sources = [source("a.rs", "use crate::b;"), source("b.rs", "use crate::c;"), source("c.rs", "")];
         assert_eq!(
             violations("log", TABLE, &sources),
