@@ -391,10 +391,10 @@ mod tests {
         };
         assert_eq!(count_findings(Some(written), &[], Some(written)), 0);
         assert_eq!(count_findings(Some(deleted), &[], None), 0);
-        // A value that was acknowledged is gone; one that was deleted is back.
+        // An acknowledged value is missing; a deleted one has reappeared.
         assert_eq!(count_findings(Some(written), &[], None), 1);
         assert_eq!(count_findings(Some(deleted), &[], Some(written)), 1);
-        // What the client gave up on may be there or not, if it came later.
+        // A failed record may or may not be present, if it was sent later.
         assert_eq!(count_findings(None, &[written], None), 0);
         assert_eq!(count_findings(None, &[written], Some(written)), 0);
         assert_eq!(count_findings(Some(u32::MAX), &[written], Some(written)), 1);

@@ -1,5 +1,5 @@
-//! Writes the first inputs of the targets into `fuzz/corpus` (those of `groups` are the fuzzer's own):
-//! `cargo run -p chronik-fuzz-targets --example seeds`.
+//! Writes the seed inputs into `fuzz/corpus` (those of `groups` come from the fuzzer): `cargo run -p
+//! chronik-fuzz-targets --example seeds`.
 
 use std::fs;
 use std::io;

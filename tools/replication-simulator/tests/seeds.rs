@@ -14,7 +14,7 @@ fn a_hundred_seeds_keep_every_promise() {
         found.failures.iter().map(|f| format!("seed {}: {}", f.seed, f.violation)).collect();
     assert!(failures.is_empty(), "cargo xtask simulate --seed S shows more of {failures:#?}");
     assert_eq!(found.seeds, 100);
-    // It would prove nothing if nothing happened.
+    // Guard against a vacuous pass.
     assert!(found.acknowledged > 50_000 && found.reads > 50_000 && found.elections > 500, "{found:?}");
 }
 

@@ -25,14 +25,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The Java side of the chaos test's load: an idempotent producer that sends what it is handed on standard input, and a
- * consumer group that tells what it is given. Arguments: bootstrap servers, topic, group, members of the group, and a file
+ * The Java side of the chaos test's load: an idempotent producer that sends the records from standard input, and a
+ * consumer group that reports what it reads. Arguments: bootstrap servers, topic, group, members of the group, and a file
  * of client properties if there is one.
  *
  * <p>Standard input: for each record its partition (4 bytes), its sequence number (8), its length (4) and its bytes, big
- * endian; the end of it ends the program. Standard output, a line for each event: `ready`; `a PARTITION SEQUENCE OFFSET`
+ * endian; the program exits at end of input. Standard output, a line for each event: `ready`; `a PARTITION SEQUENCE OFFSET`
  * acknowledged; `f PARTITION SEQUENCE REASON` failed; `r MEMBER PARTITION OFFSET CRC-32C` read; `x MEMBER PARTITION…`
- * taken away; `c MEMBER PARTITION=OFFSET…` committed; `e REASON` something ended that should not have.
+ * revoked; `c MEMBER PARTITION=OFFSET…` committed; `e REASON` a client failed unexpectedly.
  */
 public class Clients {
     private static final long COMMIT_EVERY_MS = 250;
@@ -98,7 +98,7 @@ public class Clients {
 
                 @Override
                 public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
-                    // Told before the next owner can be given anything.
+                    // Report this before the next owner can receive any record.
                     partitions.forEach(positions::remove);
                     say("x " + member + partitions.stream().map(p -> " " + p.partition()).collect(Collectors.joining()));
                 }
@@ -123,7 +123,7 @@ public class Clients {
         }
     }
 
-    /** One that fails during a fault or a rebalance promises nothing; the next one carries on. */
+    /** A commit that fails during a fault or rebalance guarantees nothing. The next commit supersedes it. */
     private static void commit(
             KafkaConsumer<byte[], byte[]> consumer, Map<TopicPartition, OffsetAndMetadata> positions, int member) {
         Map<TopicPartition, OffsetAndMetadata> now = Map.copyOf(positions);

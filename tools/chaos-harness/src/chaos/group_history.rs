@@ -229,7 +229,7 @@ fn consumer(clients: &ClientConfig, group: &str) -> Result<BaseConsumer> {
 mod tests {
     use super::*;
 
-    /// What is wrong after the group was given these offsets of partition 0 by one member.
+    /// Returns the violations after one member has consumed these offsets of partition 0.
     fn wrong(committed: i64, given: &[(i64, u32)]) -> u64 {
         let seen = GroupHistory::new("g");
         let mut seen = lock(&seen);

@@ -342,7 +342,7 @@ mod tests {
         assert!(state.take("x 0 3", &mut members).is_some());
         assert!(members[&0].is_empty());
         assert!(state.take("c 0 3=18 4=2", &mut members).is_some());
-        // Given from 17 on after 18 was committed.
+        // Resumed at 17 after 18 was committed.
         assert!(state.take("r 1 3 17 99", &mut members).is_some());
         assert_eq!(group_history::lock(&state.seen).wrong, 1);
         assert!(state.take("warning: something", &mut members).is_none());

@@ -223,7 +223,7 @@ impl Summary {
             );
         }
         for skipped in &self.skipped {
-            println!("  left out: {skipped}");
+            println!("  skipped: {skipped}");
         }
     }
 }

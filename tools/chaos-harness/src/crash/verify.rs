@@ -291,7 +291,7 @@ mod tests {
     const SEED: u64 = 9;
     const TARGET: Target<'static> = Target { topic: "t", partition: 0 };
 
-    /// One producer that was acknowledged three records at the offsets 0 to 2.
+    /// Returns a ledger with three records acknowledged at offsets 0 to 2.
     fn ledger() -> Ledger {
         let mut ledger = Ledger::new(1);
         for sequence in 0..3 {
@@ -305,7 +305,7 @@ mod tests {
         record::encode(SEED, Identity { producer: 0, target: 0, sequence })
     }
 
-    /// Lost, invented, duplicates, out of order after reading these values in this order.
+    /// Counts lost, invented, duplicated and reordered records after reading these values in this order.
     fn found(values: &[Vec<u8>]) -> [u64; 4] {
         let ledgers = [&ledger()];
         let mut verifier = Verifier::new(&[TARGET], SEED);

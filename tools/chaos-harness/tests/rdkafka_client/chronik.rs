@@ -3,10 +3,10 @@
 use chronik_node_launcher::{Node, beside_this_test};
 use std::sync::OnceLock;
 
-/// Its address; another broker's, where BOOTSTRAP names one.
+/// Returns the broker's address, or the value of `BOOTSTRAP` if set.
 pub fn bootstrap() -> &'static str {
     static ADDRESS: OnceLock<String> = OnceLock::new();
-    // Never dropped: it ends with the process, as that closes its standard input.
+    // Never dropped: the broker exits when this process does, because its stdin closes.
     static BROKER: OnceLock<Node> = OnceLock::new();
     ADDRESS.get_or_init(|| {
         std::env::var("BOOTSTRAP").unwrap_or_else(|_| {

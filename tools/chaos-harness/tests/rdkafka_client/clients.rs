@@ -1,4 +1,4 @@
-//! What the tests of this suite share: clients with short timeouts, and loops that end.
+//! Helpers for this suite: clients with short timeouts, and bounded loops.
 
 use crate::chronik::bootstrap;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::timeout;
 
-/// Longest wait for anything, on a machine that has much else to do.
+/// The timeout for every wait, generous enough for a busy machine.
 pub const LONG: Duration = Duration::from_secs(60);
 
-/// A configuration with the broker's address and these settings.
+/// Returns a configuration with the broker's address and these settings.
 pub fn config(settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap());
@@ -27,7 +27,7 @@ pub fn config(settings: &[(&str, &str)]) -> ClientConfig {
     config
 }
 
-/// A name for a test's topics and groups that no other run has used.
+/// Returns a name for a test's topics and groups that is unique across runs.
 pub fn unique(test: &str) -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map(|since| since.as_nanos()).unwrap_or_default();
@@ -42,7 +42,7 @@ pub fn options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(LONG)).operation_timeout(Some(LONG))
 }
 
-/// Creates a topic of that many partitions and returns its name, which begins with the test's.
+/// Creates a topic and returns its name, which starts with the test's name.
 pub async fn create(test: &str, partitions: i32, settings: &[(&str, &str)]) -> String {
     let topic = unique(test);
     let new = NewTopic::new(&topic, partitions, TopicReplication::Fixed(1));
@@ -51,7 +51,7 @@ pub async fn create(test: &str, partitions: i32, settings: &[(&str, &str)]) -> S
     topic
 }
 
-/// Asks for a topic; `None` when it was created.
+/// Tries to create a topic. Returns the error, or `None` on success.
 pub async fn create_error(new: &NewTopic<'_>) -> Option<RDKafkaErrorCode> {
     let results = admin().create_topics([new], &options()).await.unwrap();
     assert_eq!(results.len(), 1);
@@ -64,7 +64,7 @@ pub fn producer(settings: &[(&str, &str)]) -> FutureProducer {
     config(&all).create().unwrap()
 }
 
-/// Sends all values at once and returns where they went, or the first error.
+/// Sends all values at once and returns their locations, or the first error.
 pub async fn produce(
     producer: &FutureProducer,
     topic: &str,
@@ -82,7 +82,7 @@ pub async fn produce(
     Ok(delivered)
 }
 
-/// A member of the group that commits when it is told to.
+/// Returns a group member that commits manually.
 pub fn consumer(group: &str, settings: &[(&str, &str)]) -> StreamConsumer {
     let mut all = vec![
         ("group.id", group),
@@ -95,19 +95,19 @@ pub fn consumer(group: &str, settings: &[(&str, &str)]) -> StreamConsumer {
     config(&all).create().unwrap()
 }
 
-/// A consumer of these partitions, from their offsets on.
+/// Returns a consumer assigned to these partitions and offsets.
 pub fn assigned(topic: &str, partitions: &[(i32, Offset)], settings: &[(&str, &str)]) -> StreamConsumer {
     let consumer = consumer("unused", settings);
     consumer.assign(&list(topic, partitions)).unwrap();
     consumer
 }
 
-/// What is in partition 0, which holds that many records.
+/// Reads `count` records from the start of partition 0.
 pub async fn read_from_start(topic: &str, count: usize) -> Vec<OwnedMessage> {
     read(&assigned(topic, &[(0, Offset::Beginning)], &[]), count).await
 }
 
-/// The next messages of a consumer that has an assignment or a subscription.
+/// Reads the next messages from a consumer with an assignment or a subscription.
 pub async fn read(consumer: &StreamConsumer, count: usize) -> Vec<OwnedMessage> {
     let mut found = Vec::new();
     while found.len() < count {
@@ -134,12 +134,12 @@ pub fn offsets(delivered: &[Delivery]) -> Vec<i64> {
     delivered.iter().map(|delivery| delivery.offset).collect()
 }
 
-/// The numbers as text.
+/// Returns the numbers as text.
 pub fn numbered(range: Range<u32>) -> Vec<Vec<u8>> {
     range.map(|number| number.to_string().into_bytes()).collect()
 }
 
-/// Bytes that no codec makes smaller, the same in every run.
+/// Returns deterministic incompressible bytes.
 pub fn noise(length: usize, seed: u64) -> Vec<u8> {
     let mut random = fastrand::Rng::with_seed(seed);
     std::iter::repeat_with(|| random.u8(..)).take(length).collect()

@@ -9,7 +9,7 @@ use rdkafka::producer::FutureRecord;
 use rdkafka::{Message, Offset};
 use std::time::{Duration, Instant};
 
-/// The value of one setting; `None` when it is not named or has no value.
+/// Returns the value of a setting, or `None` if it is absent or null.
 async fn setting(resource: ResourceSpecifier<'_>, name: &str) -> Option<String> {
     let described = admin().describe_configs([&resource], &options()).await.unwrap();
     described[0].as_ref().unwrap().get(name).and_then(|entry| entry.value.clone())
@@ -61,7 +61,7 @@ async fn describe_and_alter_configs() {
     let change = AlterConfig::new(resource).set("retention.ms", "5000");
     admin().alter_configs([&change], &options()).await.unwrap()[0].as_ref().unwrap();
     assert_eq!(setting(resource, "retention.ms").await.as_deref(), Some("5000"));
-    // AlterConfigs names all that is set; what it leaves out has its default again.
+    // AlterConfigs replaces the whole configuration: omitted settings revert to their defaults.
     assert_ne!(setting(resource, "segment.bytes").await.as_deref(), Some("2000000"));
 }
 
@@ -147,7 +147,7 @@ async fn delete_topics() {
     assert_eq!(delete().await, Ok(topic.clone()));
     eventually("the topic is gone", || !is_listed(&topic)).await;
     assert_eq!(delete().await, Err((topic.clone(), RDKafkaErrorCode::UnknownTopicOrPartition)));
-    // A topic of the same name begins anew.
+    // A recreated topic starts empty.
     let again = NewTopic::new(&topic, 1, TopicReplication::Fixed(1));
     assert_eq!(create_error(&again).await, None);
     let delivered = produce(&producer(&[]), &topic, &numbered(0..1)).await.unwrap();

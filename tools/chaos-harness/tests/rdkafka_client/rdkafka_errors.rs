@@ -1,4 +1,4 @@
-//! What is wrong gets the error that says so, and what comes after it goes on.
+//! Invalid requests get the right error, and later requests still work.
 
 use crate::clients::*;
 use rdkafka::Offset;
@@ -21,7 +21,7 @@ async fn unknown_topics_and_partitions() {
     let grown = admin.create_partitions(&[NewPartitions::new(&unknown, 3)], &options()).await.unwrap();
     assert_eq!(grown, [Err((unknown.clone(), code))]);
     let described = admin.describe_configs([&ResourceSpecifier::Topic(&unknown)], &options()).await.unwrap();
-    // This crate keeps no error of a single resource; one that has none has entries.
+    // The crate drops per-resource errors, but a successful resource has entries.
     assert_eq!(described[0].as_ref().unwrap().entries, []);
 
     let topic = create("known", 1, &[]).await;
@@ -66,7 +66,7 @@ async fn settings_that_cannot_be() {
     let topic = create("settings", 1, &[("retention.ms", "1000")]).await;
     let resource = ResourceSpecifier::Topic(&topic);
     let change = AlterConfig::new(resource).set("retention.ms", "soon");
-    // This crate keeps no error of a single resource, so what counts is that nothing was changed.
+    // The crate drops per-resource errors, so check that nothing changed.
     let _ = admin().alter_configs([&change], &options()).await.unwrap();
     let described = admin().describe_configs([&resource], &options()).await.unwrap().remove(0).unwrap();
     assert_eq!(described.get("retention.ms").unwrap().value.as_deref(), Some("1000"));

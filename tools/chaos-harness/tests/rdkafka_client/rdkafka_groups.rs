@@ -1,4 +1,4 @@
-//! Consumer groups: members come and go, and nothing is lost or read twice.
+//! Consumer groups: members join and leave, and no record is lost or read twice.
 
 use crate::clients::*;
 use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// Consumers of one group, polled in turn, and all that they have read.
+/// The consumers of one group, polled in turn, and the records that they have read.
 struct Group {
     topic: String,
     settings: Vec<(&'static str, &'static str)>,
@@ -18,7 +18,7 @@ struct Group {
 }
 
 impl Group {
-    /// The group is called as its topic is.
+    /// Creates a group with the same name as its topic.
     fn new(topic: &str, settings: &[(&'static str, &'static str)]) -> Self {
         Self { topic: topic.to_owned(), settings: settings.to_vec(), members: Vec::new(), values: Vec::new() }
     }
@@ -37,7 +37,7 @@ impl Group {
         }
     }
 
-    /// Polls until every member has that many partitions.
+    /// Polls until every member has `share` partitions.
     async fn wait_for_shares(&mut self, share: usize) {
         let started = Instant::now();
         let shares = |group: &Self| -> Vec<usize> {
@@ -53,7 +53,7 @@ impl Group {
         }
     }
 
-    /// Polls until that many messages were read in all.
+    /// Polls until `total` messages have been read.
     async fn read(&mut self, total: usize) {
         let started = Instant::now();
         while self.values.len() < total {
@@ -62,7 +62,7 @@ impl Group {
         }
     }
 
-    /// Commits how far each member has read.
+    /// Commits each member's position.
     fn commit(&self) {
         for member in &self.members {
             let mut read = TopicPartitionList::new();
@@ -76,7 +76,7 @@ impl Group {
     }
 }
 
-/// One number for each partition in turn.
+/// Produces the numbers round-robin to six partitions.
 async fn produce_to_six(producer: &FutureProducer, topic: &str, range: Range<u32>) {
     for (partition, value) in (0..6).cycle().zip(numbered(range)) {
         let record = FutureRecord::<(), _>::to(topic).payload(&value).partition(partition);
@@ -153,7 +153,7 @@ async fn a_static_member_gets_its_partition_back() {
     };
     let before = partitions(&group.members[1]);
     drop(group.members.pop());
-    // It is still a member of the group while it is away.
+    // A static member stays in the group while it is disconnected.
     let listed = group.members[0].fetch_group_list(Some(&topic), LONG).unwrap();
     assert_eq!(listed.groups()[0].members().len(), 2);
     assert_eq!(listed.groups()[0].state(), "Stable");

@@ -1,4 +1,4 @@
-//! Records go in and come out unchanged.
+//! Records survive a round trip unchanged.
 
 use crate::clients::*;
 use rdkafka::consumer::Consumer;
@@ -8,7 +8,7 @@ use rdkafka::{Message, Offset, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Fifty records through this codec, once with each `acks`.
+/// Round-trips fifty records through this codec with each `acks` value.
 async fn compressed(codec: &str) {
     for acks in ["0", "1", "all"] {
         let topic = create(&format!("compressed-{codec}"), 1, &[]).await;
@@ -138,7 +138,7 @@ async fn records_of_a_megabyte() {
         let values: Vec<_> = (0..3).map(|seed| noise(1 << 20, seed)).collect();
         let producer = producer(&[("message.max.bytes", "4000000"), ("compression.type", codec)]);
         produce(&producer, &topic, &values).await.unwrap();
-        // A reader that asks for less than one of them gets them all the same.
+        // A consumer whose fetch size is smaller than one record still receives all of them.
         let small = [("fetch.message.max.bytes", "100000")];
         let found = read(&assigned(&topic, &[(0, Offset::Beginning)], &small), 3).await;
         assert!(payloads(&found) == values, "what was read is not what was sent, {codec}");

@@ -1,4 +1,4 @@
-//! librdkafka, as the scenarios use it.
+//! librdkafka helpers for the scenarios.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -29,16 +29,16 @@ fn admin(bootstrap: &str) -> AdminClient<DefaultClientContext> {
     config(bootstrap).create().unwrap()
 }
 
-/// Waits until the node there tells clients of so many brokers.
+/// Waits until the node's metadata lists `count` brokers.
 pub fn wait_for_brokers(bootstrap: &str, count: usize) {
     eventually(&format!("{bootstrap} knows {count} brokers"), || {
-        // A new client each time: one that exists asks whichever node it has heard of.
+        // Use a new client each time, because an existing one may query any broker that it knows.
         let metadata = admin(bootstrap).inner().fetch_metadata(None, Duration::from_secs(5));
         metadata.is_ok_and(|metadata| metadata.brokers().len() == count)
     });
 }
 
-/// Creates a topic with so many replicas of each partition, and waits until all of them are in sync.
+/// Creates a topic and waits until all replicas are in sync.
 pub fn create_topic(bootstrap: &str, name: &str, partitions: i32, replicas: i32, settings: &[(&str, &str)]) {
     let admin = admin(bootstrap);
     let new = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
@@ -61,7 +61,7 @@ pub fn delete_records(bootstrap: &str, topic: &str, before: i64) {
     deleted.elements().iter().for_each(|place| place.error().unwrap());
 }
 
-/// Leader and in-sync replicas of each partition, as the cluster says now; empty if it says nothing.
+/// Returns each partition's current leader and ISR. Empty if the request fails.
 pub fn partitions(bootstrap: &str, topic: &str) -> Vec<(i32, Vec<i32>)> {
     let admin = admin(bootstrap);
     let Ok(metadata) = admin.inner().fetch_metadata(Some(topic), Duration::from_secs(5)) else {
@@ -73,7 +73,7 @@ pub fn partitions(bootstrap: &str, topic: &str) -> Vec<(i32, Vec<i32>)> {
     })
 }
 
-/// Waits until every partition has a leader and exactly so many in-sync replicas.
+/// Waits until every partition has a leader and exactly `replicas` in-sync replicas.
 pub fn wait_in_sync(bootstrap: &str, topic: &str, replicas: usize) {
     eventually(&format!("{topic} has {replicas} replicas in sync"), || {
         let all = partitions(bootstrap, topic);
@@ -81,10 +81,10 @@ pub fn wait_in_sync(bootstrap: &str, topic: &str, replicas: usize) {
     });
 }
 
-/// What became of each message that was sent.
+/// The outcome of each sent message.
 #[derive(Default, Debug)]
 pub struct Outcomes {
-    /// Partition and offset of what was acknowledged, by the message's number.
+    /// The partition and offset of each acknowledged message, by its number.
     pub acknowledged: BTreeMap<usize, (i32, i64)>,
     pub failed: BTreeMap<usize, RDKafkaErrorCode>,
 }
@@ -156,7 +156,7 @@ impl Load {
         self.sent += 1;
     }
 
-    /// Sends messages, so many a second, for a while.
+    /// Sends `per_second` messages per second for `time`.
     pub fn send_for(&mut self, time: Duration, per_second: u32) {
         let started = Instant::now();
         let mut due = 0;
@@ -175,14 +175,14 @@ impl Load {
     }
 }
 
-/// Sends so many messages and waits for their deliveries.
+/// Sends `count` messages and waits for their deliveries.
 pub fn produce(bootstrap: &str, topic: &str, count: usize, settings: &[(&str, &str)]) -> Outcomes {
     let mut load = Load::new(bootstrap, topic, settings);
     load.send(count);
     load.finish()
 }
 
-/// Everything that consumers can read of a topic up to its ends: by partition and offset.
+/// Reads a topic to its end. Returns the values by partition and offset.
 pub fn read_all(bootstrap: &str, topic: &str, partitions: i32) -> BTreeMap<(i32, i64), String> {
     let consumer: BaseConsumer = config(bootstrap)
         .set("group.id", "scenarios-read-all")
@@ -216,7 +216,7 @@ pub fn read_all(bootstrap: &str, topic: &str, partitions: i32) -> BTreeMap<(i32,
     found
 }
 
-/// Everything that was acknowledged is there, at the offset that was acknowledged.
+/// Asserts that every acknowledged message is at its acknowledged offset.
 pub fn assert_kept(outcomes: &Outcomes, read: &BTreeMap<(i32, i64), String>) {
     for (number, place) in &outcomes.acknowledged {
         assert_eq!(
@@ -227,7 +227,7 @@ pub fn assert_kept(outcomes: &Outcomes, read: &BTreeMap<(i32, i64), String>) {
     }
 }
 
-/// No message is there twice.
+/// Asserts that no message is duplicated.
 pub fn assert_no_duplicates(read: &BTreeMap<(i32, i64), String>) {
     let mut texts: Vec<&String> = read.values().collect();
     texts.sort();

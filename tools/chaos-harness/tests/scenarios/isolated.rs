@@ -1,5 +1,5 @@
-//! A node is cut off from the other nodes, but not from its clients. The clients are librdkafka with its default
-//! settings, which refreshes its metadata only every five minutes unless an error tells it to.
+//! A node is partitioned from the other nodes, but not from its clients. The clients are librdkafka with default
+//! settings, which refreshes metadata only every five minutes unless an error triggers it.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -92,7 +92,7 @@ impl Cluster {
         self.config(&[("group.id", group)]).create().unwrap()
     }
 
-    /// A group or transactional id that `node` coordinates; `topic` is the coordinators' internal topic.
+    /// Returns a group or transactional id that `node` coordinates. `topic` is the coordinators' internal topic.
     fn name_coordinated_by(&self, node: i32, topic: &str) -> String {
         wait_in_sync(&self.bootstrap(), topic, 3);
         let all = partitions(&self.bootstrap(), topic);
@@ -102,8 +102,8 @@ impl Cluster {
     }
 }
 
-/// Forwards connections to the node `id`, and returns the address for them. It drops what the isolated node sends
-/// or is sent, as a network partition does.
+/// Forwards connections to the node `id`, and returns the relay's address. Drops traffic to and from the isolated node,
+/// as a network partition does.
 fn relay(id: i32, target: &str, isolated: &Arc<AtomicI32>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, target, isolated) = (listener.local_addr().unwrap(), target.to_owned(), isolated.clone());
@@ -185,7 +185,7 @@ fn commit(consumer: &BaseConsumer, offset: i64) {
     eventually("an offset is committed", || consumer.commit(&at(offset), CommitMode::Sync).is_ok());
 }
 
-/// Whether `value` is among the records that the consumer has received since the last call.
+/// Returns whether the consumer has received `value` since the last call.
 fn has_read(consumer: &BaseConsumer, value: &str) -> bool {
     let mut records = std::iter::from_fn(|| consumer.poll(Duration::from_millis(10))).flatten();
     records.any(|record| record.payload() == Some(value.as_bytes()))
@@ -212,7 +212,7 @@ fn clients_leave(choose: impl Fn(&Cluster) -> i32) {
     transactional.init_transactions(TIMEOUT).unwrap();
     let (default, acks_1) = (cluster.producer(&[]), cluster.producer(&[("acks", "1")]));
     let without_retries = cluster.producer(&[("retries", "0")]);
-    // It commits nothing, so only its fetches can tell it of the new leader.
+    // This consumer commits nothing, so only its fetches can reveal the new leader.
     let reader: BaseConsumer =
         cluster.config(&[("group.id", "reader"), ("enable.auto.commit", "false")]).create().unwrap();
     reader.assign(&at(0)).unwrap();

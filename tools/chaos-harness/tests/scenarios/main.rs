@@ -1,5 +1,5 @@
-//! The scenarios of the benchmark report that this project began with, each by its name: what did not work
-//! there has to work here, with librdkafka as the client.
+//! Regression scenarios from the benchmark report that started this project. Each failed there and must pass here, with
+//! librdkafka as the client.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test's helpers fail the test")]
 
 mod clients;
@@ -63,7 +63,7 @@ fn three_nodes_acks_all() {
 fn standalone_with_followers_acks_all() {
     let nodes = Nodes::with_followers(2, &[]).start();
     let bootstrap = nodes.bootstrap();
-    // Until a follower has joined it is a node of its own, and would take a topic for itself.
+    // Until a follower has joined, it is a standalone node and would create the topic locally.
     for node in &nodes.nodes {
         wait_for_brokers(node.address(), 3);
     }
@@ -75,7 +75,7 @@ fn followers_configured_at_closed_ports() {
     let mut nodes = Nodes::with_followers(2, &[]);
     nodes.nodes[0].start().unwrap();
     let bootstrap = nodes.nodes[0].address().to_owned();
-    // The in-sync replicas are the leader alone: acks=all goes on.
+    // The ISR is only the leader, so acks=all succeeds.
     create_topic(&bootstrap, "alone", 1, 1, &[]);
     let started = Instant::now();
     let outcomes = produce(&bootstrap, "alone", 500, &[("acks", "all")]);
@@ -84,7 +84,7 @@ fn followers_configured_at_closed_ports() {
     // min.insync.replicas is capped at the replication factor.
     create_topic(&bootstrap, "needs-two", 1, 1, &[("min.insync.replicas", "2")]);
     all_acknowledged(&produce(&bootstrap, "needs-two", 1, &[("acks", "all"), ("retries", "0")]), 1);
-    // And it is said which follower is missing, and why.
+    // The log and the status name the missing follower and the cause.
     let follower = nodes.nodes[1].address().to_owned();
     let warning = format!("failed to add a follower; retrying address={follower}");
     let line = nodes.nodes[0].wait_for_log(&warning).unwrap();
@@ -154,16 +154,16 @@ fn consumers_read_on_while_a_leader_dies() {
         std::thread::spawn(move || {
             let mut seen = std::collections::BTreeMap::new();
             let mut last = Instant::now();
-            // It ends when nothing has come for a while.
+            // Stop after a period without records.
             while last.elapsed() < Duration::from_secs(8) {
                 if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
                     let text = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
                     let place = (message.partition(), message.offset());
-                    // A second reading, after a rebalance, must be the same.
+                    // A record that is read again after a rebalance must be unchanged.
                     let before = seen.insert(place, text.clone());
                     assert!(before.is_none_or(|before| before == text), "offset {place:?} changed");
                     last = Instant::now();
-                    // A commit may fail while its coordinator moves; the next one carries on.
+                    // A commit may fail while the coordinator moves. The next commit supersedes it.
                     let _ = consumer.commit_message(&message, CommitMode::Async);
                 }
             }
@@ -188,7 +188,7 @@ fn nodes_on_neighbouring_ports() {
     create_topic(&bootstrap, "t", 5, 3, &[]);
     let outcomes = produce(&bootstrap, "t", 1_000, &[("acks", "all")]);
     all_acknowledged(&outcomes, 1_000);
-    // Every node answers every client.
+    // Every node serves every client.
     for node in &nodes.nodes {
         assert_eq!(read_all(node.address(), "t", 5).len(), 1_000);
     }
@@ -196,8 +196,7 @@ fn nodes_on_neighbouring_ports() {
 
 #[test]
 fn the_timeout_message() {
-    // A follower that is paused stays connected, and in sync until its session ends; a long session keeps it
-    // there.
+    // A paused follower stays connected, and stays in the ISR until its session expires. Use a long session timeout.
     let mut nodes = Nodes::raft(3, &["--broker-session-timeout-ms", "60000"]).start();
     let bootstrap = nodes.bootstrap();
     create_topic(&bootstrap, "t", 1, 3, &[]);
@@ -254,7 +253,7 @@ fn without_a_majority_producers_fail_at_once() {
     nodes.nodes[1].kill().unwrap();
     nodes.nodes[2].kill().unwrap();
     let led = partitions(nodes.nodes[0].address(), "t").iter().position(|(leader, _)| *leader == 1).unwrap();
-    // The quorum that would take the dead out of the in-sync replicas is down as well.
+    // The quorum, which would remove the dead replicas from the ISR, is down as well.
     std::thread::sleep(Duration::from_secs(1));
     let bootstrap = nodes.nodes[0].address().to_owned();
     let started = Instant::now();
@@ -274,7 +273,7 @@ fn an_isolated_leader_makes_producers_look_for_another() {
     create_topic(&nodes.bootstrap(), "t", 3, 3, &[("min.insync.replicas", "1")]);
     let bootstrap = nodes.nodes[0].address().to_owned();
     let led = partitions(&bootstrap, "t").iter().position(|(leader, _)| *leader == 1).unwrap();
-    // To the first node it looks like a cut: the others may be there, and have voted it out.
+    // To the first node this looks like a network partition: the others may have elected another leader.
     nodes.nodes[1..].iter().for_each(|node| node.signal(Signal::STOP).unwrap());
     let partition = led.to_string();
     let said = refused(&bootstrap, &["produce", "t", "--partition", &partition, "--timeout", "8"], "a\n");
@@ -289,14 +288,14 @@ fn a_follower_that_missed_leaving_and_coming_back_follows_again() {
     create_topic(&bootstrap, "t", 1, 3, &[]);
     for _ in 0..3 {
         let (leader, _) = partitions(&bootstrap, "t")[0];
-        // Neither the partition's leader nor, by all odds, that of the metadata in each round.
+        // Not the partition's leader, and probably not the metadata leader in every round.
         let away = (1..=3).rev().find(|id| *id != leader).unwrap();
         let stay = 6 - leader - away;
         let paused = &nodes.nodes[usize::try_from(away).unwrap() - 1];
         let leader_address = nodes.nodes[usize::try_from(leader).unwrap() - 1].address().to_owned();
         paused.signal(Signal::STOP).unwrap();
-        // Shorter than anybody takes it for dead. The first change is on its way to it when the others are
-        // made: when it goes on, it hears of both moves at once.
+        // The pause is too short for fencing. The first change is in flight to the node when the others are made, so on
+        // resuming it learns of both reassignments at once.
         chronik(&leader_address, &["topic", "alter", "t", "--set", "retention.ms=100000000"]);
         chronik(&leader_address, &["topic", "reassign", "t", "--replicas", &format!("0={leader},{stay}")]);
         chronik(
@@ -334,19 +333,19 @@ fn a_compacted_topic_keeps_its_state_on_every_replica() {
     create_topic(&bootstrap, "t", 2, 3, &settings);
     let mut writer = keyed::Writer::start(config(&bootstrap), "t", 2, 1_000.0, 7).unwrap();
     std::thread::sleep(Duration::from_secs(3));
-    // Segments are compacted while it is away, so that it has to follow over gaps.
+    // Segments are compacted while the node is down, so it must replicate across gaps.
     nodes.nodes[2].kill().unwrap();
     std::thread::sleep(Duration::from_secs(4));
     nodes.nodes[2].start().unwrap();
     wait_in_sync(&bootstrap, "t", 3);
-    // A copy from the beginning.
+    // Replicate from the beginning.
     chronik(&bootstrap, &["topic", "reassign", "t", "--replicas", "0=1,2", "1=1,2"]);
     wait_in_sync(&bootstrap, "t", 2);
     std::thread::sleep(Duration::from_secs(2));
     chronik(&bootstrap, &["topic", "reassign", "t", "--replicas", "0=1,2,3", "1=1,2,3"]);
     wait_in_sync(&bootstrap, "t", 3);
     assert_eq!(writer.finish(TIMEOUT), [""; 0]);
-    // By then tombstones are gone, and nothing that they deleted may be back.
+    // By then tombstones are gone, and no deleted key may reappear.
     std::thread::sleep(Duration::from_secs(6));
     for order in ["1,2,3", "2,3,1", "3,1,2"] {
         let leader = i32::from(order.as_bytes()[0] - b'0');

@@ -1,4 +1,4 @@
-//! Nodes, alone or together, for the scenarios.
+//! Standalone nodes and clusters for the scenarios.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 use chronik_node_launcher::{Node, beside_this_test, free_ports, output};
 use tempfile::TempDir;
 
-/// Longest wait for anything, on a machine that has much else to do.
+/// The timeout for every wait, generous enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A command of the binary under test.
+/// Returns a command for the binary under test.
 pub fn command() -> std::process::Command {
     static BINARY: LazyLock<std::path::PathBuf> = LazyLock::new(|| beside_this_test().unwrap());
     chronik_node_launcher::chronik(&*BINARY)
 }
 
-/// Nodes on neighbouring ports, with their data in a directory that goes with them.
+/// Nodes on consecutive ports, with their data in a temporary directory.
 pub struct Nodes {
     pub nodes: Vec<Node>,
     _home: TempDir,
 }
 
 impl Nodes {
-    /// A raft cluster; no node is started yet.
+    /// Creates a Raft cluster without starting it.
     pub fn raft(count: u16, settings: &[&str]) -> Self {
         Self::new(count, |at, addresses| {
             let peers: Vec<String> =
@@ -35,8 +35,7 @@ impl Nodes {
         })
     }
 
-    /// A standalone node (the first), which is to have followers on the ports behind it; no node is started
-    /// yet.
+    /// Creates a standalone node (the first) with followers on the next ports, without starting them.
     pub fn with_followers(followers: u16, settings: &[&str]) -> Self {
         Self::new(followers + 1, |at, addresses| {
             let mut args = vec!["standalone".to_owned()];
@@ -70,12 +69,12 @@ impl Nodes {
     }
 }
 
-/// Runs an administration command against a node.
+/// Runs an admin command against a node.
 pub fn chronik(bootstrap: &str, words: &[&str]) {
     output(command().args(words).args(["--bootstrap-server", bootstrap])).unwrap();
 }
 
-/// Runs a command that is to fail, with something to read, and gives what it says.
+/// Runs a command that must fail, with `input` on stdin, and returns its stderr.
 pub fn refused(bootstrap: &str, words: &[&str], input: &str) -> String {
     let mut command = command();
     command.args(words).args(["--bootstrap-server", bootstrap]);
@@ -87,7 +86,7 @@ pub fn refused(bootstrap: &str, words: &[&str], input: &str) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Waits until `holds`, for a while.
+/// Waits until `holds`, up to the timeout.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {

@@ -23,13 +23,13 @@ import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * The Java side of the chaos test's transactions. A group reads transfers and writes something for each, with its offsets in
+ * The Java side of the chaos test's transactions. A group reads transfers and writes an output for each, with its offsets in
  * the same transaction; and Kafka Streams keeps the balance of each account, with `exactly_once_v2`. The process is killed
- * all the time, and goes on where the transactions left off.
+ * repeatedly, and resumes where the transactions left off.
  *
- * <p>Arguments: bootstrap servers, topic of transfers, topic of the group, its partitions, topic of balances, replicas of what
- * Streams stores, its folder, and a file of client properties if there is one. The end of standard input ends the program.
- * What the clients meet goes to standard error: what counts is what they have written in the end.
+ * <p>Arguments: bootstrap servers, topic of transfers, topic of the group, its partitions, topic of balances, replication
+ * factor and state directory of Streams, and a file of client properties (optional). The program exits at end of input.
+ * Client errors go to standard error; only the records that the clients have written are verified.
  */
 public class Processors {
     private static final String GROUP = "chaos-java-processors";
@@ -68,7 +68,7 @@ public class Processors {
         }
     }
 
-    /** Whatever goes wrong, the next clients go on where the last committed transaction ended. */
+    /** After any failure, the next clients resume where the last committed transaction ended. */
     private static void process(int member) {
         while (!stopped) {
             try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(
@@ -104,7 +104,7 @@ public class Processors {
         producer.commitTransaction();
     }
 
-    /** Each transfer's amount becomes the new balance of its account. The store comes back from its changelog topic. */
+    /** Each transfer's amount becomes the new balance of its account. The store is restored from its changelog topic. */
     private static KafkaStreams balances(String balances, String replicas, String folder) {
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(transfers)

@@ -125,7 +125,7 @@ mod tests {
         [(1, -30), (5, 10), (8, 20)].map(|(account, amount)| Leg { id: (0, number), account, amount }).into()
     }
 
-    /// What is found wrong when a transfer that ended so is seen like this.
+    /// Counts the findings when a transfer with this outcome is consumed as `seen`.
     fn count_findings(outcome: Outcome, seen: &[Leg]) -> usize {
         let mut ledger = Ledger::default();
         ledger.ended((0, 7), legs(7), outcome);
@@ -143,8 +143,8 @@ mod tests {
         let twice = [legs(7), legs(7)].concat();
         assert_eq!(count_findings(Outcome::Committed, &whole), 0);
         assert_eq!(count_findings(Outcome::Committed, &[]), 1, "lost");
-        assert_eq!(count_findings(Outcome::Committed, half), 2, "half of it, and the sum is another one");
-        assert_eq!(count_findings(Outcome::Committed, &twice), 1, "doubled");
+        assert_eq!(count_findings(Outcome::Committed, half), 2, "partial, and the sum is wrong");
+        assert_eq!(count_findings(Outcome::Committed, &twice), 1, "duplicated");
         assert_eq!(count_findings(Outcome::Aborted, &[]), 0);
         assert_eq!(count_findings(Outcome::Aborted, &whole), 1, "seen although it was aborted");
         assert_eq!(count_findings(Outcome::Unknown, &[]), 0);

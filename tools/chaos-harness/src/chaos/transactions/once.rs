@@ -46,8 +46,8 @@ mod tests {
             compare(&input, &output).len()
         };
         assert_eq!(count_findings(&["3 9 a", "3 5 a"]), 0);
-        assert_eq!(count_findings(&["3 5 a"]), 1, "left out");
-        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 5 a"]), 1, "doubled");
-        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 7 a"]), 1, "from nowhere: it was aborted");
+        assert_eq!(count_findings(&["3 5 a"]), 1, "skipped");
+        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 5 a"]), 1, "duplicated");
+        assert_eq!(count_findings(&["3 5 a", "3 9 a", "3 7 a"]), 1, "the output of an aborted input");
     }
 }
