@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_ends_before_it_serves_is_an_error_with_its_log() {
+    fn an_early_exit_is_an_error_with_the_log() {
         let error = shell("echo 'error: no room'; exit 14").map(drop).unwrap_err();
         let error = format!("{error:#}");
         assert!(error.contains("exit status: 14") && error.contains("error: no room"), "{error}");

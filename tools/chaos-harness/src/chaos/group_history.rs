@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_goes_on_where_the_group_committed_and_skips_nothing() {
+    fn a_member_resumes_at_the_committed_offset_and_skips_nothing() {
         assert_eq!(wrong(5, &[(5, 1), (6, 2), (7, 3)]), 0);
         assert_eq!(wrong(5, &[(4, 1)]), 1, "a commit was lost");
         assert_eq!(wrong(0, &[(0, 1), (2, 2)]), 1, "one was skipped");
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_again_must_be_the_same() {
+    fn a_reread_record_must_be_unchanged() {
         let seen = GroupHistory::new("g");
         let mut seen = lock(&seen);
         for checksum in [7, 7, 8] {

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_become_fates_and_readings() {
+    fn output_lines_update_the_ledger_and_the_group_history() {
         let state = state();
         let mut members = BTreeMap::new();
         for _ in 0..3 {

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_names_itself_and_is_the_same_every_time() {
+    fn a_record_is_self_describing_and_deterministic() {
         for sequence in 0..2000 {
             let identity = Identity { producer: 3, target: 5, sequence };
             let bytes = encode(7, identity);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_record_is_nobodys() {
+    fn a_corrupt_record_is_rejected() {
         let mut bytes = encode(7, Identity { producer: 3, target: 5, sequence: 1 });
         for at in 0..bytes.len() {
             bytes[at] ^= 1;

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_is_there_is_clean() {
+    fn a_log_with_every_acknowledged_record_is_clean() {
         assert_eq!(found(&[bytes(0), bytes(1), bytes(2)]), [0, 0, 0, 0]);
     }
 

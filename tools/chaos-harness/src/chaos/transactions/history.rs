@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_readers_are_given_the_same() {
+    fn two_consumers_receive_the_same_records() {
         let history = |values: &[&str]| {
             let mut history = History::default();
             for (offset, value) in (0..).zip(values) {
