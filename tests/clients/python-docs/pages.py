@@ -69,12 +69,14 @@ def ports_in_use() -> list[int]:
 
 
 def running_in_session(session: int) -> list[int]:
-    """Returns the processes of a session, without zombies."""
+    """Returns the processes of a session that have not exited."""
     processes = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
-            state, _parent, _group, its_session = stat.read_bytes().rpartition(b")")[2].split()[:4]
-            if int(its_session) == session and state != b"Z":
+            fields = stat.read_bytes().rpartition(b")")[2].split()
+            state, its_session, threads = fields[0], int(fields[3]), int(fields[17])
+            # A zombie keeps its ports until its other threads have exited too.
+            if its_session == session and (state != b"Z" or threads > 1):
                 processes.append(int(stat.parent.name))
     return processes
 
