@@ -54,12 +54,17 @@ mod tests {
 
     #[test]
     fn missing_files_and_headings_are_reported() {
-        let text = "[a](CONTRIBUTING.md#rules) [b](CONTRIBUTING.md#nothing) [c](gone.md) `[d](code)` \
+        let text = "[a](page.md#rules) [b](page.md#nothing) [c](gone.md) `[d](code)` \
                     [`e`](https://example.com)";
         let file = File { path: "README.md".to_owned(), text: text.to_owned(), is_test: false };
+        let root = std::env::temp_dir().join(format!("xtask-links-{}", std::process::id()));
+        std::fs::create_dir_all(&root).unwrap();
+        std::fs::write(root.join("page.md"), "## Rules\n").unwrap();
+        let violations = broken(&root, &file);
+        std::fs::remove_dir_all(&root).unwrap();
         assert_eq!(
-            broken(&crate::shell::root().unwrap(), &file),
-            ["README.md:1: CONTRIBUTING.md#nothing does not exist", "README.md:1: gone.md does not exist"]
+            violations,
+            ["README.md:1: page.md#nothing does not exist", "README.md:1: gone.md does not exist"]
         );
     }
 

@@ -131,7 +131,7 @@ const LOG: DependencyTable = &[
 
 /// The broker's components, each with its own interface, and the layers between them and the requests.
 const BROKER: DependencyTable = &[
-    ("access", &["audit", "metadata", "metric_families", "node", "outcome", "settings", "tokens", "util"]),
+    ("access", &["audit", "metadata", "metric_families", "node", "outcome", "settings", "tokens"]),
     ("administration", &["audit", "metadata", "node", "refusal", "settings", "topic_names", "util"]),
     (
         "api",
@@ -243,7 +243,7 @@ const BROKER: DependencyTable = &[
     ("quotas", &["call", "metric_families", "node", "outcome", "refusal"]),
     ("refusal", &[]),
     ("replicas", &["metadata", "metric_families", "node", "node_calls", "settings", "topic_names", "util"]),
-    ("requests", &["access", "call", "metric_families", "node", "replicas", "util"]),
+    ("requests", &["access", "call", "metric_families", "node", "replicas"]),
     ("schemas", &[]),
     ("settings", &["schemas", "util"]),
     (

@@ -32,8 +32,42 @@ const RETIRED: &[(&[&str], &str)] = &[
     (&["somebody", "nobody", "everybody", "anybody", "whoever"], "the subject's name"),
 ];
 
-/// Text that may contain a retired word: released names, which must keep working, and ordinary uses.
-const EXEMPT: &[&str] = &["Sign in", "question mark", "answer-compare", "_left_out", "chronik_sign_ins"];
+/// Text that may contain a retired word in any file.
+const EXEMPT: &[&str] = &[
+    // Ordinary uses: the console's button, a punctuation mark and a product name.
+    "Sign in",
+    "question mark",
+    "ZooKeeper",
+    // A deprecated setting, with its flag and environment variable.
+    "search.answer.max.bytes",
+    "search-answer-max-bytes",
+    "SEARCH_ANSWER_MAX_BYTES",
+    // Deprecated metrics.
+    "chronik_sign_ins",
+    "chronik_consumer_lag_left_out",
+    "chronik_follower_lag_left_out",
+    "chronik_partition_left_out",
+    // A released route, error code and JSON fields of the HTTP API.
+    "/console/sign-in",
+    "not_signed_in",
+    "partitions_left_out",
+    "damaged_left_out",
+    // The former name of `cargo xtask response-compare`, which is still an alias.
+    "answer-compare",
+];
+
+/// Text that may contain a retired word in one file, as (path, text).
+const EXEMPT_IN_FILE: &[(&str, &str)] = &[
+    // The last stage of a Produce request, a released name in OTLP traces and the slow request log.
+    ("crates/broker/src/replicas/stages.rs", "\"answer\""),
+    ("crates/broker/src/requests.rs", "answer 0.1 ms"),
+    // Nodes match on this text, also across versions.
+    ("crates/search/src/page.rs", "\"aggregations were left out\""),
+    // A flag alias of chronik-bench, and a field of its result files.
+    ("tools/load-generator/src/args.rs", "\"patience\""),
+    // A field of the chaos test's JSON report.
+    ("tools/chaos-harness/src/chaos/report.rs", "\"sign_ins\""),
+];
 
 /// Files that list the retired words.
 const EXEMPT_FILES: &[&str] = &["xtask/src/tidy/words.rs", "docs/internals/glossary.md"];
@@ -46,14 +80,24 @@ const VAGUE_TYPES: &[&str] = &[
 
 const LOG_MACROS: &[&str] = &["error!(", "warn!(", "info!(", "debug!(", "trace!("];
 
+/// The beginnings of log messages whose format, including its values, must not change.
+const FIXED_LOG_FORMATS: &[&str] = &[
+    // The design specifies this line, and a scenario test matches it.
+    "\"ISR quorum timeout for ",
+    // The listener lines. Programs parse the main listener's line to detect that the node is ready.
+    "\"{served}\"",
+];
+
 /// Finds retired words in identifiers, messages, comments and prose.
 pub(super) fn retired(file: &File) -> Vec<String> {
     if EXEMPT_FILES.contains(&file.path.as_str()) {
         return Vec::new();
     }
+    let in_file = EXEMPT_IN_FILE.iter().filter(|(path, _)| *path == file.path).map(|(_, text)| text);
+    let exemptions: Vec<&str> = EXEMPT.iter().chain(in_file).copied().collect();
     let mut violations = Vec::new();
     for (index, line) in file.text.lines().enumerate() {
-        let line = EXEMPT.iter().fold(line.to_owned(), |line, exempt| line.replace(exempt, " x "));
+        let line = exemptions.iter().fold(line.to_owned(), |line, exempt| line.replace(exempt, " x "));
         let words = words(&line);
         for (phrases, replacement) in RETIRED {
             let is_present =
@@ -111,7 +155,9 @@ pub(super) fn variable_log_messages(file: &File) -> Vec<String> {
             continue;
         };
         let following = lines[index + 1..].iter().flat_map(|(_, code)| code.chars());
-        if has_placeholder(code[start..].chars().chain(following)) {
+        let call = code[start..].chars().chain(following);
+        let is_fixed = |message: String| FIXED_LOG_FORMATS.iter().any(|text| message.starts_with(text));
+        if has_placeholder(call.clone()) && !is_fixed(call.skip_while(|c| *c != '"').collect()) {
             violations.push(format!("{}:{number}: move the values from the message to fields", file.path));
         }
     }
@@ -160,6 +206,15 @@ mod tests {
     }
 
     #[test]
+    fn exemptions_are_narrow() {
+        let in_file = |path: &str, text| retired(&File { path: path.to_owned(), ..file(text) }).len();
+        assert_eq!(in_file("tools/load-generator/src/args.rs", "alias = \"patience\""), 0);
+        assert_eq!(in_file("tools/load-generator/src/args.rs", "let patience;"), 1);
+        assert_eq!(in_file("a.rs", "alias = \"patience\""), 1);
+        assert_eq!(in_file("a.rs", "records_left_out"), 1);
+    }
+
+    #[test]
     fn vague_type_names_are_rejected() {
         assert_eq!(vague_types(&file("pub(crate) struct Place<'a> {\nenum PlaceKind {")).len(), 1);
     }
@@ -169,6 +224,7 @@ mod tests {
         let count = |text| variable_log_messages(&file(text)).len();
         assert_eq!(count("warn!(\n  node = id(),\n  \"failed: {error}\"\n);"), 1);
         assert_eq!(count("warn!(at = %format!(\"{a}\"), \"failed (twice)\");\nformat!(\"{b}\");"), 0);
+        assert_eq!(count("warn!(\n  suppressed,\n  \"ISR quorum timeout for {topic}\"\n);"), 0);
         assert_eq!(count("compile_error!(\"{a}\");"), 0);
     }
 }
