@@ -11,7 +11,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
-const AVRO_VERSION: &str = "1.12.0";
+/// 1.12.0 and 1.12.1 write floats to JSON with the digits of a double, which fails the comparison.
+const AVRO_VERSION: &str = "1.12.2";
 /// The PyPI package `jsonschema`, whose source distribution contains the JSON Schema Test Suite.
 const JSONSCHEMA_VERSION: &str = "4.26.0";
 
