@@ -42,7 +42,7 @@ impl World {
             Request::Produce { id: batch, count, producer, all } => {
                 let batch = Batch { count, id: batch, producer, ..Batch::default() };
                 let arrived_us = self.now;
-                let waiter = |base, end| Waiter::Produce { attempt, arrived_us, all, base, end };
+                let waiter = |base, end| Waiter::Produce { requester: attempt, arrived_us, all, base, end };
                 if let Err(error) = self.append(id, tp, batch, all, None, waiter) {
                     self.respond(id, attempt, Reply::Produced(Err(error)));
                 }
@@ -112,7 +112,7 @@ impl World {
     /// Responds to a waiting client, and checks that it did not wait too long.
     pub(crate) fn complete_waiter(&mut self, id: NodeId, requester: Waiter, result: Result<(), ErrorCode>) {
         match requester {
-            Waiter::Produce { attempt, arrived_us, all, .. } => {
+            Waiter::Produce { requester: attempt, arrived_us, all, .. } => {
                 if all {
                     self.check_wait(id, arrived_us, result);
                 }
