@@ -1,84 +1,142 @@
-//! Documented differences from Kafka. Each row has its reason in docs/reference/compatibility.md.
+//! Matches differences against the documented departures from Kafka.
+
+mod table;
 
 use chronik_protocol::ApiKey;
 
 use crate::differences::Difference;
+use crate::lines::{Line, has_error};
+use crate::namespace::Namespace;
+use crate::requests::{BatchSpec, Flaw};
+use crate::template::Exchange;
+use table::DEPARTURES;
 
-/// Differences that are no findings.
+/// Matches every error code except `NONE`.
+const ANY_ERROR: &str = "any error";
+/// Matches all values, for departures that change the whole response and that `when` identifies.
+const ANYTHING: &str = "anything";
+/// Matches a server that returns no value that the other lacks.
+const NOTHING: &str = "nothing";
+
+/// A row of docs/reference/compatibility.md, and the differences that it explains.
 pub struct Departure {
-    /// What differs, in the words of docs/reference/compatibility.md.
+    /// The first column of the row.
     pub what: &'static str,
-    /// Why it does, as it is there.
+    /// The last column of the row.
     pub why: &'static str,
-    apis: &'static [ApiKey],
-    /// The path in the response starts with one of these.
-    places: &'static [&'static str],
-    /// What only Kafka returns: nothing but some of these.
-    kafka: &'static [&'static str],
-    /// What only Chronik says: nothing but some of these.
-    chronik: &'static [&'static str],
-    /// Whether the servers diverge, so that later responses cannot be compared.
-    pub parts: bool,
+    rules: &'static [Rule],
 }
 
-static DEPARTURES: &[Departure] = &[
-    Departure {
-        what: "settings of topics",
-        why: "what they are for is not in Kafka",
-        apis: &[ApiKey::CreateTopics, ApiKey::DescribeConfigs],
-        places: &[
-            "topics.configs[\"schema.validation.",
-            "topics.configs[\"search.",
-            "results.configs[\"schema.validation.",
-            "results.configs[\"search.",
-        ],
-        kafka: &["no entry"],
-        chronik: &["an entry"],
-        parts: false,
-    },
-    Departure {
-        what: "InitProducerId of a producer that names its own epoch while its transaction is open",
-        why: "Kafka aborts it, and then refuses the producer as fenced",
-        apis: &[ApiKey::InitProducerId],
-        places: &[""],
-        kafka: &["error_code: PRODUCER_FENCED", "error_code: INVALID_PRODUCER_EPOCH"],
-        chronik: &["error_code: NONE"],
-        parts: true,
-    },
-    Departure {
-        what: "a batch of an idempotent producer after one that was refused for a reason that is_transient (full disk, too \
-               few in sync, not the leader)",
-        why: "a client that hears of a gap begins a new epoch, and writes twice what was in the log",
-        apis: &[ApiKey::Produce],
-        places: &["responses.partition_responses"],
-        kafka: &["error_code: OUT_OF_ORDER_SEQUENCE_NUMBER"],
-        chronik: &["error_code: NOT_ENOUGH_REPLICAS"],
-        parts: false,
-    },
-    Departure {
-        what: "a batch of a transaction with the sequence of one that was aborted",
-        why: "Kafka takes it for a repetition, and the transaction commits without it",
-        apis: &[ApiKey::Produce],
-        places: &["responses.partition_responses"],
-        kafka: &["error_code: NONE", "error_code: OUT_OF_ORDER_SEQUENCE_NUMBER"],
-        chronik: &["error_code: UNKNOWN_PRODUCER_ID"],
-        parts: false,
-    },
-];
+/// The conditions that a difference must meet, all at once.
+struct Rule {
+    apis: &'static [ApiKey],
+    /// The path in the response is one of these. A trailing `*` matches any suffix.
+    paths: &'static [&'static str],
+    /// The values that only Kafka returns are among these.
+    kafka: &'static [&'static str],
+    /// The values that only Chronik returns are among these.
+    chronik: &'static [&'static str],
+    /// Whether the request is one that the departure applies to.
+    when: fn(&Context<'_>) -> bool,
+}
+
+/// The request and the responses in which a difference occurred.
+pub struct Context<'a> {
+    pub kafka: &'a Exchange,
+    pub chronik: &'a Exchange,
+    /// The history's earlier exchanges with Kafka.
+    pub earlier: &'a [Exchange],
+    pub batches: &'a [BatchSpec],
+    pub namespace: &'a Namespace,
+}
 
 impl Departure {
-    /// The one that a difference belongs to, if it is one.
-    pub fn of(kind: &Difference) -> Option<&'static Self> {
-        let are_among = |words: &[String], allowed: &[&str]| {
-            !words.is_empty() && words.iter().all(|word| allowed.contains(&word.as_str()))
+    /// Returns the departure that explains a difference, if any.
+    pub fn of(difference: &Difference, context: &Context<'_>) -> Option<&'static Self> {
+        DEPARTURES.iter().find(|row| row.rules.iter().any(|rule| rule.matches(difference, context)))
+    }
+}
+
+impl Rule {
+    fn matches(&self, difference: &Difference, context: &Context<'_>) -> bool {
+        let is_path = |path: &&str| match path.strip_suffix('*') {
+            Some(prefix) => difference.list.starts_with(prefix),
+            None => difference.list == *path,
         };
-        DEPARTURES.iter().find(|departure| {
-            departure.apis.contains(&kind.api)
-                && departure.places.iter().any(|place| kind.list.starts_with(place))
-                && are_among(&kind.kafka, departure.kafka)
-                && are_among(&kind.chronik, departure.chronik)
+        self.apis.contains(&difference.api)
+            && self.paths.iter().any(is_path)
+            && are_among(&difference.kafka, self.kafka)
+            && are_among(&difference.chronik, self.chronik)
+            && (self.when)(context)
+    }
+}
+
+/// Returns whether all values are allowed. An error code is allowed by its name alone.
+fn are_among(values: &[String], allowed: &[&str]) -> bool {
+    let is_allowed = |value: &String| match value.split_once("error_code: ") {
+        Some((_, code)) => allowed.contains(&code) || code != "NONE" && allowed.contains(&ANY_ERROR),
+        None => allowed.contains(&value.as_str()),
+    };
+    if allowed.contains(&ANYTHING) {
+        return true;
+    }
+    if values.is_empty() { allowed.contains(&NOTHING) } else { values.iter().all(is_allowed) }
+}
+
+impl Context<'_> {
+    /// Returns whether the request has a field with this value.
+    fn requests(&self, field: &str, value: &str) -> bool {
+        self.kafka.request.iter().any(|line| line.field == field && line.value == value)
+    }
+
+    /// Returns the values of a request field.
+    fn requested<'a>(&'a self, field: &'a str) -> impl Iterator<Item = &'a str> {
+        self.kafka.request.iter().filter(move |line| line.field == field).map(|line| line.value.as_str())
+    }
+
+    /// Returns whether the request's cursor has a negative partition, or a topic that the request does not list.
+    fn has_invalid_cursor(&self) -> bool {
+        self.requests("cursor.partition_index", "-1")
+            || self.requested("cursor.topic_name").any(|topic| !self.requests("name", topic))
+    }
+
+    /// Returns whether an earlier, rejected request may have created a group in Kafka that this exchange names.
+    fn names_rejected_group(&self) -> bool {
+        let is_rejected = |exchange: &&Exchange| {
+            let errors = ["INCONSISTENT_GROUP_PROTOCOL", "OFFSET_METADATA_TOO_LARGE"];
+            errors.iter().any(|code| has_error(&exchange.response, code))
+        };
+        let requests = self.earlier.iter().filter(is_rejected).flat_map(|exchange| &exchange.request);
+        requests.filter(|line| line.field == "group_id").any(|group| {
+            self.kafka
+                .request
+                .iter()
+                .chain(&self.kafka.response)
+                .any(|line| line.field == "group_id" && line.value == group.value)
         })
     }
+
+    /// Returns whether the request's transactional batches differ in producer id or epoch.
+    fn has_several_producers(&self) -> bool {
+        let batches = self.batches.iter().filter(|batch| batch.transactional);
+        let mut producers = batches.map(|batch| batch.producer(self.namespace));
+        let first = producers.next();
+        producers.any(|producer| Some(producer) != first)
+    }
+
+    fn has_flaw(&self, flaw: Flaw) -> bool {
+        self.batches.iter().any(|batch| batch.flaw == flaw)
+    }
+}
+
+/// Returns whether each element in which `field` has `value` also has an error.
+fn only_with_error(response: &[Line], field: &str, value: &str) -> bool {
+    let succeeded = |element: &str| {
+        response
+            .iter()
+            .any(|line| line.element == element && line.field == "error_code" && line.value == "NONE")
+    };
+    !response.iter().any(|line| line.field == field && line.value == value && succeeded(&line.element))
 }
 
 #[cfg(test)]
@@ -88,10 +146,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_is_one_of_the_page_of_compatibility() {
+    fn every_departure_is_on_the_compatibility_page() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
         let page = std::fs::read_to_string(path).unwrap();
-        let (_, departures) = page.split_once("## Where it departs from Apache Kafka").unwrap();
+        let (_, departures) = page.split_once("## Differences from Apache Kafka").unwrap();
         for Departure { what, why, .. } in DEPARTURES {
             let (begin, end) = (format!("| {what} |"), format!("| {why} |"));
             assert!(
@@ -101,19 +159,35 @@ mod tests {
         }
     }
 
-    #[test]
-    fn only_what_is_said_there_is_on_purpose() {
-        let kind = |list: &str, kafka: &str, chronik: &str| Difference {
-            api: ApiKey::CreateTopics,
-            list: list.to_owned(),
-            kafka: vec![kafka.to_owned()],
-            chronik: vec![chronik.to_owned()],
+    fn is_documented(api: ApiKey, acks: &str, list: &str, kafka: &str, chronik: &str) -> bool {
+        let request = vec![Line { field: "acks".to_owned(), value: acks.to_owned(), ..Line::default() }];
+        let exchange = Exchange { request, response: Vec::new() };
+        let namespace = Namespace::new("x.".to_owned());
+        let context = Context {
+            kafka: &exchange,
+            chronik: &exchange,
+            earlier: &[],
+            batches: &[],
+            namespace: &namespace,
         };
-        let setting = "topics.configs[\"search.enabled\"]";
-        assert!(Departure::of(&kind(setting, "no entry", "an entry")).is_some());
-        assert!(Departure::of(&kind(setting, "an entry", "no entry")).is_none());
-        assert!(Departure::of(&kind("topics.configs[\"retention.ms\"]", "no entry", "an entry")).is_none());
-        let kind = Difference { api: ApiKey::Metadata, ..kind(setting, "no entry", "an entry") };
-        assert!(Departure::of(&kind).is_none());
+        let (kafka, chronik) = (vec![kafka.to_owned()], vec![chronik.to_owned()]);
+        Departure::of(&Difference { api, list: list.to_owned(), kafka, chronik }, &context).is_some()
+    }
+
+    #[test]
+    fn a_departure_matches_only_its_api_path_and_values() {
+        let (api, config) = (ApiKey::CreateTopics, "topics.configs[\"search.enabled\"]");
+        assert!(is_documented(api, "", config, "no entry", "an entry"));
+        assert!(!is_documented(api, "", config, "an entry", "no entry"));
+        assert!(!is_documented(api, "", "topics.configs[\"retention.ms\"]", "no entry", "an entry"));
+        assert!(!is_documented(ApiKey::Metadata, "", config, "no entry", "an entry"));
+    }
+
+    #[test]
+    fn a_departure_matches_only_its_requests() {
+        let (path, chronik) = ("responses.partition_responses", "error_code: INVALID_REQUIRED_ACKS");
+        assert!(is_documented(ApiKey::Produce, "2", path, "error_code: UNKNOWN_TOPIC_ID", chronik));
+        assert!(!is_documented(ApiKey::Produce, "1", path, "error_code: UNKNOWN_TOPIC_ID", chronik));
+        assert!(!is_documented(ApiKey::Produce, "2", path, "error_code: NONE", chronik));
     }
 }

@@ -10,6 +10,8 @@ use crate::lines::{Line, NAMES};
 
 /// Longer values are not used to distinguish kinds of differences.
 const LONGEST_WORD: usize = 60;
+/// Numeric fields whose values do distinguish kinds of differences.
+const ENUMERATED: &[&str] = &["config_source", "source"];
 
 /// A difference in an API's response, independent of the particular topic, partition or group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +23,13 @@ pub struct Difference {
     pub kafka: Vec<String>,
     /// The values that only Chronik returns.
     pub chronik: Vec<String>,
+}
+
+impl Difference {
+    /// Returns whether one server succeeded where the other failed, after which their states may diverge.
+    pub fn only_one_succeeded(&self) -> bool {
+        self.kafka.iter().chain(&self.chronik).any(|word| word.ends_with("error_code: NONE"))
+    }
 }
 
 impl fmt::Display for Difference {
@@ -44,6 +53,7 @@ struct Element<'a> {
 /// Returns the kinds of differences between two responses. Skips the children of an element that one server lacks or
 /// returns another error for.
 pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Difference> {
+    let (kafka, chronik) = (&without_topic_groups(api, kafka), &without_topic_groups(api, chronik));
     let mut elements: BTreeMap<&str, Element<'_>> = BTreeMap::new();
     for line in only(kafka, chronik) {
         elements.entry(&line.element).or_default().kafka.push(line);
@@ -72,6 +82,24 @@ pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Di
         });
     }
     kinds
+}
+
+/// Removes the keys of topic entries that only group partitions. The servers differ in whether they merge repeated
+/// entries and omit empty ones. No partition's result is lost: its path still contains the topic's key.
+fn without_topic_groups(api: ApiKey, lines: &[Line]) -> Vec<Line> {
+    let group = match api {
+        ApiKey::Produce | ApiKey::Fetch => Some("responses"),
+        ApiKey::DeleteRecords
+        | ApiKey::OffsetDelete
+        | ApiKey::ListOffsets
+        | ApiKey::OffsetCommit
+        | ApiKey::TxnOffsetCommit => Some("topics"),
+        ApiKey::AddPartitionsToTxn => Some("results_by_topic_v3_and_below"),
+        ApiKey::ElectLeaders => Some("replica_election_results"),
+        _ => None,
+    };
+    let is_key = |line: &Line| group == Some(line.list.as_str()) && NAMES.contains(&line.field.as_str());
+    lines.iter().filter(|line| !is_key(line)).cloned().collect()
 }
 
 /// Returns whether `element` is nested in `above`. The top level has an empty name.
@@ -106,7 +134,7 @@ fn words(lines: &[&Line], is_here: bool, is_there: bool) -> Vec<String> {
 fn word(line: &Line) -> String {
     let Line { field, value, .. } = line;
     // -1 means "none".
-    let is_number = value.parse::<f64>().is_ok() && value != "-1";
+    let is_number = value.parse::<f64>().is_ok() && value != "-1" && !ENUMERATED.contains(&field.as_str());
     match value.as_str() {
         value if field.is_empty() => value.to_owned(),
         _ if NAMES.contains(&field.as_str()) => field.clone(),

@@ -122,6 +122,11 @@ pub fn flatten(response: &impl fmt::Debug, namespace: &Namespace) -> Vec<Line> {
     flat
 }
 
+/// Returns whether a response contains this error code.
+pub fn has_error(response: &[Line], code: &str) -> bool {
+    response.iter().any(|line| line.field.ends_with("error_code") && line.value == code)
+}
+
 /// Parses the value that starts at `line`.
 fn node<'a>(line: &'a str, rest: &mut impl Iterator<Item = &'a str>) -> DebugNode {
     let line = line.trim().trim_end_matches(',');

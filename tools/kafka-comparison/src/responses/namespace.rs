@@ -24,10 +24,16 @@ impl Namespace {
         Self { prefix, topics: Topics::default(), producers: Vec::new(), members: Vec::new() }
     }
 
-    /// Returns the name to send to the server. Invalid and internal names get no prefix.
+    /// Returns the name to send to the server. Names that a prefix would make valid or ordinary get none.
     pub fn name(&self, name: &str) -> Str {
-        let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_lowercase());
-        if is_word { Str::from(format!("{}{name}", self.prefix)) } else { Str::from(name) }
+        let is_shared = matches!(name, "" | ".") || name.starts_with("__");
+        if is_shared { Str::from(name) } else { Str::from(format!("{}{name}", self.prefix)) }
+    }
+
+    /// Returns the address that this history's `ip` quotas are for.
+    pub fn quota_address(&self) -> Str {
+        let [a, b, c, _] = crc32c::crc32c(self.prefix.as_bytes()).to_be_bytes();
+        Str::from(format!("10.{a}.{b}.{c}"))
     }
 
     /// Returns whether a name belongs to this history.

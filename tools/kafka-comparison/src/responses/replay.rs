@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use chronik_protocol::ApiKey;
 
-use crate::departures::Departure;
+use crate::departures::{Context, Departure};
 use crate::differences::{Difference, differences};
-use crate::namespace::Namespace;
+
+use crate::lines::has_error;
 use crate::server::Server;
 use crate::template::{Exchange, RequestTemplate};
 
 /// How long to wait until both servers report the same topics.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Kafka creates a topic's logs and applies its configs slightly after it reports them.
-const SETTLE_DELAY: Duration = Duration::from_millis(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
 pub struct Replayer {
@@ -57,12 +56,13 @@ impl Replayer {
     pub async fn replay(&mut self, history: &[&RequestTemplate]) -> Result<Replayed> {
         self.histories += 1;
         for server in [&mut self.kafka, &mut self.chronik] {
-            server.namespace = Namespace::new(format!("h{}.", self.histories));
+            // The process id lets several runs use the same servers.
+            server.start_history(format!("p{}h{}.", std::process::id(), self.histories)).await?;
         }
         let mut replayed = Replayed::default();
-        let mut descriptions = Vec::new();
+        let (mut descriptions, mut earlier) = (Vec::new(), Vec::new());
         for template in history {
-            let RequestTemplate { key, versions, choice, records, .. } = template;
+            let RequestTemplate { key, versions, choice, records, batches, .. } = template;
             let version = self.kafka.versions.common(&self.chronik.versions, *key, versions, *choice)?;
             let (kafka, chronik) =
                 tokio::join!(self.kafka.send(template, version), self.chronik.send(template, version));
@@ -71,10 +71,17 @@ impl Replayer {
             descriptions.push(format!("{} (version {version}) {}{records}", key.name(), request.join(", ")));
             replayed.sent += 1;
             let mut kinds = differences(*key, &kafka.response, &chronik.response);
-            let mut parts = false;
+            let context = Context {
+                kafka: &kafka,
+                chronik: &chronik,
+                earlier: &earlier,
+                batches,
+                namespace: &self.chronik.namespace,
+            };
+            let mut diverged = false;
             kinds.retain(|kind| {
-                let departure = Departure::of(kind);
-                parts |= departure.is_some_and(|departure| departure.parts);
+                let departure = Departure::of(kind, &context);
+                diverged |= departure.is_some() && kind.only_one_succeeded();
                 replayed.on_purpose.extend(departure);
                 departure.is_none()
             });
@@ -82,29 +89,31 @@ impl Replayer {
                 replayed.found = Some(Mismatch { history: descriptions, kinds, kafka, chronik });
                 break;
             }
-            if parts {
+            if diverged {
                 break;
             }
-            self.settle(*key).await?;
+            self.settle(*key, has_error(&kafka.response, "NONE")).await?;
+            earlier.push(kafka);
         }
         Ok(replayed)
     }
 
     /// Waits for work that the servers finish after responding.
-    async fn settle(&mut self, after: ApiKey) -> Result<()> {
+    async fn settle(&mut self, after: ApiKey, succeeded: bool) -> Result<()> {
         match after {
-            ApiKey::CreateTopics
-            | ApiKey::DeleteTopics
-            | ApiKey::CreatePartitions
-            | ApiKey::AlterConfigs
-            | ApiKey::IncrementalAlterConfigs => {
+            ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions if succeeded => {
+                self.kafka.wait_for_metadata().await?;
                 let started = Instant::now();
                 while self.kafka.topics().await? != self.chronik.topics().await?
                     && started.elapsed() < SETTLE_TIMEOUT
                 {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                tokio::time::sleep(SETTLE_DELAY).await;
+            }
+            ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs | ApiKey::AlterClientQuotas
+                if succeeded =>
+            {
+                self.kafka.wait_for_metadata().await?;
             }
             ApiKey::EndTxn | ApiKey::InitProducerId => {
                 tokio::try_join!(self.kafka.end_transactions(), self.chronik.end_transactions())?;

@@ -6,6 +6,11 @@ use anyhow::{Context, Result, ensure};
 use chronik_client::{Client, ClientOptions, To};
 use chronik_kafka_comparison::Versions;
 use chronik_protocol::Str;
+use chronik_protocol::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
+};
+use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
+use chronik_protocol::messages::describe_client_quotas::{DescribeClientQuotasRequest, QuotaComponent};
 use chronik_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 
@@ -68,6 +73,13 @@ impl Server {
         }
     }
 
+    /// Starts a history. The group with the empty id cannot have a prefix, so it is deleted instead.
+    pub async fn start_history(&mut self, prefix: String) -> Result<()> {
+        self.namespace = Namespace::new(prefix);
+        self.client.send(To::Any, &DeleteGroupsRequest { groups_names: vec![Str::EMPTY] }).await?;
+        Ok(())
+    }
+
     /// Sends a request, and retries it on transient errors.
     pub async fn send(&mut self, template: &RequestTemplate, version: i16) -> Exchange {
         let mut tries = 1;
@@ -80,6 +92,29 @@ impl Server {
             tries += 1;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Waits until the broker has applied all metadata changes that it has acknowledged.
+    ///
+    /// Kafka publishes each metadata update on one thread: first to the cache that responses are built from, and
+    /// then to logs and coordinators. So once two successive changes are visible, all earlier ones are in effect.
+    pub async fn wait_for_metadata(&self) -> Result<()> {
+        let (entity_type, name) = (Str::from_static("client-id"), self.namespace.name("barrier"));
+        let entity = vec![QuotaEntity { entity_type: entity_type.clone(), entity_name: Some(name.clone()) }];
+        let components = vec![QuotaComponent { entity_type, match_type: 0, match_name: Some(name) }];
+        let describe = DescribeClientQuotasRequest { components, strict: true };
+        let started = Instant::now();
+        for remove in [false, true] {
+            let ops = vec![QuotaChange { key: Str::from_static("producer_byte_rate"), value: 1e9, remove }];
+            let entries = vec![QuotaChanges { entity: entity.clone(), ops }];
+            self.client.send(To::Any, &AlterClientQuotasRequest { entries, validate_only: false }).await?;
+            while self.client.send(To::Any, &describe).await?.entries.unwrap_or_default().is_empty() != remove
+            {
+                ensure!(started.elapsed() < TIMEOUT, "timed out waiting for {} to apply metadata", self.name);
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the existing topics, each with its number of partitions that have a leader.

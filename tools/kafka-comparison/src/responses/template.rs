@@ -11,6 +11,7 @@ use chronik_protocol::{ApiKey, Request};
 
 use crate::lines::{Line, flatten};
 use crate::namespace::Namespace;
+use crate::requests::BatchSpec;
 
 /// A request and its response.
 #[derive(Clone)]
@@ -31,6 +32,8 @@ pub struct RequestTemplate {
     pub choice: u64,
     /// A description of the request's record batches.
     pub records: String,
+    /// The request's record batches.
+    pub batches: Vec<BatchSpec>,
     send: Box<SendFn>,
 }
 
@@ -51,6 +54,7 @@ impl RequestTemplate {
             versions: versions_of::<R>(&versions),
             choice: 0,
             records: String::new(),
+            batches: Vec::new(),
             send: Box::new(move |client, namespace, version| {
                 let made = make(namespace);
                 Box::pin(async move {

@@ -26,7 +26,7 @@ const PARTITIONS: [i32; 5] = [0, 0, 1, 2, -1];
 /// Returns the name of a quota entity. For `ip` it is a literal address, because Kafka would resolve anything else
 /// through DNS.
 fn entity_name(namespace: &Namespace, kind: &str, name: &str) -> Str {
-    if kind == "ip" { Str::from_static("10.9.8.7") } else { namespace.name(name) }
+    if kind == "ip" { namespace.quota_address() } else { namespace.name(name) }
 }
 
 pub fn alter_quotas(random: &mut Rng) -> RequestTemplate {

@@ -1,5 +1,7 @@
 //! Requests for consumer groups.
 
+use std::collections::BTreeSet;
+
 use chronik_base::{ErrorCode, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
@@ -206,10 +208,13 @@ pub fn join(random: &mut Rng) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let member = (random.u8(..3) > 0).then(|| random.usize(..3));
     let group_instance_id = instance(random);
-    let protocols = several(random, 2, |random| JoinGroupRequestProtocol {
+    let mut protocols = several(random, 2, |random| JoinGroupRequestProtocol {
         name: pick(random, &["range", "range", "range", "sticky"]).into(),
         metadata: pick(random, &[&b"one"[..], b"two", b""]).into(),
     });
+    // Kafka never responds to a member that lists a protocol twice.
+    let mut listed = BTreeSet::new();
+    protocols.retain(|protocol| listed.insert(protocol.name.to_string()));
     let protocol_type = pick(random, &["consumer", "consumer", "consumer", "consumer", "connect", ""]);
     let session_timeout_ms = pick(random, &[10_000, 10_000, 10_000, 10_000, 1, 100_000_000]);
     let make = move |namespace: &Namespace| JoinGroupRequest {

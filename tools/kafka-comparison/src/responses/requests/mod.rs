@@ -8,6 +8,8 @@ mod transactions;
 
 use fastrand::Rng;
 
+pub use records::{BatchSpec, Flaw};
+
 use crate::template::RequestTemplate;
 
 /// The topics that histories use.
@@ -92,7 +94,9 @@ fn pick<T: Clone>(random: &mut Rng, some: &[T]) -> T {
 
 /// Picks one of these names, or occasionally an unknown or invalid one.
 fn name(random: &mut Rng, some: &[&'static str]) -> &'static str {
-    if random.u8(..12) == 0 { pick(random, &ODD) } else { pick(random, some) }
+    let name = if random.u8(..12) == 0 { pick(random, &ODD) } else { pick(random, some) };
+    // "." is a valid group or transactional id, which all histories would share.
+    if name == "." && some != TOPICS { "nothere" } else { name }
 }
 
 /// Picks a topic like [`name`], or occasionally the internal topic.
@@ -139,6 +143,7 @@ mod tests {
     fn names_belong_to_their_history() {
         let namespace = Namespace::new("h1.".to_owned());
         assert_eq!(&*namespace.name("a"), "h1.a");
-        assert!(ODD.iter().skip(1).chain([&INTERNAL]).all(|odd| &*namespace.name(odd) == *odd));
+        assert_eq!(&*namespace.name("bad/name"), "h1.bad/name");
+        assert!(["", ".", INTERNAL].iter().all(|shared| &*namespace.name(shared) == *shared));
     }
 }

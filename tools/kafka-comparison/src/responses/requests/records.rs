@@ -1,5 +1,7 @@
 //! Requests for records and partition offsets.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use chronik_base::{Chunk, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
@@ -38,9 +40,9 @@ const ATTRIBUTES: usize = 22;
 const LAST_OFFSET_DELTA: usize = 26;
 const RECORD_COUNT: usize = 60;
 
-/// A defect to inject into a batch.
+/// A defect to inject into a batch. Null records are not among them: Kafka never responds to those.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Flaw {
+pub enum Flaw {
     None,
     Crc,
     Magic,
@@ -53,10 +55,9 @@ enum Flaw {
     Truncated,
     Twice,
     Empty,
-    Missing,
 }
 
-const FLAWS: [Flaw; 12] = [
+const FLAWS: [Flaw; 11] = [
     Flaw::Crc,
     Flaw::Magic,
     Flaw::Codec,
@@ -68,7 +69,6 @@ const FLAWS: [Flaw; 12] = [
     Flaw::Truncated,
     Flaw::Twice,
     Flaw::Empty,
-    Flaw::Missing,
 ];
 
 /// A key or a value.
@@ -82,14 +82,14 @@ const LONG: &str = match std::str::from_utf8(&[b'v'; 350]) {
 
 /// Describes a batch, which is built once its producer id is known.
 #[derive(Clone, Debug)]
-struct BatchSpec {
+pub struct BatchSpec {
     /// The timestamp, key and value of each record.
     records: Vec<(i64, Text, Text)>,
-    codec: Compression,
+    pub codec: Compression,
     /// The producer's index, an offset to its epoch, and the base sequence.
     producer: Option<(usize, i16, i32)>,
-    transactional: bool,
-    flaw: Flaw,
+    pub transactional: bool,
+    pub flaw: Flaw,
 }
 
 impl BatchSpec {
@@ -120,6 +120,13 @@ impl BatchSpec {
             transactional,
             flaw: if random.u8(..6) == 0 { pick(random, &FLAWS) } else { Flaw::None },
         }
+    }
+
+    /// Returns the batch's producer id and epoch, if it has them.
+    pub fn producer(&self, namespace: &Namespace) -> Option<(i64, i16)> {
+        let (n, off, _) = self.producer?;
+        let (id, epoch) = namespace.producer(n);
+        Some((id, epoch.saturating_add(off)))
     }
 
     fn bytes(&self, namespace: &Namespace) -> Option<Bytes> {
@@ -154,7 +161,6 @@ impl BatchSpec {
             Flaw::Truncated => bytes.truncate(bytes.len() - 1),
             Flaw::Twice => bytes.extend_from_within(..),
             Flaw::Empty => return Some(Bytes::new()),
-            Flaw::Missing => return None,
         }
         if !matches!(self.flaw, Flaw::Crc | Flaw::Twice | Flaw::Truncated) {
             let crc = crc32c::crc32c(bytes.get(CRC + 4..)?).to_be_bytes();
@@ -166,13 +172,20 @@ impl BatchSpec {
 
 pub fn produce(random: &mut Rng) -> RequestTemplate {
     let transactional_id = (random.u8(..4) == 0).then(|| pick(random, &TRANSACTIONS));
-    let topics = several(random, 2, |random| {
+    let mut topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| {
             let transactional = transactional_id.is_some() != (random.u8(..15) == 0);
             (pick(random, &PARTITIONS), BatchSpec::random(random, transactional))
         });
         (any_topic(random), partitions)
     });
+    // Of duplicate partitions, Kafka appends only the last, so the logs could diverge without a visible difference.
+    let mut listed = BTreeSet::new();
+    for (topic, partitions) in &mut topics {
+        partitions.retain(|(index, _)| listed.insert((*topic, *index)));
+    }
+    let batches =
+        topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, spec)| spec.clone()).collect();
     let records = format!(", records {topics:?}");
     let acks = pick(random, &[-1, -1, -1, 1, 1, 2]);
     let by_id = random.u8(..4) == 0;
@@ -197,7 +210,7 @@ pub fn produce(random: &mut Rng) -> RequestTemplate {
             .collect(),
     };
     let mut template = RequestTemplate::new(versions, make, |_, _| {});
-    template.records = records;
+    (template.records, template.batches) = (records, batches);
     template
 }
 

@@ -227,7 +227,10 @@ pub fn incremental_alter_configs(random: &mut Rng) -> RequestTemplate {
 }
 
 pub fn alter_configs(random: &mut Rng) -> RequestTemplate {
-    let topics = several(random, 2, |random| (name(random, &TOPICS), several(random, 3, setting)));
+    let mut topics = several(random, 2, |random| (name(random, &TOPICS), several(random, 3, setting)));
+    // Kafka never responds if a resource is listed twice.
+    topics.sort_by_key(|(topic, _)| *topic);
+    topics.dedup_by_key(|(topic, _)| *topic);
     let validate_only = random.u8(..6) == 0;
     let make = move |namespace: &Namespace| AlterConfigsRequest {
         resources: topics
