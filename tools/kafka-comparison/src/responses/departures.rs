@@ -100,19 +100,21 @@ impl Context<'_> {
             || self.requested("cursor.topic_name").any(|topic| !self.requests("name", topic))
     }
 
-    /// Returns whether an earlier, rejected request may have created a group in Kafka that this exchange names.
+    /// Returns whether this exchange names a group for which all earlier joins and commits were rejected, at least
+    /// one of them after Kafka had created the group.
     fn names_rejected_group(&self) -> bool {
-        let is_rejected = |exchange: &&Exchange| {
-            let errors = ["INCONSISTENT_GROUP_PROTOCOL", "OFFSET_METADATA_TOO_LARGE"];
-            errors.iter().any(|code| has_error(&exchange.response, code))
-        };
-        let requests = self.earlier.iter().filter(is_rejected).flat_map(|exchange| &exchange.request);
-        requests.filter(|line| line.field == "group_id").any(|group| {
-            self.kafka
-                .request
-                .iter()
-                .chain(&self.kafka.response)
-                .any(|line| line.field == "group_id" && line.value == group.value)
+        let lines = self.kafka.request.iter().chain(&self.kafka.response);
+        lines.filter(|line| line.field == "group_id").any(|group| {
+            let is_group = |line: &Line| line.field == group.field && line.value == group.value;
+            let is_write =
+                |line: &Line| matches!(line.field.as_str(), "session_timeout_ms" | "committed_offset");
+            let writes = self.earlier.iter().filter(|exchange| {
+                exchange.request.iter().any(is_group) && exchange.request.iter().any(is_write)
+            });
+            let returned = |code: &str| writes.clone().any(|exchange| has_error(&exchange.response, code));
+            let rejections =
+                ["INCONSISTENT_GROUP_PROTOCOL", "MEMBER_ID_REQUIRED", "OFFSET_METADATA_TOO_LARGE"];
+            rejections.into_iter().any(returned) && !returned("NONE")
         })
     }
 

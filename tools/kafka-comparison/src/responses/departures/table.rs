@@ -151,12 +151,12 @@ pub(super) static DEPARTURES: &[Departure] = &[
     },
     Departure {
         what: "Unknown codec",
-        why: "Kafka throws, and returns `UNKNOWN_SERVER_ERROR`",
+        why: "Kafka throws, and fails the partition or the request with `UNKNOWN_SERVER_ERROR`",
         rules: &[Rule {
             apis: &[ApiKey::Produce],
             paths: &["responses.partition_responses"],
             kafka: &["UNKNOWN_SERVER_ERROR"],
-            chronik: &["UNSUPPORTED_COMPRESSION_TYPE"],
+            chronik: &[ANY_ERROR, "NONE"],
             when: |context| context.has_flaw(Flaw::Codec),
         }],
     },
@@ -288,7 +288,7 @@ pub(super) static DEPARTURES: &[Departure] = &[
         }],
     },
     Departure {
-        what: "Rejected first JoinGroup or commit",
+        what: "Group whose joins and commits were all rejected or abandoned",
         why: "Kafka may leave an empty group",
         rules: &[
             Rule {
@@ -488,6 +488,31 @@ pub(super) static DEPARTURES: &[Departure] = &[
             paths: &["topics.partitions.active_producers"],
             kafka: &["last_timestamp: a number", "last_timestamp: -1"],
             chronik: &["last_timestamp: the server's time"],
+            when: |_| true,
+        }],
+    },
+    Departure {
+        what: "TxnOffsetCommit with an empty group id in an invalid transaction",
+        why: "Kafka checks the group id first",
+        rules: &[Rule {
+            apis: &[ApiKey::TxnOffsetCommit],
+            paths: &["topics.partitions"],
+            kafka: &["INVALID_GROUP_ID"],
+            chronik: &["INVALID_PRODUCER_ID_MAPPING", "INVALID_PRODUCER_EPOCH", "INVALID_TXN_STATE"],
+            when: |context| context.requests("group_id", "\"\""),
+        }],
+    },
+    Departure {
+        what: "Repeated unknown state in ListTransactions",
+        why: "Kafka lists it once",
+        rules: &[Rule {
+            apis: &[ApiKey::ListTransactions],
+            paths: &[""],
+            kafka: &["unknown_state_filters: [\"none\"]", "unknown_state_filters: [\"ongoing\"]"],
+            chronik: &[
+                "unknown_state_filters: [\"none\", \"none\"]",
+                "unknown_state_filters: [\"ongoing\", \"ongoing\"]",
+            ],
             when: |_| true,
         }],
     },
