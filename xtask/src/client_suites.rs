@@ -4,10 +4,10 @@ use crate::shell;
 use crate::test_run::Outcome;
 use crate::toolchains::language;
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// Number of languages tested in parallel. Installation waits on the network, and clients wait on timeouts.
@@ -57,7 +57,7 @@ pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
     // Languages are popped from the end, so the one with the most suites starts first and does not finish last.
     languages.sort_by_key(|suites| suites.len());
     let languages = Mutex::new(languages);
-    let next = || languages.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let next = || languages.lock().pop();
     let lane = || -> Result<Vec<Outcome>> {
         let mut outcomes = Vec::new();
         while let Some(suites) = next() {

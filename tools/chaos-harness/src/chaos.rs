@@ -398,7 +398,7 @@ impl<'a> Run<'a> {
         }
         log.compare(&groups)?;
         for group in &groups {
-            summary.group(&group_history::lock(group));
+            summary.group(&group.lock());
         }
         indexed::compare(&self.cluster, log.ends(), SETTLE_WITHIN)
     }

@@ -8,13 +8,13 @@ use crate::progress;
 use crate::search::{self, SearchResponse};
 use anyhow::{Context, Result, bail, ensure};
 use chronik_node_launcher::{Node, chronik, free_address};
+use parking_lot::Mutex;
 use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use serde::Serialize;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "searched";
@@ -99,7 +99,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
         index.wait(load.sent)?;
         summary.indexed_ms_max = summary.indexed_ms_max.max(ready.elapsed().as_millis());
         index.expect_count(&format!("round:{round}"), load.sent - before)?;
-        let places = load.producer.context().places.lock().unwrap_or_else(PoisonError::into_inner);
+        let places = load.producer.context().places.lock();
         for lookup in 0..LOOKUPS.min(load.sent) {
             let among = if lookup % 2 == 0 && before < load.sent { before..load.sent } else { 0..load.sent };
             let record = random.usize(among);
@@ -165,7 +165,7 @@ impl ProducerContext for RecordLocations {
 
     fn delivery(&self, result: &DeliveryResult<'_>, record: usize) {
         if let Ok(message) = result
-            && let Some(place) = self.places.lock().unwrap_or_else(PoisonError::into_inner).get_mut(record)
+            && let Some(place) = self.places.lock().get_mut(record)
         {
             *place = Some((message.partition(), message.offset()));
         }
@@ -193,8 +193,7 @@ impl Load {
         let started = Instant::now();
         while started.elapsed() < lasts {
             {
-                let mut places =
-                    self.producer.context().places.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut places = self.producer.context().places.lock();
                 places.resize(self.sent + BURST, None);
             }
             for _ in 0..BURST {

@@ -4,14 +4,15 @@
 //! the beginning must end up with the last acknowledged value of each key. The tests also include this file.
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -78,7 +79,7 @@ struct Ledger {
 
 impl Ledger {
     fn keys(&self) -> MutexGuard<'_, BTreeMap<Key, KeyHistory>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock()
     }
 }
 
@@ -105,7 +106,7 @@ impl ProducerContext for Ledger {
             None => fate.acknowledged = fate.acknowledged.max(Some(number)),
             Some(error) => {
                 fate.failed.push(number);
-                let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut reasons = self.reasons.lock();
                 if reasons.len() < FINDINGS_MAX {
                     reasons.push(format!("the idempotent producer of keys failed: key {key:?}: {error}"));
                 }
@@ -157,7 +158,7 @@ impl Writer {
             poll_until(&self.producer, Instant::now() + TICK);
         }
         let reasons = &self.producer.context().reasons;
-        let mut findings = reasons.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut findings = reasons.lock().clone();
         if unsettled() > 0 {
             let waited = within.as_secs();
             findings.push(format!("{} keyed records have no response after {waited} s", unsettled()));

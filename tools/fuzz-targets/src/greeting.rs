@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use chronik_peer::{
     ClusterSecret, HEADER_BYTES, Hello, InboundLink, MAGIC, PROTOCOL_VERSION, PeerHandler, PeerInfo,
     PeerSettings, Peers, PeersOptions, count_frames,
 };
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
@@ -112,7 +113,7 @@ pub fn greeting(data: &[u8]) {
     }
     // An invalid frame header, so that the node does not wait for more.
     bytes.extend([0; HEADER_BYTES]);
-    let node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
+    let node = NODE.lock();
     let response = node.exchange(&bytes);
     assert!(!node.recorder.0.load(Ordering::SeqCst), "an unauthenticated peer was accepted");
     assert!(response.len() <= RESPONSE_BYTES_MAX, "{} bytes", response.len());

@@ -13,14 +13,13 @@ mod world;
 
 use std::cell::RefCell;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use chronik_quorum::Mutant;
+use parking_lot::Mutex;
 
 use crate::checker::Outcome;
-use crate::world::lock;
 
 const USAGE: &str = "usage: chronik-quorum-simulator [--from SEED] [--seeds COUNT] [--mutants | --mutant NAME] | --seed SEED [--trace]";
 
@@ -93,7 +92,7 @@ fn run_all(options: &Options, mutant: Option<Mutant>) -> Vec<(u64, Outcome)> {
                 outcome.violation.get_or_insert("two runs of the seed differ".to_owned());
             }
             is_found.fetch_or(mutant.is_some() && outcome.violation.is_some(), Ordering::Relaxed);
-            lock(&outcomes).push((seed, outcome));
+            outcomes.lock().push((seed, outcome));
         }
     };
     std::thread::scope(|scope| {
@@ -101,7 +100,7 @@ fn run_all(options: &Options, mutant: Option<Mutant>) -> Vec<(u64, Outcome)> {
             scope.spawn(work);
         }
     });
-    let mut outcomes = std::mem::take(&mut *lock(&outcomes));
+    let mut outcomes = std::mem::take(&mut *outcomes.lock());
     outcomes.sort_by_key(|(seed, _)| *seed);
     outcomes
 }

@@ -3,22 +3,19 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{Clock, NodeId, Timestamp, Uuid};
 use chronik_identity::AddressRecord;
 use chronik_quorum::{Host, Quorum, QuorumDataDir};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
 use crate::checker::Checker;
 use crate::network::Network;
 use crate::process::Process;
-
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 pub async fn sleep_ms(ms: u64) {
     sleep(Duration::from_millis(ms)).await;
@@ -117,7 +114,7 @@ impl World {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     pub fn now(&self) -> u64 {
@@ -130,7 +127,7 @@ impl World {
 
     /// SplitMix64.
     fn next(&self) -> u64 {
-        let mut state = lock(&self.random);
+        let mut state = self.random.lock();
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,7 +1,8 @@
 //! Runs seeds, singly or in bulk, and minimizes failures.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::checker::Violation;
 use crate::mutant::Mutant;
@@ -110,7 +111,7 @@ pub fn search(first: u64, seeds: u64, mutant: Option<Mutant>, enough: Option<usi
                 return;
             }
             let outcome = run(seed, mutant, false);
-            let mut found = found.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut found = found.lock();
             found.seeds += 1;
             found.acknowledged += outcome.acknowledged;
             found.reads += outcome.reads;
@@ -127,7 +128,7 @@ pub fn search(first: u64, seeds: u64, mutant: Option<Mutant>, enough: Option<usi
             scope.spawn(work);
         }
     });
-    let mut found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut found = found.into_inner();
     found.failures.sort_by_key(|failure| failure.seed);
     found
 }

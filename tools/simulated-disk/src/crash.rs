@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use crate::{Change, Contents, Entry, Inode, SimulatedDisk, apply, hold};
+use parking_lot::Mutex;
+
+use crate::{Change, Contents, Entry, Inode, SimulatedDisk, apply};
 
 /// The granularity of a torn write.
 pub(crate) const SECTOR: usize = 512;
@@ -24,19 +26,19 @@ pub enum Crash {
 impl SimulatedDisk {
     /// Returns the disk as the next start finds it. All further operations on this disk fail.
     pub fn crash(&self, how: Crash) -> Self {
-        hold(&self.contents).stopped = true;
+        self.contents.lock().stopped = true;
         self.copy(how)
     }
 
     /// From now on, renames a directory atomically with its contents, and ends an interrupted write on a sector
     /// boundary, as a journaling file system does.
     pub fn journal(&self) {
-        hold(&self.contents).is_journaled = true;
+        self.contents.lock().is_journaled = true;
     }
 
     /// Returns a snapshot of the disk as such a crash would leave it. This disk continues to work.
     pub fn copy(&self, how: Crash) -> Self {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         let mut next = Contents {
             random: contents.random(u64::MAX),
             next_inode: contents.next_inode,

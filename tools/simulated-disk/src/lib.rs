@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_files::disk::{Disk, DiskFile, OpenMode};
+use parking_lot::{Mutex, MutexGuard};
 
 pub use crash::Crash;
 
@@ -110,17 +111,13 @@ struct SimulatedFile {
     is_writable: bool,
 }
 
-fn hold(contents: &Mutex<Contents>) -> MutexGuard<'_, Contents> {
-    contents.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-}
-
 /// Locks the contents for the use of a file, after running any hook that is due.
 fn hold_for(contents: &Mutex<Contents>, is_used: impl Fn(&Path, Entry) -> bool) -> MutexGuard<'_, Contents> {
-    let mut held = hold(contents);
+    let mut held = contents.lock();
     if let Some(what) = held.due(is_used) {
         drop(held);
         what();
-        held = hold(contents);
+        held = contents.lock();
     }
     held
 }
@@ -267,51 +264,51 @@ fn apply(bytes: &mut Vec<u8>, change: &Change) {
 impl SimulatedDisk {
     /// Sets the modification time for later writes, in milliseconds since the Unix epoch. Initially 0.
     pub fn set_time(&self, ms: i64) {
-        hold(&self.contents).time_ms = ms;
+        self.contents.lock().time_ms = ms;
     }
 
     /// Creates an empty disk. `seed` determines what a power loss destroys.
     pub fn new(seed: u64) -> Self {
         let disk = Self::default();
-        hold(&disk.contents).random = seed;
+        disk.contents.lock().random = seed;
         disk
     }
 
     /// Ends the run after `operations` more operations. The next one completes partially, and all later ones fail.
     pub fn stop_after(&self, operations: u64) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.stop_at = Some(contents.operations + operations);
     }
 
     /// Returns the number of mutating operations so far.
     pub fn operations(&self) -> u64 {
-        hold(&self.contents).operations
+        self.contents.lock().operations
     }
 
     /// Returns the number of mutating operations, opens, listings and reads so far.
     pub fn uses(&self) -> u64 {
-        hold(&self.contents).uses
+        self.contents.lock().uses
     }
 
     /// Fails the use that follows `uses` more with an I/O error and no effect. All others succeed.
     pub fn fail_after(&self, uses: u64) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.fail_at = Some(contents.uses + uses + 1);
     }
 
     /// Makes preallocation unsupported, also after crashes.
     pub fn reserve_nothing(&self) {
-        hold(&self.contents).reserves_nothing = true;
+        self.contents.lock().reserves_nothing = true;
     }
 
     /// Blocks the named thread before it lists a directory, until lifted with `None` or the run ends.
     pub fn hold_thread(&self, name: Option<&str>) {
-        hold(&self.contents).held_thread = name.map(str::to_owned);
+        self.contents.lock().held_thread = name.map(str::to_owned);
     }
 
     /// Returns the most bytes written by one flush of a file with `part` in its path.
     pub fn largest_flush(&self, part: &str) -> usize {
-        let contents = hold(&self.contents);
+        let contents = self.contents.lock();
         let files = contents.names.keys().filter(|path| path.to_string_lossy().contains(part));
         let inodes = files.filter_map(|path| contents.inodes.get(&contents.inode_of(path)?));
         inodes.map(|inode| inode.largest_flush).max().unwrap_or(0)
@@ -319,83 +316,83 @@ impl SimulatedDisk {
 
     /// Returns the number of flushes of a directory.
     pub fn folder_flushes(&self, folder: &Path) -> u64 {
-        hold(&self.contents).folder_flushes.get(folder).copied().unwrap_or(0)
+        self.contents.lock().folder_flushes.get(folder).copied().unwrap_or(0)
     }
 
     /// Returns whether the run has ended.
     pub fn is_stopped(&self) -> bool {
-        hold(&self.contents).stopped
+        self.contents.lock().stopped
     }
 
     /// Limits the total size of all files. `None` lifts the limit.
     pub fn set_capacity(&self, bytes: Option<usize>) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         (contents.capacity, contents.full_at) = (bytes, None);
     }
 
     /// Like [`SimulatedDisk::set_capacity`], but the limit is a quota: the disk reports plenty of free bytes.
     pub fn set_quota(&self, bytes: usize) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         (contents.capacity, contents.is_quota) = (Some(bytes), true);
     }
 
     /// Allows only `more` further files and directories. `None` lifts the limit.
     pub fn limit_inodes(&self, more: Option<usize>) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.inode_limit = more.map(|more| contents.names.len() + more);
     }
 
     /// Makes the disk full after `operations` more operations, until [`SimulatedDisk::set_capacity`] is called.
     pub fn fill_after(&self, operations: u64) {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.full_at = Some(contents.operations + operations + 1);
     }
 
     /// Silently drops writes, truncations, renames and removals of files with `part` in their path, as if the caller
     /// had omitted that step. `None` ends this.
     pub fn lose_changes(&self, part: Option<&str>) {
-        hold(&self.contents).lost = part.map(str::to_owned);
+        self.contents.lock().lost = part.map(str::to_owned);
     }
 
     /// Makes every flush fail, or succeed again.
     pub fn fail_flushes(&self, fail: bool) {
-        hold(&self.contents).fail_flushes = fail;
+        self.contents.lock().fail_flushes = fail;
     }
 
     /// Blocks every flush of more than `over` bytes until lifted with `None`, as on a slow disk.
     pub fn stall_flushes(&self, over: Option<usize>) {
-        hold(&self.contents).slow_from = over;
+        self.contents.lock().slow_from = over;
     }
 
     /// Runs `what` once, as if on another thread, just before a file with `part` in its path is next read, written or
     /// removed.
     pub fn meanwhile(&self, part: &str, what: impl FnOnce() + Send + 'static) {
-        hold(&self.contents).meanwhile = Some((part.to_owned(), Box::new(what)));
+        self.contents.lock().meanwhile = Some((part.to_owned(), Box::new(what)));
     }
 
     /// Runs `what` once, just before a file with `part` in its path is next opened.
     pub fn before_open(&self, part: &str, what: impl FnOnce() + Send + 'static) {
-        hold(&self.contents).before_open = Some((part.to_owned(), Box::new(what)));
+        self.contents.lock().before_open = Some((part.to_owned(), Box::new(what)));
     }
 
     /// Fails all opens after `more` further ones, as when a process is out of file descriptors. `None` lifts the limit.
     pub fn limit_open_files(&self, more: Option<u64>) {
-        hold(&self.contents).opens_left = more;
+        self.contents.lock().opens_left = more;
     }
 
     /// Fails `count` opens after `before` further ones, as when a process is briefly out of file descriptors.
     pub fn fail_opens(&self, before: u64, count: u64) {
-        hold(&self.contents).failing_opens = (before, count);
+        self.contents.lock().failing_opens = (before, count);
     }
 
     /// Makes every write fail, or succeed again.
     pub fn fail_writes(&self, fail: bool) {
-        hold(&self.contents).fail_writes = fail;
+        self.contents.lock().fail_writes = fail;
     }
 
     /// Permanently flips one bit of a file. Returns false if the file is too short.
     pub fn flip(&self, path: &Path, position: usize, bit: u8) -> bool {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         let Some(inode) = contents.inode_of(path).and_then(|id| contents.inodes.get_mut(&id)) else {
             return false;
         };
@@ -411,7 +408,7 @@ impl SimulatedDisk {
 
     /// Returns all files with their lengths.
     pub fn files(&self) -> Vec<(PathBuf, usize)> {
-        let contents = hold(&self.contents);
+        let contents = self.contents.lock();
         let files = contents.names.iter().filter_map(|(path, entry)| match entry {
             Entry::File(id) => Some((path.clone(), contents.inodes.get(id)?.now.len())),
             Entry::Folder => None,
@@ -423,11 +420,11 @@ impl SimulatedDisk {
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let is_it = |(part, _): &mut Meanwhile| path.to_string_lossy().contains(part.as_str());
-        let due = hold(&self.contents).before_open.take_if(is_it);
+        let due = self.contents.lock().before_open.take_if(is_it);
         if let Some((_, what)) = due {
             what();
         }
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         if contents.stopped {
             return Err(stopped());
         }
@@ -455,7 +452,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         if contents.operation()? {
             return Err(stopped());
         }
@@ -495,7 +492,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         if contents.operation()? {
             return Err(stopped());
         }
@@ -504,7 +501,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         if contents.stopped {
             return Err(stopped());
         }
@@ -523,7 +520,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.count_open()?;
         if contents.operation()? {
             return Err(stopped());
@@ -545,11 +542,11 @@ impl Disk for SimulatedDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         while contents.holds_this_thread() && !contents.stopped {
             drop(contents);
             std::thread::sleep(Duration::from_millis(1));
-            contents = hold(&self.contents);
+            contents = self.contents.lock();
         }
         if contents.stopped {
             return Err(stopped());
@@ -560,26 +557,26 @@ impl Disk for SimulatedDisk {
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         contents.count_use()?;
         Ok(contents.names.contains_key(path))
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
-        let contents = hold(&self.contents);
+        let contents = self.contents.lock();
         let inode =
             contents.inode_of(path).and_then(|id| contents.inodes.get(&id)).ok_or(io::ErrorKind::NotFound)?;
         Ok(inode.now.len() as u64)
     }
 
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        let contents = hold(&self.contents);
+        let contents = self.contents.lock();
         let inode = contents.inode_of(path).and_then(|id| contents.inodes.get(&id));
         inode.map(|inode| inode.modified_ms).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         let inode = contents.inode_of(path).ok_or(io::ErrorKind::NotFound)?;
         if let Some(inode) = contents.inodes.get_mut(&inode) {
             inode.modified_ms = ms;
@@ -588,13 +585,13 @@ impl Disk for SimulatedDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        let contents = hold(&self.contents);
+        let contents = self.contents.lock();
         let capacity = contents.capacity.filter(|_| !contents.is_quota);
         Ok(capacity.map_or(1 << 40, |capacity| capacity.saturating_sub(contents.used()) as u64))
     }
 
     fn free_inodes(&self, _: &Path) -> Option<u64> {
-        hold(&self.contents).free_inodes()
+        self.contents.lock().free_inodes()
     }
 }
 
@@ -662,11 +659,11 @@ impl DiskFile for SimulatedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         while contents.stalls(self.inode) && !contents.stopped {
             drop(contents);
             std::thread::sleep(Duration::from_millis(1));
-            contents = hold(&self.contents);
+            contents = self.contents.lock();
         }
         if contents.operation()? {
             return Err(stopped());
@@ -683,12 +680,12 @@ impl DiskFile for SimulatedFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(hold(&self.contents).inodes.get(&self.inode).map_or(0, |i| i.now.len() as u64))
+        Ok(self.contents.lock().inodes.get(&self.inode).map_or(0, |i| i.now.len() as u64))
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.writable()?;
-        let mut contents = hold(&self.contents);
+        let mut contents = self.contents.lock();
         if contents.operation()? {
             return Err(stopped());
         }
@@ -705,7 +702,7 @@ impl DiskFile for SimulatedFile {
 
     fn allocate(&self, length: u64) -> io::Result<()> {
         let free = {
-            let contents = hold(&self.contents);
+            let contents = self.contents.lock();
             if contents.reserves_nothing {
                 return Err(io::ErrorKind::Unsupported.into());
             }
@@ -713,7 +710,7 @@ impl DiskFile for SimulatedFile {
         };
         let have = self.len()?;
         if length.saturating_sub(have) > free {
-            return Err(hold(&self.contents).out_of_bytes());
+            return Err(self.contents.lock().out_of_bytes());
         }
         if length > have { self.set_len(length) } else { Ok(()) }
     }

@@ -5,7 +5,7 @@
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
-use super::group_history::{self, GroupHistory, Positions, Shared};
+use super::group_history::{GroupHistory, Positions, Shared};
 use super::load::{Pace, partitions_in_turn};
 use super::secured::{ENCRYPTED, Secured};
 use super::{PARTITIONS, TOPIC};
@@ -14,9 +14,10 @@ use crate::crash::record::{self, Identity};
 use anyhow::{Context, Result};
 use chronik_client::{Client, ClientOptions, Login, ReadOptions, Security};
 use chronik_records::{BatchBuilder, BatchOptions};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -114,7 +115,7 @@ impl Encrypted {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        std::mem::take(&mut *self.state.failures.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.state.failures.lock())
     }
 }
 
@@ -126,11 +127,11 @@ impl Drop for Encrypted {
 
 impl State {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     fn failure(&self, what: String) {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).push(what);
+        self.failures.lock().push(what);
     }
 
     fn is_stopped(&self) -> bool {
@@ -262,7 +263,7 @@ fn read(state: &State) -> Result<()> {
             let mut reader = client.read(TOPIC, next.clone(), options.clone());
             let read = reader.poll(|partition, record| {
                 let checksum = crc32c::crc32c(record.value.unwrap_or_default());
-                group_history::lock(&state.seen).given(&mut positions, partition, record.offset, checksum);
+                state.seen.lock().given(&mut positions, partition, record.offset, checksum);
                 true
             });
             if read.await.is_err() {

@@ -1,8 +1,9 @@
 //! Tracks acknowledgement gaps per partition and attributes them to faults.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Shorter gaps are caused by the pacing of the load.
 const WORTH_KEEPING: Duration = Duration::from_millis(25);
@@ -35,7 +36,7 @@ impl Acknowledgements {
     pub fn acknowledged(&self, partition: usize) {
         self.total.fetch_add(1, Ordering::Relaxed);
         if let Some(partition) = self.partitions.get(partition) {
-            let mut partition = partition.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut partition = partition.lock();
             // Read the clock under the lock, because several producer threads call this.
             partition.acknowledged(self.started.elapsed());
         }
@@ -54,9 +55,7 @@ impl Acknowledgements {
     /// interval.
     pub fn longest(&self, from: Duration, to: Duration) -> Vec<Duration> {
         let now = self.started.elapsed();
-        let longest = |partition: &Mutex<Partition>| {
-            partition.lock().unwrap_or_else(PoisonError::into_inner).longest(from, to, now)
-        };
+        let longest = |partition: &Mutex<Partition>| partition.lock().longest(from, to, now);
         self.partitions.iter().map(longest).collect()
     }
 }

@@ -2,11 +2,12 @@
 
 use super::{PARTITIONS, TOPIC};
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, Message};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const DETAILS: usize = 10;
@@ -30,11 +31,6 @@ pub struct GroupHistory {
 
 /// The history shared by all members of a group.
 pub type Shared = Arc<Mutex<GroupHistory>>;
-
-/// Locks a group's history.
-pub fn lock(seen: &Shared) -> MutexGuard<'_, GroupHistory> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl GroupHistory {
     /// Creates an empty history.
@@ -138,7 +134,7 @@ impl Log {
     /// Waits until the groups have consumed everything.
     pub fn wait_given(&self, groups: &[Shared], within: Duration) {
         let started = Instant::now();
-        let left = |seen: &Shared| lock(seen).skipped(&self.ends) > 0;
+        let left = |seen: &Shared| seen.lock().skipped(&self.ends) > 0;
         while started.elapsed() < within && groups.iter().any(left) {
             std::thread::sleep(Duration::from_millis(200));
         }
@@ -147,7 +143,7 @@ impl Log {
     /// Compares the log with the groups' consumed records and current committed offsets. The groups must have stopped.
     pub fn compare(&self, groups: &[Shared]) -> Result<()> {
         for seen in groups {
-            let mut seen = lock(seen);
+            let mut seen = seen.lock();
             let left = seen.skipped(&self.ends);
             if left > 0 {
                 seen.wrong(format!("{left} records were not consumed in time"));
@@ -194,14 +190,14 @@ impl Log {
                     *next = message.offset() + 1;
                 }
                 let checksum = crc32c::crc32c(message.payload().unwrap_or_default());
-                groups.iter().for_each(|seen| lock(seen).note(partition, message.offset(), checksum));
+                groups.iter().for_each(|seen| seen.lock().note(partition, message.offset(), checksum));
             } else if last_arrival.elapsed() > TIMEOUT {
                 let (seconds, ends) = (TIMEOUT.as_secs(), &self.ends);
                 bail!("no records for {seconds} s while re-reading the log; at offsets {next:?} of {ends:?}");
             }
         }
         for seen in groups {
-            let mut seen = lock(seen);
+            let mut seen = seen.lock();
             for (partition, end) in self.ends.iter().enumerate() {
                 let read = seen.records.get(partition).map_or(0, Vec::len);
                 if read as i64 > *end {
@@ -232,7 +228,7 @@ mod tests {
     /// Returns the violations after one member has consumed these offsets of partition 0.
     fn wrong(committed: i64, given: &[(i64, u32)]) -> u64 {
         let seen = GroupHistory::new("g");
-        let mut seen = lock(&seen);
+        let mut seen = seen.lock();
         seen.committed([(0, committed)]);
         let mut positions = Positions::new();
         given.iter().for_each(|(offset, checksum)| seen.given(&mut positions, 0, *offset, *checksum));
@@ -250,7 +246,7 @@ mod tests {
     #[test]
     fn a_reread_record_must_be_unchanged() {
         let seen = GroupHistory::new("g");
-        let mut seen = lock(&seen);
+        let mut seen = seen.lock();
         for checksum in [7, 7, 8] {
             seen.given(&mut Positions::new(), 0, 0, checksum);
         }

@@ -3,12 +3,13 @@
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
-use super::group_history::{self, GroupHistory, Positions, Shared};
+use super::group_history::{GroupHistory, Positions, Shared};
 use super::load::{Pace, partitions_in_turn};
 use super::{PARTITIONS, TOPIC};
 use crate::crash::ledger::{DeliveryState, Ledger};
 use crate::crash::record::{self, Identity};
 use anyhow::{Context, Result, bail};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
@@ -16,7 +17,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::str::SplitAsciiWhitespace;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -147,7 +148,7 @@ impl Java {
 
     /// Returns the failures since the last call.
     pub fn failures(&self) -> Vec<String> {
-        std::mem::take(&mut *self.state.failures.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.state.failures.lock())
     }
 
     /// Returns the ledger of sent records. Complete only after sending has finished.
@@ -186,11 +187,11 @@ impl Drop for Java {
 
 impl State {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     fn failure(&self, what: String) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         if failures.len() < REASONS {
             failures.push(what);
         }
@@ -225,7 +226,7 @@ impl State {
             "r" => {
                 let positions = members.entry(next(&mut words)?).or_default();
                 let (partition, offset, checksum) = (next(&mut words)?, next(&mut words)?, next(&mut words)?);
-                group_history::lock(&self.seen).given(positions, partition, offset, checksum);
+                self.seen.lock().given(positions, partition, offset, checksum);
             }
             "x" => {
                 let positions = members.entry(next(&mut words)?).or_default();
@@ -239,7 +240,7 @@ impl State {
                     let (partition, offset) = word.split_once('=')?;
                     Some((partition.parse().ok()?, offset.parse().ok()?))
                 });
-                group_history::lock(&self.seen).committed(offsets);
+                self.seen.lock().committed(offsets);
             }
             "e" => self.failure(format!("a Java client failed: {line}")),
             _ => return None,
@@ -337,14 +338,14 @@ mod tests {
         assert_eq!(state.ledger().fate(3, 1), Some(DeliveryState::Failed));
         assert_eq!(state.ledger().fate(3, 2), Some(DeliveryState::Acknowledged(None)));
         assert_eq!(state.ledger().unsettled(), 0);
-        assert_eq!(state.failures.lock().unwrap().len(), 1);
+        assert_eq!(state.failures.lock().len(), 1);
         assert_eq!(members[&0][&3], 18);
         assert!(state.take("x 0 3", &mut members).is_some());
         assert!(members[&0].is_empty());
         assert!(state.take("c 0 3=18 4=2", &mut members).is_some());
         // Resumed at 17 after 18 was committed.
         assert!(state.take("r 1 3 17 99", &mut members).is_some());
-        assert_eq!(group_history::lock(&state.seen).wrong, 1);
+        assert_eq!(state.seen.lock().wrong, 1);
         assert!(state.take("warning: something", &mut members).is_none());
         assert!(state.take("a 3", &mut members).is_none());
     }

@@ -6,12 +6,13 @@ use crate::crash::ledger::{DeliveryState, Ledger};
 use crate::crash::record::{self, Identity};
 use crate::keyed::poll_until;
 use anyhow::{Context, Result};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -68,7 +69,7 @@ struct Delivery {
 
 impl Delivery {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 }
 
@@ -91,7 +92,7 @@ impl ProducerContext for Delivery {
             }
             Err((error, _)) => {
                 self.acknowledgements.failed();
-                let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut reasons = self.reasons.lock();
                 if self.idempotent && reasons.len() < REASONS {
                     reasons.push(format!("{TOPIC}-{partition} record {sequence}: {error}"));
                 }
@@ -153,7 +154,7 @@ impl Load {
     pub fn failures(&self) -> Vec<String> {
         let mut found = Vec::new();
         for (index, producer) in self.producers.iter().enumerate() {
-            let reasons = producer.context().reasons.lock().unwrap_or_else(PoisonError::into_inner);
+            let reasons = producer.context().reasons.lock();
             found
                 .extend(reasons.iter().map(|reason| format!("idempotent producer {index} failed: {reason}")));
             if let Some((error, reason)) = producer.client().fatal_error() {

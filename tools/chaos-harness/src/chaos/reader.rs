@@ -1,14 +1,15 @@
 //! The librdkafka consumer group: two members that consume and commit continuously, and record what they receive.
 
 use super::TOPIC;
-use super::group_history::{self, GroupHistory, Positions, Shared};
+use super::group_history::{GroupHistory, Positions, Shared};
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, ClientContext, Message};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,7 @@ impl ClientContext for Member {
 impl ConsumerContext for Member {
     fn pre_rebalance(&self, _consumer: &BaseConsumer<Self>, _rebalance: &Rebalance<'_>) {
         // After a rebalance, consumption resumes at a committed offset.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.lock().clear();
     }
 }
 
@@ -84,8 +85,8 @@ fn read(consumer: &BaseConsumer<Member>, seen: &Shared, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(50)) {
             let checksum = crc32c::crc32c(message.payload().unwrap_or_default());
-            let mut positions = consumer.context().0.lock().unwrap_or_else(PoisonError::into_inner);
-            group_history::lock(seen).given(&mut positions, message.partition(), message.offset(), checksum);
+            let mut positions = consumer.context().0.lock();
+            seen.lock().given(&mut positions, message.partition(), message.offset(), checksum);
         }
         if last_commit.elapsed() >= COMMIT_EVERY {
             last_commit = Instant::now();
@@ -97,7 +98,7 @@ fn read(consumer: &BaseConsumer<Member>, seen: &Shared, stop: &AtomicBool) {
 
 fn commit(consumer: &BaseConsumer<Member>, seen: &Shared) {
     let mut list = TopicPartitionList::new();
-    for (partition, offset) in &*consumer.context().0.lock().unwrap_or_else(PoisonError::into_inner) {
+    for (partition, offset) in &*consumer.context().0.lock() {
         if list.add_partition_offset(TOPIC, *partition, Offset::Offset(*offset)).is_err() {
             return;
         }
@@ -110,5 +111,5 @@ fn commit(consumer: &BaseConsumer<Member>, seen: &Shared) {
         Offset::Offset(offset) => Some((element.partition(), offset)),
         _ => None,
     });
-    group_history::lock(seen).committed(offsets);
+    seen.lock().committed(offsets);
 }

@@ -4,9 +4,10 @@
 use super::cluster::Console;
 use super::secured::{ENCRYPTED, LOAD, Secured};
 use anyhow::Result;
+use parking_lot::Mutex;
 use serde::Serialize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,7 @@ impl CredentialRotation {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
-        self.state.done.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.done.lock().clone()
     }
 }
 
@@ -102,7 +103,7 @@ impl Operator {
     }
 
     fn note(&self, what: impl FnOnce(&mut RotationReport)) {
-        what(&mut self.state.done.lock().unwrap_or_else(PoisonError::into_inner));
+        what(&mut self.state.done.lock());
     }
 
     fn renew_certificates(&self, number: usize) -> Result<()> {

@@ -2,9 +2,10 @@
 
 use super::cluster::{status, total};
 use super::gaps::Acknowledgements;
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -50,7 +51,7 @@ impl Watch {
             threads.push(std::thread::spawn(move || {
                 while !stop.load(Ordering::SeqCst) {
                     if let Some(now) = status(&address).as_ref().and_then(read) {
-                        *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+                        *slot.lock() = Some(now);
                     }
                     std::thread::sleep(EVERY);
                 }
@@ -60,7 +61,7 @@ impl Watch {
         threads.push(std::thread::spawn(move || {
             while !stopped.load(Ordering::SeqCst) {
                 let sample = sample(started, &said, &acknowledgements);
-                taken.lock().unwrap_or_else(PoisonError::into_inner).push(sample);
+                taken.lock().push(sample);
                 std::thread::sleep(EVERY);
             }
         }));
@@ -73,7 +74,7 @@ impl Watch {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        std::mem::take(&mut *self.samples.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.samples.lock())
     }
 }
 
@@ -95,7 +96,7 @@ fn sample(
         Sample { at: started.elapsed(), acknowledged: acknowledgements.totals().0, ..Sample::default() };
     let mut newest = 0;
     for slot in said {
-        if let Some(said) = &*slot.lock().unwrap_or_else(PoisonError::into_inner)
+        if let Some(said) = &*slot.lock()
             && said.when.elapsed() < FRESH
             && said.commit_offset >= newest
         {

@@ -4,11 +4,12 @@ use super::data::{DATA_SETS, SourceRecord};
 use crate::admin;
 use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::ClientContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The maximum number of records in the client, which bounds queueing latency.
@@ -56,7 +57,7 @@ impl Acknowledgements {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn now_us(&self) -> u64 {

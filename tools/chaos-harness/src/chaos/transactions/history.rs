@@ -2,14 +2,15 @@
 //! at the end.
 
 use anyhow::{Context, Result, bail};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, Message};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -92,7 +93,7 @@ struct State {
 
 impl State {
     fn histories(&self) -> MutexGuard<'_, Histories> {
-        self.histories.lock().unwrap_or_else(PoisonError::into_inner)
+        self.histories.lock()
     }
 }
 
@@ -107,7 +108,7 @@ impl TailingReader {
                     // Poll without holding the lock.
                     let polled = consumer.poll(POLL);
                     if let Err(failure) = take(polled, &mut state.histories()) {
-                        let mut failures = state.failures.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut failures = state.failures.lock();
                         failures.insert(format!("tailing consumer: {failure:#}"));
                     }
                 }
@@ -132,8 +133,7 @@ impl TailingReader {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
-        let failures =
-            std::mem::take(&mut *self.state.failures.lock().unwrap_or_else(PoisonError::into_inner));
+        let failures = std::mem::take(&mut *self.state.failures.lock());
         (std::mem::take(&mut *self.state.histories()), failures.into_iter().collect())
     }
 }
