@@ -56,7 +56,7 @@ impl Replayer {
     pub async fn replay(&mut self, history: &[&RequestTemplate]) -> Result<Replayed> {
         self.histories += 1;
         for server in [&mut self.kafka, &mut self.chronik] {
-            // The process id lets several runs use the same servers.
+            // The process id lets successive runs use the same servers.
             server.start_history(format!("p{}h{}.", std::process::id(), self.histories)).await?;
         }
         let mut replayed = Replayed::default();

@@ -38,8 +38,8 @@ pub struct RequestTemplate {
 }
 
 impl RequestTemplate {
-    /// Creates a template for the request that `make` returns. `normalize` records the ids that later requests need, and
-    /// removes from the response what may legitimately differ.
+    /// Creates a template for the request that `make` returns. `normalize` records the ids that later requests
+    /// need, and removes from the response what may legitimately differ.
     pub fn new<R>(
         versions: RangeInclusive<i16>,
         make: impl Fn(&Namespace) -> R + 'static,
