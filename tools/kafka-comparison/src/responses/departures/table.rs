@@ -508,12 +508,22 @@ pub(super) static DEPARTURES: &[Departure] = &[
         rules: &[Rule {
             apis: &[ApiKey::ListTransactions],
             paths: &[""],
-            kafka: &["unknown_state_filters: [\"none\"]", "unknown_state_filters: [\"ongoing\"]"],
+            kafka: &[
+                "unknown_state_filters: [\"none\"]",
+                "unknown_state_filters: [\"none\", \"ongoing\"]",
+                "unknown_state_filters: [\"ongoing\"]",
+            ],
             chronik: &[
                 "unknown_state_filters: [\"none\", \"none\"]",
+                "unknown_state_filters: [\"none\", \"none\", \"ongoing\"]",
+                "unknown_state_filters: [\"none\", \"ongoing\", \"ongoing\"]",
                 "unknown_state_filters: [\"ongoing\", \"ongoing\"]",
             ],
-            when: |_| true,
+            when: |context| {
+                context.requested("state_filters").any(|states| {
+                    states.matches("\"none\"").count() > 1 || states.matches("\"ongoing\"").count() > 1
+                })
+            },
         }],
     },
 ];
