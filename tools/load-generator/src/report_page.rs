@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     chronik-bench report chronik-bench-results/\n  \
-    chronik-bench report results/ --markdown docs/report.md --charts docs/charts --html report.html\n\n\
+    chronik-bench report results/ --markdown report.md --charts docs/charts --html report.html\n\n\
     Files are named ROW.SIDE.ROUND.json. An optional layout.json in the directory arranges the report.")]
 pub struct ReportArgs {
     /// Directory with result files.

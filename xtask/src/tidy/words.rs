@@ -65,7 +65,8 @@ const EXEMPT_IN_FILE: &[(&str, &str)] = &[
     ("crates/search/src/page.rs", "\"aggregations were left out\""),
     // A flag alias of chronik-bench, and a field of its result files.
     ("tools/load-generator/src/args.rs", "\"patience\""),
-    // A field of the chaos test's JSON report.
+    // Fields of the chaos test's JSON report.
+    ("tools/chaos-harness/src/chaos/report.rs", "\"left_out\""),
     ("tools/chaos-harness/src/chaos/report.rs", "\"sign_ins\""),
 ];
 
@@ -86,6 +87,9 @@ const FIXED_LOG_FORMATS: &[&str] = &[
     "\"ISR quorum timeout for ",
     // The listener lines. Programs parse the main listener's line to detect that the node is ready.
     "\"{served}\"",
+    // The rate-limited logs of connections and peers, whose callers supply the message.
+    "\"{}\", text()",
+    "\"{subject}\"",
 ];
 
 /// Finds retired words in identifiers, messages, comments and prose.

@@ -37,7 +37,7 @@ pub struct Runbook {
 }
 
 impl Runbook {
-    /// Reads `docs/guides/NAME.md`.
+    /// Reads `docs/guides/{name}.md`.
     pub fn open(name: &str) -> Self {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/guides/{name}.md"));
         Self::parse(name, &std::fs::read_to_string(path).unwrap())
