@@ -62,7 +62,7 @@ families! {
     LOG_PRODUCER_ID_REJECTIONS = counter "chronik_log_producer_id_rejections" [], "Batches of new producers that were rejected because of max.producer.ids.per.node";
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions whose compaction failed and is retried every ten minutes";
     LOG_DAMAGED = gauge "chronik_log_corrupt_partitions" [], "Partitions whose log on this node is corrupt: it is offline, or the scrubber found unreadable \
-         records";
+         records", formerly "chronik_log_damaged_partitions";
     LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";
     LOG_SCRUB_PASSES = counter "chronik_log_scrub_passes" [], "Completed passes of the scrubber over all logs";
     LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_corrupt_ranges" [], "Ranges of corrupt records that the scrubber has found, repaired or not", formerly "chronik_log_scrub_damaged_ranges";
@@ -157,7 +157,7 @@ families! {
 
 families! {
     QUORUM_SECTION, "Metadata quorum (Raft)", "";
-    BROKERS = gauge "chronik_brokers" ["state"], "Registered brokers, by whether they are alive or fenced";
+    BROKERS = gauge "chronik_brokers" ["state"], "Registered brokers, by whether they are live or fenced";
     METADATA_TERM = gauge "chronik_metadata_term" [], "The metadata leader's term";
     METADATA_LEADER = gauge "chronik_metadata_leader" [], "The node id of the metadata leader (the controller), or -1 if unknown";
     METADATA_IS_LEADER = gauge "chronik_metadata_is_leader" [], "1 if this node is the metadata leader (the active controller), else 0", formerly "chronik_metadata_leads";

@@ -103,6 +103,30 @@ fn the_docs_name_existing_metrics() {
 }
 
 #[test]
+fn released_names_of_renamed_metrics_are_kept() {
+    let names = line_names();
+    for released in [
+        "chronik_refused_batches_total",
+        "chronik_quota_waits_total",
+        "chronik_quota_wait_seconds_total",
+        "chronik_sign_ins_total",
+        "chronik_log_groups_total",
+        "chronik_log_flushes_total",
+        "chronik_log_flush_seconds_total",
+        "chronik_log_flush_max_seconds",
+        "chronik_log_damaged_partitions",
+        "chronik_log_scrub_damaged_ranges_total",
+        "chronik_partition_left_out",
+        "chronik_follower_lag_left_out",
+        "chronik_consumer_lag_left_out",
+        "chronik_metadata_leads",
+        "chronik_search_cut_off_queries_total",
+    ] {
+        assert!(names.contains(released), "{released}");
+    }
+}
+
+#[test]
 fn every_alert_is_explained() {
     let operations = std::fs::read_to_string(root().join("docs/guides/monitoring.md")).unwrap();
     let rules = std::fs::read_to_string(root().join("deploy/prometheus/alerts.yml")).unwrap();
