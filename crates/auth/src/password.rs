@@ -130,8 +130,8 @@ mod tests {
         let of = |password, iterations, salt: &[u8]| {
             credential_of(password, ScramMechanism::Sha256, iterations, salt).unwrap_err().to_string()
         };
-        assert_eq!(of("a", 4095, b"salt"), "4095 iterations: give 4096 to 16384");
-        assert_eq!(of("a", 16385, b"salt"), "16385 iterations: give 4096 to 16384");
+        assert_eq!(of("a", 4095, b"salt"), "invalid iteration count 4095: use 4096 to 16384");
+        assert_eq!(of("a", 16385, b"salt"), "invalid iteration count 16385: use 4096 to 16384");
         assert_eq!(of("", 4096, b"salt"), "the password is empty");
         assert_eq!(of("a", 4096, b""), "the salt is empty");
         assert_eq!(

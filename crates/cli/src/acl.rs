@@ -284,7 +284,7 @@ mod tests {
             .collect();
         assert_eq!(made, [(2, "orders", 4, 3), (2, "orders", 4, 4), (3, "billing", 3, 3)]);
         let error = creations(&rule(&["cluster-action"], resources()), Permission::Allow).unwrap_err();
-        assert!(error.to_string().starts_with("ClusterAction does not apply"), "{error}");
+        assert!(error.to_string().starts_with("operation ClusterAction does not apply"), "{error}");
     }
 
     #[test]

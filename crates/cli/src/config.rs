@@ -60,6 +60,11 @@ fn print(args: &ConfigArgs, settings: &Settings) {
         .effective()
         // A setting that has no effect is shown only if it was set.
         .filter(|(setting, _, source)| !setting.inert || **source != SettingSource::Default)
+        // Programs still find a renamed setting under its deprecated name.
+        .flat_map(|(setting, value, source)| {
+            let deprecated = setting.deprecated().filter(|_| args.json);
+            std::iter::once(setting.clone()).chain(deprecated).map(move |setting| (setting, value, source))
+        })
         .map(|(setting, value, source)| SettingRow {
             name: setting.name.to_owned(),
             value: value.map(ToString::to_string),

@@ -208,12 +208,15 @@ mod tests {
     #[test]
     fn ambiguous_input_is_rejected() {
         let error = all(&utf16("a,b\r\n1,2\r\n", u16::to_le_bytes), false).unwrap_err();
-        assert!(error.starts_with("line 1 ") && error.contains("iconv -f UTF-16LE"), "{error}");
+        assert!(
+            error.starts_with("cannot decode line 1: ") && error.contains("iconv -f UTF-16LE"),
+            "{error}"
+        );
         let error = all(b"a\rb\rc\r", false).unwrap_err();
         assert!(error.contains("3 carriage returns"), "{error}");
         let mut cut = utf16("\u{feff}a\nb", u16::to_le_bytes);
         cut.pop();
         let error = all(&cut, false).unwrap_err();
-        assert!(error.starts_with("line 2 ") && error.contains("is it truncated"), "{error}");
+        assert!(error.starts_with("cannot decode line 2: ") && error.contains("is it truncated"), "{error}");
     }
 }

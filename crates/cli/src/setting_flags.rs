@@ -22,7 +22,7 @@ fn flag(setting: &'static Setting) -> Arg {
     if let Some(range) = setting.kind.range().filter(|_| setting.kind != ValueType::Bool) {
         help.push_str(&format!(" Allowed: {range}."));
     }
-    if let Some(default) = setting.default {
+    if let Some(default) = setting.default.filter(|default| !default.is_empty()) {
         help.push_str(&format!(" [default: {default}]"));
     }
     let arg = Arg::new(setting.name).long(setting.flag()).help(help).value_name(value_name(setting));

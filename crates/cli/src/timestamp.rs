@@ -145,6 +145,6 @@ mod tests {
     #[test]
     fn seconds_are_not_taken_for_milliseconds() {
         let error = parse("1700000000").unwrap_err();
-        assert!(error.ends_with("write 1700000000000"), "{error}");
+        assert!(error.ends_with("use 1700000000000"), "{error}");
     }
 }

@@ -193,7 +193,7 @@ fn print_described(topic: &TopicDetails) {
         ]
     });
     output::table(
-        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "ELIGIBLE", "REASSIGNING", "START", "END"],
+        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELIGIBLE", "REASSIGNING", "START", "END"],
         rows,
     );
 }

@@ -306,7 +306,7 @@ mod tests {
         }
         for bad in [":9092", "*:9092", "9092", "PLAINTEXT://:9092"] {
             let error = read_listened(bad).unwrap_err();
-            assert!(error.contains("write 0.0.0.0:9092 ") && error.contains("[::]:9092"), "{error}");
+            assert!(error.contains("use 0.0.0.0:9092 ") && error.contains("[::]:9092"), "{error}");
         }
         for bad in ["localhost", "::1:9092", "SSL://a:9092", "a:70000", "a:9092,b:9092", "a/b:1"] {
             assert!(read_listened(bad).is_err(), "{bad}");

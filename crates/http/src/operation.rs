@@ -278,14 +278,14 @@ impl Operation {
         Self { need: AccessRequirement::ReadAll, ..self }
     }
 
-    /// Overrides the body limit of [`Options::body_bytes_max`](crate::Options), in bytes.
+    /// Overrides the body limit of [`HttpOptions::body_bytes_max`](crate::HttpOptions), in bytes.
     #[must_use]
     pub fn body_limit(mut self, bytes: usize) -> Self {
         self.body_bytes_max = Some(bytes);
         self
     }
 
-    /// Overrides the timeout of [`Options::time_limit`](crate::Options). It includes receiving the request body, and
+    /// Overrides the timeout of [`HttpOptions::time_limit`](crate::HttpOptions). It includes receiving the request body, and
     /// ends with the response headers.
     #[must_use]
     pub fn time_limit(mut self, limit: Duration) -> Self {

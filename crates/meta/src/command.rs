@@ -206,7 +206,7 @@ pub enum Command {
         /// The token ids.
         ids: Vec<Uuid>,
     },
-    /// The first command of a metadata leader: see [`crate::Position`]. Repeating it changes nothing.
+    /// The first command of a metadata leader: see [`crate::HistoryPosition`]. Repeating it changes nothing.
     BeginEpoch {
         /// Random, and different for each leadership.
         id: Uuid,

@@ -17,7 +17,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 128 << 20;
 /// The largest payload before the handshake completes: 64 KiB.
 pub const GREETING_BYTES_MAX: usize = 64 << 10;
 
-/// The maximum payload bytes that a frame from a [`Source`](crate::Source) should have: 256 KiB. A heartbeat
+/// The maximum payload bytes that a frame from a [`BulkSource`](crate::BulkSource) should have: 256 KiB. A heartbeat
 /// waits for one such frame at most.
 pub const BULK_FRAME_BYTES: usize = 256 << 10;
 

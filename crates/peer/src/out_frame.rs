@@ -8,7 +8,7 @@ use crate::frame::{FrameType, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrameHeader};
 /// The maximum payload of a small frame: 16 KiB.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
-/// A message from a [`Source`](crate::Source).
+/// A message from a [`BulkSource`](crate::BulkSource).
 #[derive(Clone, Debug)]
 pub struct OutFrame {
     kind: u8,

@@ -119,13 +119,13 @@ pub fn summary(moves: &[Move]) -> String {
     let targets: BTreeSet<NodeId> =
         moves.iter().flat_map(|one| one.to.iter().filter(|id| !one.from.contains(id))).copied().collect();
     format!(
-        "{} to reassign, {} to copy, onto {}",
+        "{} to reassign, {} to copy{}",
         chronik_status::count(moves.len() as u64, "partition", "partitions"),
         chronik_status::count(copies as u64, "replica", "replicas"),
         match Vec::from_iter(targets).as_slice() {
-            [] => "no node".to_owned(),
-            [one] => format!("node {one}"),
-            more => format!("nodes {}", listed(more)),
+            [] => String::new(),
+            [one] => format!(", onto node {one}"),
+            more => format!(", onto nodes {}", listed(more)),
         }
     )
 }

@@ -177,7 +177,9 @@ pub enum BatchError {
         minimum: usize,
     },
     /// The bytes don't match the CRC.
-    #[error("corrupt record batch: computed CRC-32C {computed:#010x} does not match stored {stored:#010x}")]
+    #[error(
+        "record batch checksum mismatch: computed CRC-32C {computed:#010x} does not match stored {stored:#010x}"
+    )]
     Crc {
         /// The CRC in the header.
         stored: u32,

@@ -405,7 +405,7 @@ impl<T> Leader<T> {
         from
     }
 
-    /// Computes [`crate::LeaderLog::anew_below`] for a follower whose log ends at `log_end`. Tombstones below
+    /// Computes [`crate::LeaderLog::reset_below`] for a follower whose log ends at `log_end`. Tombstones below
     /// `forgotten_to` may have been removed. The follower may have missed them, unless it is in sync or they were
     /// retained for it.
     pub fn compute_reset_below(&self, follower: NodeId, log_end: i64, forgotten_to: i64) -> i64 {

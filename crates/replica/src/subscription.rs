@@ -109,7 +109,7 @@ pub struct LeaderLog<'a, L: ?Sized> {
     /// The high watermark to include in the response.
     pub high_watermark: i64,
     /// A follower whose log ends below this offset may hold deleted records whose tombstones have been removed. See
-    /// [`crate::Leader::begins_anew_below`].
+    /// [`crate::Leader::compute_reset_below`].
     pub reset_below: i64,
     /// The offset at which a new replica must start: that of the first batch, which may be below the log start offset.
     pub first_offset: i64,

@@ -17,7 +17,7 @@ pub(crate) struct CommitState {
     pub(crate) format: u32,
     /// The topic setting `search.schema` that the documents were built with.
     pub(crate) schema: String,
-    /// The value of [`Host::restricts_schemas`](crate::Host::restricts_schemas) when the documents were built.
+    /// The value of [`SearchHost::restricts_schemas`](crate::SearchHost::restricts_schemas) when the documents were built.
     #[serde(default)]
     pub(crate) restricts_schemas: bool,
     pub(crate) partitions: BTreeMap<i32, PartitionIndexState>,

@@ -8,7 +8,7 @@ use super::oauthbearer::{self, PendingRejection};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
 
-/// The server side of one SASL exchange. It ends with [`SaslStep::SaslSuccess`] or an error, and cannot be reused.
+/// The server side of one SASL exchange. It ends with [`SaslStep::Done`] or an error, and cannot be reused.
 #[derive(Debug)]
 pub struct SaslServer {
     mechanism: Mechanism,

@@ -136,7 +136,7 @@ impl Access {
                 };
                 let detail = format!(
                     "the client sent {} before authenticating, and {requirement}: configure it to authenticate \
-                     (security.protocol=SASL_SSL)",
+                     (security.protocol=SASL_SSL, or SASL_PLAINTEXT without TLS)",
                     key.name()
                 );
                 return Err(CloseReason { kind: "authentication required", detail });

@@ -31,7 +31,7 @@ impl Departures {
         }
         if let Some(suppressed) = self.lines.allow(groups.node.now_ms()) {
             // Clients control the ids. Quote them to prevent log injection.
-            tracing::info!(suppressed, group = ?gone.group, generation = gone.generation, member = ?gone.member, client = ?gone.client_id, host = %gone.client_host, reason = %gone.why, "removed member from group");
+            tracing::info!(suppressed, group = ?gone.group, generation = gone.generation, member = ?gone.member, client = ?gone.client_id, host = %gone.client_host, reason = gone.why.to_string(), "removed member from group");
         }
     }
 

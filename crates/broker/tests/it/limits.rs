@@ -43,7 +43,7 @@ async fn a_request_with_too_many_elements_names_the_setting() {
         panic!("the request was accepted");
     };
     assert!(reason.detail.contains("1001 elements"), "{reason}");
-    assert!(reason.detail.contains("1000 of request.max.elements"), "{reason}");
+    assert!(reason.detail.contains("exceeds request.max.elements (1000)"), "{reason}");
     broker.stop().await;
 }
 

@@ -58,7 +58,7 @@ pub fn text(response: &PromoteResponse) -> String {
     );
     if response.led_unclean > 0 {
         text.push_str(&format!(
-            ", {} of them by unclean election: records that only other replicas had are lost",
+            ", including {} by unclean election: records that only other replicas had are lost",
             count(response.led_unclean, "partition", "partitions")
         ));
     }

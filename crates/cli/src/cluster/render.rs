@@ -150,7 +150,7 @@ fn nodes(view: &ClusterView) -> String {
         ]
     };
     table_text(
-        ["NODE", "ADDRESS", "RACK", "STATE", "METADATA", "LEADS", "REPLICAS", "UP FOR", "VERSION"],
+        ["NODE", "ADDRESS", "RACK", "STATE", "QUORUM ROLE", "LEADERS", "REPLICAS", "UPTIME", "VERSION"],
         ids.into_iter().map(row),
     )
 }
@@ -216,7 +216,7 @@ fn followers(totals: &[&FollowerTotal], speeds: &Speeds) -> String {
         ]
     };
     table_text(
-        ["FOLLOWER", "LEADER", "IN SYNC", "BEHIND", "CATCHING UP", "LAST ACK", "CAUSE"],
+        ["FOLLOWER", "LEADER", "IN SYNC", "LAG", "CATCHING UP", "LAST ACK", "CAUSE"],
         totals.iter().map(row),
     )
 }

@@ -300,10 +300,10 @@ fn a_second_process_with_a_running_nodes_id_exits_and_takes_nothing() {
     }
     assert_rejected(copied.observer(&site), &copied, 4, &site, &nodes);
     // A node that has not joined yet never serves.
-    for id in [1, 4] {
+    for (id, cause) in [(1, "has the same id as this node (1)"), (4, "id 4 ")] {
         let output = empty.command("raft-cluster", id, &["--join", &site.address(1)]).output().unwrap();
         assert_eq!(output.status.code(), ID_IN_USE, "{}", stderr(&output));
-        assert!(stderr(&output).contains(&format!("id {id} ")), "{}", stderr(&output));
+        assert!(stderr(&output).contains(cause), "{}", stderr(&output));
     }
 
     assert_eq!(epochs(&wait_for_cluster(&nodes)), epochs(&before));
