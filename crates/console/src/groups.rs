@@ -199,7 +199,7 @@ fn reset_form(
         ("earliest", "earliest"),
         ("latest", "latest"),
         ("offset", "a specific offset"),
-        ("shift", "shift by a number of records (negative to rewind)"),
+        ("shift", "shift by a count (negative rewinds)"),
         ("time", "a timestamp"),
     ];
     let mut topics: Vec<&str> = group.offsets.iter().map(|offset| offset.topic.as_str()).collect();
