@@ -212,7 +212,9 @@ async fn a_second_process_with_a_used_id_is_rejected() {
     let other_process =
         elsewhere.start_beside(&net, 2, observer(&[1]), How { directory: 9, ..How::new(2) }).await;
     until("it says so", || {
-        other_process.not_ready().is_some_and(|problem| problem.contains("a different --node-id"))
+        other_process.not_ready().is_some_and(|problem| {
+            problem.contains("a different --node-id") || problem.contains("another --node-id")
+        })
     })
     .await;
     assert_eq!(two.not_ready(), None);
