@@ -35,7 +35,21 @@ fn cluster_with_risks() -> Fleet {
             && fleet.nodes[&1].send("GET", "/v1/cluster/status", "", "").json()["totals"]["under_replicated"]
                 == 1
     });
+    wait_for_stored_metadata(&fleet);
     fleet
+}
+
+/// Waits until every node has stored the metadata. A node serves committed changes before its own log has them, but a
+/// recovery reads only that log.
+fn wait_for_stored_metadata(fleet: &Fleet) {
+    wait_until("every node has stored the metadata", || {
+        fleet.nodes.values().any(|node| {
+            let metadata = &node.send("GET", "/v1/cluster/status", "", "").json()["metadata"];
+            let mut members =
+                ["voters", "observers"].iter().flat_map(|list| metadata[list].as_array()).flatten();
+            metadata["role"] == "leader" && members.all(|member| member["lag"] == 0)
+        })
+    });
 }
 
 /// Steps 2 to 5.
@@ -107,6 +121,7 @@ fn the_survivor_serves_the_records_that_it_knows_to_be_committed() {
     fleet.ok("topic alter orders --set min.insync.replicas=2");
     fleet.produce("orders", "before\n");
     wait_until("the high watermark is checkpointed", || !file(&fleet, 1, "high-watermarks.txt").is_empty());
+    wait_for_stored_metadata(&fleet);
     power_off(&mut fleet);
     let survivor = fleet.data_dir(1);
     assert!(
@@ -169,6 +184,7 @@ fn an_observer_can_become_the_only_voter() {
     let mut fleet = Fleet::running(1, 2);
     fleet.ok("topic create orders -p 1 -r 2");
     fleet.produce("orders", "before\n");
+    wait_for_stored_metadata(&fleet);
     power_off(&mut fleet);
     let directory = fleet.data_dir(2);
     // It is repeated, as after an interruption.
