@@ -48,6 +48,9 @@ pub enum JsonForm {
     /// The form that the schema language defines. In Avro, a union's value names its branch, and logical types are
     /// ignored. In Protobuf, 64-bit integers are strings.
     Standard,
+    /// The form that search indexes: like `Readable`, but decimals and 64-bit integers are always JSON numbers, and a
+    /// union's value never names its branch. It is only for decoding.
+    Typed,
 }
 
 /// A referenced schema.
@@ -216,6 +219,16 @@ impl ParsedSchema {
             ParsedSchema::Json(schema) => schema.encode(value),
             // The encoder accepts either form.
             ParsedSchema::Protobuf(schema) => schema.encode(value),
+        }
+    }
+
+    /// Returns an example in the readable form, for an editor to start from. [`encode`](Self::encode) accepts it, unless
+    /// the schema has constraints such as patterns.
+    pub fn sample(&self) -> Value {
+        match self {
+            ParsedSchema::Avro(schema) => schema.sample(),
+            ParsedSchema::Json(schema) => schema.sample(),
+            ParsedSchema::Protobuf(schema) => schema.sample(),
         }
     }
 

@@ -152,6 +152,7 @@ impl AvroDecoder<'_> {
                 !looks_named && shape::only(self.types, branches, JsonShape::of(&value)) == Some(branch)
             }
             JsonForm::Standard => value.is_null(),
+            JsonForm::Typed => true,
         };
         if is_clear {
             return Ok(value);
@@ -191,7 +192,7 @@ impl AvroDecoder<'_> {
 
     /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &AvroType) -> Option<Logical> {
-        one.logical.filter(|_| self.form == JsonForm::Readable)
+        one.logical.filter(|_| self.form != JsonForm::Standard)
     }
 
     fn take(&mut self, length: usize) -> Result<&[u8], ValueFault> {

@@ -162,7 +162,7 @@ impl AvroEncoder<'_> {
         let tagged = shape::named(self.types, branches, value);
         let is_sure = |at| match self.form {
             _ if self.is_default => false,
-            JsonForm::Readable => shape::is_named(self.types, branches, at),
+            JsonForm::Readable | JsonForm::Typed => shape::is_named(self.types, branches, at),
             JsonForm::Standard => true,
         };
         if let Some((at, tag, inner)) = tagged.filter(|(at, ..)| is_sure(*at)) {

@@ -89,6 +89,10 @@ impl AvroSchema {
         write::write(types, *root, HashSet::new(), false).unwrap_or_else(|_| canonical.clone())
     }
 
+    pub(crate) fn sample(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
         compare::problems((&self.0.types, self.0.root), (&writer.0.types, writer.0.root))
     }

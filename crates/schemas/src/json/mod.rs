@@ -52,6 +52,10 @@ impl JsonSchema {
         }
     }
 
+    pub(crate) fn sample(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
         // The models were already built during parsing, but rebuilding them is cheaper than keeping them in memory.
         let mut model = Model::default();

@@ -76,6 +76,10 @@ impl ProtobufSchema {
         BASE64.encode(self.descriptor_of("default", &self.file))
     }
 
+    pub(crate) fn sample(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
         let (before, after) = (writer.names(), self.names());
         let writer = ComparedSchema { file: &writer.file, names: &before };
