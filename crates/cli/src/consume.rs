@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use chronik_base::topic_name;
+use chronik_client::timestamp;
 use chronik_client::{Client, ClientError, EARLIEST, HttpUrl, JsonRecord, LATEST, ReadOptions};
 use chronik_records::{Record, RecordPart};
 use clap::Args;
@@ -13,7 +14,7 @@ use clap::Args;
 use crate::arg_parsers::{self, Separator};
 use crate::connect::{self, ConnectArgs};
 use crate::schema::{DecodedPart, SchemaReader, record_part, registry_url};
-use crate::{names, output, timestamp};
+use crate::{names, output};
 
 const EXAMPLES: &str = "Prints the existing records and exits; with --follow it runs until interrupted. It does not join a group or
 commit offsets.

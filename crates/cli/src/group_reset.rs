@@ -5,11 +5,12 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, ensure};
 use chronik_base::topic_name;
+use chronik_client::timestamp;
 use chronik_client::{Client, MoveTo, OffsetMove, TopicPartition};
 use clap::Args;
 
 use crate::connect::RejectionCounter;
-use crate::{arg_parsers, names, output, timestamp};
+use crate::{arg_parsers, names, output};
 
 /// Arguments of `chronik group reset-offsets`.
 #[derive(Args)]

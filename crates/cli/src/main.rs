@@ -24,7 +24,6 @@ mod schema;
 mod search;
 mod setting_flags;
 mod standalone;
-mod timestamp;
 mod tls;
 mod topic;
 mod topic_describe;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use chronik_base::{topic_name, units};
+use chronik_client::timestamp;
 use chronik_client::{HttpError, post_json};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
@@ -14,7 +15,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::connect::{self, ConnectArgs};
-use crate::{arg_parsers, names, output, timestamp};
+use crate::{arg_parsers, names, output};
 
 const EXAMPLES: &str = "The topic needs search.enabled=true (`chronik topic create --search`, or `chronik topic alter TOPIC --set search.enabled=true`).
 The newest records come first; with --follow, existing records come in order, then new records as they are indexed.

@@ -22,6 +22,7 @@ mod quotas;
 mod read;
 mod registry;
 mod security;
+pub mod timestamp;
 mod topics;
 mod transactions;
 

@@ -2,6 +2,7 @@
 //! content.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::LazyLock;
 
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
@@ -17,25 +18,50 @@ pub(crate) struct Asset {
     text: &'static str,
 }
 
-pub(crate) const STYLE: Asset =
-    Asset { name: "console.css", media_type: "text/css", text: include_str!("../assets/console.css") };
-pub(crate) const SCRIPT: Asset =
-    Asset { name: "console.js", media_type: "text/javascript", text: include_str!("../assets/console.js") };
+macro_rules! script {
+    ($name:literal) => {
+        Asset { name: $name, media_type: "text/javascript", text: include_str!(concat!("../assets/", $name)) }
+    };
+}
+
+pub(crate) const STYLE: Asset = Asset {
+    name: "console.css",
+    media_type: "text/css",
+    text: concat!(
+        include_str!("../assets/console.css"),
+        include_str!("../assets/cluster.css"),
+        include_str!("../assets/manage.css"),
+        include_str!("../assets/records.css"),
+    ),
+};
+/// The script that imports the others.
+pub(crate) const SCRIPT: Asset = script!("console.js");
 pub(crate) const ICON: Asset =
     Asset { name: "icon.svg", media_type: "image/svg+xml", text: include_str!("../assets/icon.svg") };
 
-const ALL: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
+const ALL: &[Asset] = &[
+    STYLE,
+    SCRIPT,
+    ICON,
+    script!("dom.js"),
+    script!("forms.js"),
+    script!("tables.js"),
+    script!("cluster.js"),
+    script!("manage.js"),
+    script!("records.js"),
+];
+
+/// One version for all assets, so that scripts can import each other by relative paths.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let mut hasher = DefaultHasher::new();
+    ALL.iter().for_each(|asset| asset.text.hash(&mut hasher));
+    format!("{:016x}", hasher.finish())
+});
 
 impl Asset {
     /// Returns the URL path.
     pub(crate) fn path(&self) -> String {
-        format!("/console/assets/{:016x}/{}", self.version(), self.name)
-    }
-
-    fn version(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        self.text.hash(&mut hasher);
-        hasher.finish()
+        format!("/console/assets/{}/{}", *VERSION, self.name)
     }
 }
 
@@ -44,12 +70,12 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 }
 
 async fn show(Path((version, name)): Path<(String, String)>) -> Result<Response, ApiError> {
-    let asset = ALL.into_iter().find(|asset| asset.name == name);
+    let asset = ALL.iter().find(|asset| asset.name == name);
     let asset = asset.ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("file {name:?} not found"))
     })?;
     // During a rolling upgrade, a page of one version may request assets from a node of another.
-    let is_same = version == format!("{:016x}", asset.version());
+    let is_same = version == *VERSION;
     let keep = if is_same { "public, max-age=31536000, immutable" } else { "no-cache" };
     let headers = [(header::CONTENT_TYPE, asset.media_type), (header::CACHE_CONTROL, keep)];
     Ok((headers, asset.text).into_response())

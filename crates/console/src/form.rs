@@ -1,10 +1,15 @@
 //! Form data: names and values, where a name may repeat.
 
+use std::sync::Arc;
+
 use chronik_http::ApiError;
 use chronik_http::axum::body::Bytes;
 use chronik_http::axum::extract::{FromRequest, Request};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Redirect, Response};
+
+use crate::failure::SubmittedForm;
+use crate::values::without_grouping;
 
 /// The content type of a form. Cross-site pages can send it too, so the middleware rejects those by their origin.
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -14,12 +19,17 @@ const FIELDS_MAX: usize = 32_768;
 
 /// The fields of a form.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Form(Vec<(String, String)>);
+pub(crate) struct Form(Arc<[(String, String)]>);
 
 impl Form {
     /// Parses a URL query.
     pub(crate) fn of_query(query: &str) -> Self {
         Self(pairs(query.as_bytes()))
+    }
+
+    /// Returns all names and values, in order.
+    pub(crate) fn fields(&self) -> &[(String, String)] {
+        &self.0
     }
 
     /// Returns all values of a repeated field.
@@ -38,10 +48,11 @@ impl Form {
         self.text(name).ok_or_else(|| bad(format!("{name} is required")))
     }
 
-    /// Parses a numeric field.
+    /// Parses a numeric field, which may group its digits: `4,711`.
     pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
-        let parse =
-            |text: &str| text.parse().map_err(|_| bad(format!("{name} is {text:?}: expected a number")));
+        let parse = |text: &str| {
+            without_grouping(text).parse().map_err(|_| bad(format!("{name} is {text:?}: expected a number")))
+        };
         self.text(name).map(parse).transpose()
     }
 
@@ -81,11 +92,16 @@ impl<S: Send + Sync> FromRequest<S> for Form {
         if !kind.is_some_and(|kind| kind.starts_with(FORM)) {
             return Err(bad(format!("the content type is {:?}: expected {FORM}", kind.unwrap_or_default())));
         }
+        let submitted = request.extensions().get::<SubmittedForm>().cloned();
         let body = Bytes::from_request(request, state).await.map_err(|error| bad(error.body_text()))?;
         if body.split(|byte| *byte == b'&').nth(FIELDS_MAX).is_some() {
             return Err(bad(format!("the form exceeds the limit of {FIELDS_MAX} fields")));
         }
-        Ok(Self(pairs(&body)))
+        let form = Self(pairs(&body));
+        if let Some(submitted) = submitted {
+            submitted.0.get_or_init(|| form.clone());
+        }
+        Ok(form)
     }
 }
 
@@ -96,7 +112,7 @@ impl FromIterator<(&'static str, String)> for Form {
     }
 }
 
-fn pairs(body: &[u8]) -> Vec<(String, String)> {
+fn pairs(body: &[u8]) -> Arc<[(String, String)]> {
     form_urlencoded::parse(body).into_owned().collect()
 }
 
@@ -106,13 +122,14 @@ mod tests {
 
     #[test]
     fn fields_are_read_as_browsers_send_them() {
-        let form =
-            Form(pairs("name=+a%20b&config=a%3D1%0D%0Ab+%3D+2%3D3&n=7&empty=&odd=100%&u=%C3%A9".as_bytes()));
+        let form = Form(pairs(
+            "name=+a%20b&config=a%3D1%0D%0Ab+%3D+2%3D3&n=4%2C711&empty=&odd=100%&u=%C3%A9".as_bytes(),
+        ));
         assert_eq!(form.text("name"), Some("a b"));
         assert_eq!(form.text("empty"), None);
         assert_eq!(form.text("odd"), Some("100%"));
         assert_eq!(form.text("u"), Some("é"));
-        assert_eq!(form.number("n"), Ok(Some(7)));
+        assert_eq!(form.number("n"), Ok(Some(4_711)));
         assert!(form.number::<i32>("name").is_err() && form.needed("empty").is_err());
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(form.settings("config"), Ok(vec![pair("a", "1"), pair("b", "2=3")]));

@@ -6,6 +6,7 @@
 
 mod access;
 mod assets;
+mod failure;
 mod form;
 mod groups;
 mod new_schema;
@@ -71,14 +72,22 @@ pub fn routes(
 ) -> Routes {
     let routes = Routes::new("console", "Web console")
         .add(page("/console", "console").sees_cluster(), overview::show)
-        .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show);
-    let routes = reassignments::add(quotas::add(routes));
-    let routes = routes.add(page("/console/{*path}", "console_nothing").public(), nothing);
-    let routes =
-        session::add(assets::add(access::add(new_schema::add(schemas::add(transactions::add(routes))))));
-    groups::add(records::add(topic::add(topics::add(routes)))).with_state(Arc::new(Console {
-        node,
-        history,
-        registry,
-    }))
+        .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show)
+        .add(page("/console/{*path}", "console_nothing").public(), nothing);
+    let sections = [
+        access::add,
+        assets::add,
+        groups::add,
+        new_schema::add,
+        quotas::add,
+        reassignments::add,
+        records::add,
+        schemas::add,
+        session::add,
+        topic::add,
+        topics::add,
+        transactions::add,
+    ];
+    let routes = sections.into_iter().fold(routes, |routes, add| add(routes));
+    routes.around(failure::keep_input).with_state(Arc::new(Console { node, history, registry }))
 }

@@ -1,13 +1,14 @@
-//! The common page layout, and error pages.
+//! The common page layout, and elements that all pages use.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_client::ClientError;
-use chronik_http::axum::http::{HeaderValue, StatusCode, Uri, header};
-use chronik_http::axum::response::{Html, IntoResponse, Redirect, Response};
+use chronik_http::axum::http::{HeaderValue, header};
+use chronik_http::axum::response::{Html, IntoResponse, Response};
 use chronik_http::{ApiError, Operation, Requester};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::assets;
+use crate::failure::refuse;
 
 /// The Content Security Policy: pages load resources only from this node, and cannot be framed.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
@@ -49,16 +50,6 @@ pub(crate) fn own_form(path: &'static str, id: &'static str) -> Operation {
 /// Declares a form route that changes the cluster.
 pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
     own_form(path, id).writes_on_behalf()
-}
-
-/// Redirects unauthenticated users to the login page, and renders other errors as a page.
-fn refuse(error: &ApiError, uri: &Uri) -> Response {
-    if error.status() != StatusCode::UNAUTHORIZED {
-        return failure(error);
-    }
-    let wanted = uri.path_and_query().map_or("", |wanted| wanted.as_str());
-    let next: String = form_urlencoded::byte_serialize(wanted.as_bytes()).collect();
-    Redirect::to(&format!("/console/sign-in?next={next}")).into_response()
 }
 
 /// A page for the requesting user.
@@ -140,6 +131,35 @@ pub(crate) fn command(command: &str) -> Markup {
     html! { p.actions { code.command { (command) } } }
 }
 
+/// Renders a message in which backticks mark code. A script adds a copy button to commands.
+pub(crate) fn prose(text: &str) -> Markup {
+    let is_balanced = text.matches('`').count().is_multiple_of(2);
+    html! {
+        @if is_balanced {
+            @for (at, part) in text.split('`').enumerate() {
+                @if at % 2 == 0 { (part) } @else { code.command[part.starts_with("chronik ")] { (part) } }
+            }
+        } @else {
+            (text)
+        }
+    }
+}
+
+/// Renders an error inside a page or form.
+pub(crate) fn error(message: &str) -> Markup {
+    html! { p.error role="alert" { (prose(message)) } }
+}
+
+/// Hides a destructive form behind a first click, and states its consequence.
+pub(crate) fn confirm(summary: &str, consequence: &str, form: Markup) -> Markup {
+    html! {
+        details.confirm {
+            summary { (summary) }
+            div { p { (consequence) } (form) }
+        }
+    }
+}
+
 /// An error that is rendered as a page.
 pub(crate) struct PageError(ApiError);
 
@@ -163,33 +183,9 @@ impl From<ClientError> for PageError {
 
 impl IntoResponse for PageError {
     fn into_response(self) -> Response {
-        // The middleware renders this as a page: see `refuse`.
+        // The middleware renders this as a page: see `failure::refuse`.
         self.0.into_response()
     }
-}
-
-/// Renders an error page.
-fn failure(error: &ApiError) -> Response {
-    let status = error.status();
-    let body = error.body();
-    let title = match status {
-        StatusCode::NOT_FOUND => "Not found",
-        StatusCode::FORBIDDEN => "Not authorized",
-        StatusCode::CONFLICT | StatusCode::BAD_REQUEST => "Request rejected",
-        _ => "Something went wrong",
-    };
-    let content = html! {
-        header { a.home href="/console" { "Chronik" } }
-        main id="main" {
-            h1 { (title) }
-            p { (body.message) }
-            @if !body.hint.is_empty() { p.hint { (body.hint) } }
-            p { a href="/console" { "Go to the overview" } }
-        }
-    };
-    let mut response = whole(title, &content);
-    *response.status_mut() = status;
-    response
 }
 
 /// Returns whether `requester` is authorized for an operation on a topic, so that the page offers it.
@@ -205,4 +201,19 @@ pub(crate) fn may_with_group(requester: &Requester, right: Right, group: &str) -
 /// Returns whether `requester` is authorized for an operation on the cluster.
 pub(crate) fn may_with_cluster(requester: &Requester, right: Right) -> bool {
     requester.may_write && requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prose;
+
+    #[test]
+    fn backticks_become_code_and_text_stays_text() {
+        let shown = |text| prose(text).into_string();
+        assert_eq!(
+            shown("run `chronik topic elect <a>`, or set `x`"),
+            "run <code class=\"command\">chronik topic elect &lt;a&gt;</code>, or set <code class=\"\">x</code>"
+        );
+        assert_eq!(shown("one ` <b>"), "one ` &lt;b&gt;");
+    }
 }

@@ -1,4 +1,4 @@
-//! Pagination.
+//! Pagination and sorting of long lists.
 
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -39,9 +39,65 @@ impl ListWindow {
     }
 }
 
+/// The order of a list, from the query parameter `sort`: a column name, with a leading `-` for descending order.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Sort(String);
+
+impl Sort {
+    /// Returns the column, which is empty by default.
+    pub(crate) fn column(&self) -> &str {
+        self.0.strip_prefix('-').unwrap_or(&self.0)
+    }
+
+    /// Sorts rows by their value in the column. Equal rows keep their order.
+    pub(crate) fn apply<T, K: Ord>(&self, rows: &mut [T], key: impl Fn(&T) -> K) {
+        if self.0.starts_with('-') {
+            rows.sort_by_cached_key(|row| std::cmp::Reverse(key(row)));
+        } else {
+            rows.sort_by_cached_key(key);
+        }
+    }
+
+    /// Returns the part of a URL's query that keeps this order, with a trailing `&`.
+    pub(crate) fn query(&self) -> String {
+        if self.0.is_empty() {
+            return String::new();
+        }
+        format!("sort={}&", form_urlencoded::byte_serialize(self.0.as_bytes()).collect::<String>())
+    }
+
+    /// Renders a hidden field that keeps this order in a filter form.
+    pub(crate) fn field(&self) -> Markup {
+        html! { @if !self.0.is_empty() { input type="hidden" name="sort" value=(self.0); } }
+    }
+
+    /// Renders a column heading that sorts by it; numbers are sorted in descending order first. `query` is the rest of
+    /// the URL's query, with a trailing `&`.
+    pub(crate) fn heading(&self, query: &str, column: &str, label: &str, is_number: bool) -> Markup {
+        let is_descending = (self.column() == column).then(|| self.0.starts_with('-'));
+        let sign = if is_descending.map_or(is_number, |is_descending| !is_descending) { "-" } else { "" };
+        let order = is_descending.map(|is_descending| if is_descending { "descending" } else { "ascending" });
+        html! {
+            th.number[is_number] scope="col" aria-sort=[order] { a.sort href={ "?" (query) "sort=" (sign) (column) } { (label) } }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_click_reverses_the_order() {
+        let heading =
+            |sort: &str| Sort(sort.to_owned()).heading("find=a&", "size", "Size", true).into_string();
+        assert!(heading("").contains("?find=a&amp;sort=-size") && !heading("").contains("aria-sort"));
+        assert!(heading("-size").contains("sort=size") && heading("-size").contains("descending"));
+        let mut rows = [(1, 'a'), (2, 'b'), (1, 'c')];
+        Sort("-size".to_owned()).apply(&mut rows, |row| row.0);
+        assert_eq!(rows, [(2, 'b'), (1, 'a'), (1, 'c')]);
+    }
 
     #[test]
     fn each_row_is_on_one_page() {

@@ -1,14 +1,18 @@
 //! Formats numbers, times and record bytes for display.
 
 use std::borrow::Cow;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use chronik_base::units;
+use chronik_client::timestamp;
 use chronik_http::ApiError;
 use maud::{Markup, html};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::form::bad;
+
+pub(crate) use chronik_client::timestamp::now_ms;
+pub(crate) use chronik_status::{bytes, duration};
 
 /// The maximum bytes shown of binary data.
 const HEX_BYTES_MAX: usize = 4096;
@@ -28,11 +32,103 @@ pub(crate) fn signed(value: i64) -> String {
     format!("{sign}{}", number(value.unsigned_abs()))
 }
 
+/// Removes the separators from a number whose digits are grouped in threes: `4,711`, `4 711`, `4_711` or `4'711`. Other
+/// text, such as `1,5`, is unchanged.
+pub(crate) fn without_grouping(text: &str) -> Cow<'_, str> {
+    let text = text.trim();
+    let is_separator = |c: char| matches!(c, ',' | '_' | '\'' | '’' | ' ' | '\u{a0}' | '\u{202f}');
+    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
+    let mut groups = text.trim_start_matches(['-', '+']).split(is_separator);
+    let is_first =
+        |group: &str| (1..=3).contains(&group.len()) && !group.starts_with('0') && is_digits(group);
+    if groups.next().is_some_and(is_first) && groups.all(|group| group.len() == 3 && is_digits(group)) {
+        Cow::Owned(text.replace(is_separator, ""))
+    } else {
+        Cow::Borrowed(text)
+    }
+}
+
+/// The units of a config, largest first, as (multiple of the config's own unit, singular, plural).
+type ConfigUnits = &'static [(u64, &'static str, &'static str)];
+
+const TIME_UNITS: ConfigUnits = &[
+    (86_400_000, "day", "days"),
+    (3_600_000, "hour", "hours"),
+    (60_000, "minute", "minutes"),
+    (1_000, "second", "seconds"),
+    (1, "ms", "ms"),
+];
+const SIZE_UNITS: ConfigUnits = &[
+    (1 << 40, "TiB", "TiB"),
+    (1 << 30, "GiB", "GiB"),
+    (1 << 20, "MiB", "MiB"),
+    (1 << 10, "KiB", "KiB"),
+    (1, "byte", "bytes"),
+];
+
+/// Returns the units of a config in milliseconds or bytes, which its name shows.
+fn units_of(name: &str) -> Option<ConfigUnits> {
+    let has = |word| name.split(['.', '_']).any(|part| part == word);
+    if has("ms") { Some(TIME_UNITS) } else { (has("bytes") || has("byte")).then_some(SIZE_UNITS) }
+}
+
+/// Returns the value of a config that stands for no limit.
+fn unlimited(name: &str) -> i64 {
+    if matches!(name.trim_start_matches("log."), "retention.ms" | "retention.bytes") { -1 } else { i64::MAX }
+}
+
+/// Formats a config's value in the largest unit that keeps it exact: `7 days`, `1 GiB`, `1,048,588 bytes`, `unlimited`.
+pub(crate) fn setting(name: &str, value: &str) -> String {
+    let (Some(units), Ok(value)) = (units_of(name), value.parse::<i64>()) else { return value.to_owned() };
+    if value == unlimited(name) {
+        return "unlimited".to_owned();
+    }
+    let size = u64::try_from(value).unwrap_or(0);
+    match units.iter().find(|(unit, ..)| size > 0 && size.is_multiple_of(*unit)) {
+        Some((unit, one, many)) => chronik_status::count(size / unit, one, many),
+        None => value.to_string(),
+    }
+}
+
+/// Converts a typed value, such as `3d` or anything that [`setting`] prints, to the config's own unit.
+pub(crate) fn setting_from(name: &str, text: &str) -> Result<String, ApiError> {
+    let text = text.trim();
+    let Some(units) = units_of(name) else { return Ok(text.to_owned()) };
+    if ["unlimited", "forever", "infinite"].iter().any(|word| text.eq_ignore_ascii_case(word)) {
+        return Ok(unlimited(name).to_string());
+    }
+    let (number, unit) =
+        text.split_at_checked(text.find(char::is_alphabetic).unwrap_or(text.len())).unwrap_or_default();
+    let number = without_grouping(number);
+    // The broker checks the range of a plain number.
+    if unit.is_empty() && number.parse::<i64>().is_ok() {
+        return Ok(number.into_owned());
+    }
+    let (value, examples) = if units == TIME_UNITS {
+        // Only whole milliseconds are kept. They bypass `duration`, whose range is smaller.
+        let millis = |(size, ..): &(u64, _, _)| number.parse::<u64>().ok()?.checked_mul(*size);
+        let printed = units.iter().find(|(_, one, many)| [*one, *many].contains(&unit)).and_then(millis);
+        let typed = units::duration(&format!("{number}{unit}")).filter(|_| !unit.is_empty());
+        let typed = typed.filter(|span| span.subsec_nanos().is_multiple_of(1_000_000));
+        (
+            printed.or_else(|| u64::try_from(typed?.as_millis()).ok()),
+            "whole milliseconds, or a duration such as 3d, 12 hours or 90s",
+        )
+    } else {
+        (
+            units::bytes(&format!("{number}{}", unit.trim_end_matches("/s"))),
+            "bytes, or a size such as 512 MiB or 10GB",
+        )
+    };
+    let value = value.ok_or_else(|| bad(format!("{name} is {text:?}: expected {examples}")))?;
+    Ok(value.to_string())
+}
+
 /// Renders a time in UTC. A script adds the local time.
 pub(crate) fn time_of(ms: i64) -> Markup {
     html! {
         @if let Some(text) = utc(ms) {
-            time datetime=(text.replace(' ', "T")) { (text) }
+            time datetime=(text.replace(' ', "T")) { (text.replace('Z', " UTC")) }
         } @else {
             (ms)
         }
@@ -45,22 +141,13 @@ pub(crate) fn utc(ms: i64) -> Option<String> {
     Some(time.format(&Rfc3339).ok()?.replace('T', " "))
 }
 
-/// Parses a date and time, or a number of milliseconds, into milliseconds since the Unix epoch.
+/// Parses a time as the CLI does, or as a page shows it, into milliseconds since the Unix epoch. Without a zone, it is
+/// in UTC.
 pub(crate) fn time_from(text: &str) -> Result<i64, ApiError> {
-    let text = text.trim();
-    if let Ok(ms) = text.parse() {
-        return Ok(ms);
-    }
-    let time = OffsetDateTime::parse(text, &Rfc3339);
-    let time = time.map_err(|_| {
-        bad(format!("invalid timestamp {text:?}: expected a format such as 2026-01-31T12:00:00Z"))
-    })?;
-    Ok(i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX))
-}
-
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    // The script shows `2026-01-31 13:00:00 +01:00 (12:00:00 UTC)`.
+    let time = text.split_once('(').map_or(text, |(local, _)| local).trim();
+    let time = without_grouping(time.strip_suffix(" ago").unwrap_or(time));
+    timestamp::parse(&time).map_err(|expected| bad(format!("invalid time {text:?}: {expected}")))
 }
 
 /// How a key or value is displayed.
@@ -170,6 +257,58 @@ mod tests {
         assert_eq!(shown, DisplayFormat::Json);
         let expected = "{\n  \"a\": [\n    1,\n    2.50,\n    {}\n  ],\n  \"b\\\"\": \"x:{,\",\n  \"c\": 12345678901234567890123\n}";
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn printed_and_typed_times_are_accepted() {
+        const FOUR: i64 = 1_798_257_600_000;
+        let shown = time_of(FOUR).into_string();
+        assert!(shown.contains(">2026-12-26 04:00:00 UTC<"), "{shown}");
+        for text in [
+            "2026-12-26 04:00:00 UTC",
+            "2026-12-26 04:00:00Z",
+            "2026-12-26 04:00",
+            "2026-12-26T04:00",
+            " 2026-12-26 13:00:00.000 +09:00 (04:00:00 UTC)",
+            "1,798,257,600,000",
+        ] {
+            assert_eq!(time_from(text), Ok(FOUR), "{text}");
+        }
+        assert!(time_from("26/12/2026").is_err() && time_from("15 min ago").is_ok());
+    }
+
+    #[test]
+    fn only_groups_of_three_digits_are_joined() {
+        for (text, number) in [("4,711", "4711"), ("-1 234 567", "-1234567"), ("4'711", "4711"), ("7", "7")] {
+            assert_eq!(without_grouping(text), number);
+        }
+        for other in ["1,5", "0,500", "4.711", "1234,567", ",711", "4,711,", "1,2,3", ""] {
+            assert_eq!(without_grouping(other), other);
+        }
+    }
+
+    #[test]
+    fn configs_are_shown_exactly_and_accepted_as_shown() {
+        assert_eq!(setting("retention.ms", "604800000"), "7 days");
+        assert_eq!(setting("retention.ms", "-1"), "unlimited");
+        assert_eq!(setting("segment.bytes", "1073741824"), "1 GiB");
+        assert_eq!(setting("max.message.bytes", "1048588"), "1,048,588 bytes");
+        assert_eq!(setting("min.insync.replicas", "2000"), "2000");
+        for name in ["retention.ms", "flush.ms", "retention.bytes", "producer_byte_rate", "cleanup.policy"] {
+            let powers = (0..63).flat_map(|bits| {
+                [1 << bits, (1 << bits) + 1, 1_000 << (bits % 50), 86_400_000 << (bits % 36)]
+            });
+            for value in powers.chain([-2, -1, 0, i64::MAX - 1, i64::MAX]).map(|value: i64| value.to_string())
+            {
+                assert_eq!(setting_from(name, &setting(name, &value)), Ok(value), "{name}");
+            }
+        }
+        for (text, ms) in [("3d", "259200000"), ("1.5 H", "5400000"), ("1,000", "1000"), ("Forever", "-1")] {
+            assert_eq!(setting_from("retention.ms", text).as_deref(), Ok(ms), "{text}");
+        }
+        for wrong in ["1,5d", "1.5", "1.5ms", "3 GiB", "soon", "", "-3d"] {
+            assert!(setting_from("retention.ms", wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

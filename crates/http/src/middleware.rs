@@ -125,9 +125,11 @@ pub(crate) async fn serve(
     let Some(refuse) = rule.operation.refuse else { return authorize(rule, request, next).await };
     let uri = request.uri().clone();
     let response = authorize(rule, request, next).await;
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_rendered = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
     match response.extensions().get::<ApiError>() {
-        Some(error) => refuse(error, &uri),
-        None => response,
+        Some(error) if !is_rendered => refuse(error, &uri),
+        _ => response,
     }
 }
 

@@ -1,7 +1,9 @@
 //! Groups of routes. Each route declares its description and its handler together, so that they always match.
 
+use axum::extract::Request;
 use axum::handler::Handler;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 
 use crate::document::Tag;
@@ -45,6 +47,16 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
             self.routes.push(Route { operation, handler });
         }
         self
+    }
+
+    /// Wraps the handlers of all routes added so far. `wrapper` runs only for authorized requests.
+    #[must_use]
+    pub fn around<F>(self, wrapper: fn(Request, Next) -> F) -> Self
+    where
+        F: Future<Output = Response> + Send + 'static,
+    {
+        let wrap = |route: Route<S>| Route { handler: route.handler.layer(from_fn(wrapper)), ..route };
+        Self { routes: self.routes.into_iter().map(wrap).collect(), ..self }
     }
 
     /// Also serves all routes under this prefix. The document lists them once.

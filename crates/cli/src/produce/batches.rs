@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
 use chronik_base::ErrorCode;
+use chronik_client::timestamp;
 use chronik_client::{Client, partition_for_key};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 
 use super::{ProduceArgs, ProduceSummary};
-use crate::{timestamp, topic_describe};
+use crate::topic_describe;
 
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
 const BATCH_BYTES: usize = 512 << 10;

@@ -1,5 +1,9 @@
 //! The web console, as used by a browser without JavaScript.
 
+mod cluster;
+mod manage;
+mod records;
+
 use crate::cluster::{three_nodes_with, wait_for_status};
 use crate::common::{HttpResponse, Node, stderr, stdout};
 
@@ -35,6 +39,10 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
         "{}",
         again.body
     );
+
+    assert!(again.body.contains("name=\"name\" value=\"orders\""), "{}", again.body);
+    let user = post(&node, "/console/access/users", "", "name=&password=not-to-be-shown");
+    assert!(user.body.contains("type=\"password\"") && !user.body.contains("not-to-be"), "{}", user.body);
 
     // Record contents are HTML-escaped.
     let value = "value=%3Cscript%3Ealert(1)%3C%2Fscript%3E&key=k%261&headers=a%3Db";

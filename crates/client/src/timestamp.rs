@@ -14,6 +14,9 @@ const LIKE_SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
 /// Parses `2026-01-31T12:00:00[.250][+01:00]`, `2026-01-31`, `15m` (ago), `now-15m`, or milliseconds since the Unix
 /// epoch.
+///
+/// # Errors
+/// The text is not a time. The message lists the accepted forms.
 pub fn parse(text: &str) -> Result<i64, String> {
     parse_at(text, now_ms())
 }

@@ -1,0 +1,1 @@
+//! The overview, groups, nodes and the audit log.

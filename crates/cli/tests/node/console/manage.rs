@@ -1,0 +1,1 @@
+//! Topics, the record editor, schemas and access.

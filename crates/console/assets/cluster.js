@@ -1,0 +1,4 @@
+// @ts-check
+// The overview, groups and nodes.
+
+export {};

@@ -1,0 +1,111 @@
+// @ts-check
+// Functions that all scripts share.
+
+/** @type {(() => void)[]} */
+const enhancers = [];
+
+/**
+ * Calls `apply` once for each element that matches, now and whenever `enhanceAll` finds new ones.
+ * @template {Element} T
+ * @param {string} selector
+ * @param {(element: T) => void} apply
+ */
+export function enhance(selector, apply) {
+  const done = new WeakSet();
+  const run = () => {
+    for (const element of /** @type {NodeListOf<T>} */ (document.querySelectorAll(selector))) {
+      if (done.has(element)) continue;
+      done.add(element);
+      apply(element);
+    }
+  };
+  enhancers.push(run);
+  run();
+}
+
+/** Enhances the elements that were added to the page. Call it after every change that adds some. */
+export function enhanceAll() {
+  for (const run of enhancers) run();
+  makeOverflowFocusable();
+}
+
+/** Makes overflowing elements focusable, so that they can be scrolled with the keyboard. */
+export function makeOverflowFocusable() {
+  for (const part of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('.scroll, pre'))) {
+    if (part.scrollWidth > part.clientWidth || part.scrollHeight > part.clientHeight) part.tabIndex = 0;
+    else part.removeAttribute('tabindex');
+  }
+}
+
+/**
+ * Creates an element with text.
+ * @template {keyof HTMLElementTagNameMap} K
+ * @param {K} tag
+ * @param {string} className
+ * @param {string} [text]
+ * @returns {HTMLElementTagNameMap[K]}
+ */
+export function element(tag, className, text = '') {
+  const created = document.createElement(tag);
+  if (className) created.className = className;
+  created.textContent = text;
+  return created;
+}
+
+/**
+ * Parses the page in a response.
+ * @param {Response} response
+ */
+export async function pageOf(response) {
+  return new DOMParser().parseFromString(await response.text(), 'text/html');
+}
+
+/**
+ * Returns whether a request was redirected to the login page, because the session has ended.
+ * @param {Response} response
+ */
+export function isSignedOut(response) {
+  return response.redirected && new URL(response.url).pathname === '/console/sign-in';
+}
+
+/**
+ * Fetches the text at a URL.
+ * @param {string} address
+ */
+export async function textAt(address) {
+  const response = await fetch(address);
+  if (!response.ok) throw new Error(response.statusText);
+  return (await response.text()).trimEnd();
+}
+
+/**
+ * Copies text to the clipboard, and shows the result on the button.
+ * @param {HTMLButtonElement} button
+ * @param {() => Promise<string>} text
+ */
+export async function copy(button, text) {
+  const label = button.dataset.label ?? button.textContent ?? '';
+  button.dataset.label = label;
+  try {
+    await toClipboard(await text());
+    button.textContent = 'Copied';
+  } catch {
+    button.textContent = 'Copy failed';
+  }
+  setTimeout(() => { button.textContent = label; }, 1500);
+}
+
+/**
+ * @param {string} text
+ * @returns {Promise<void>}
+ */
+async function toClipboard(text) {
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  // Without TLS, only the legacy clipboard API is available.
+  const area = document.createElement('textarea');
+  area.value = text;
+  document.body.append(area);
+  area.select();
+  document.execCommand('copy');
+  area.remove();
+}

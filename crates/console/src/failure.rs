@@ -1,0 +1,96 @@
+//! Error pages. The script shows the error of a form inside that form. Without the script, the error page offers the
+//! submitted fields again, so no input is lost.
+
+use std::sync::{Arc, OnceLock};
+
+use chronik_http::ApiError;
+use chronik_http::axum::extract::Request;
+use chronik_http::axum::http::{StatusCode, Uri};
+use chronik_http::axum::middleware::Next;
+use chronik_http::axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+
+use crate::form::Form;
+use crate::page::{prose, whole};
+
+/// A form with more fields is not offered again: its values came from a page, and were not typed.
+const OFFERED_FIELDS_MAX: usize = 100;
+
+/// A request extension in which the [`Form`] extractor stores what it parsed.
+#[derive(Clone, Default)]
+pub(crate) struct SubmittedForm(pub(crate) Arc<OnceLock<Form>>);
+
+/// Redirects unauthenticated users to the login page, and renders other errors as a page.
+pub(crate) fn refuse(error: &ApiError, uri: &Uri) -> Response {
+    if error.status() != StatusCode::UNAUTHORIZED {
+        return error_page(error, &html! {});
+    }
+    let wanted = uri.path_and_query().map_or("", |wanted| wanted.as_str());
+    let next: String = form_urlencoded::byte_serialize(wanted.as_bytes()).collect();
+    Redirect::to(&format!("/console/sign-in?next={next}")).into_response()
+}
+
+/// Renders the error of a form together with its input.
+pub(crate) async fn keep_input(mut request: Request, next: Next) -> Response {
+    let submitted = SubmittedForm::default();
+    request.extensions_mut().insert(submitted.clone());
+    let mut response = next.run(request).await;
+    let form = submitted.0.get().filter(|form| (1..=OFFERED_FIELDS_MAX).contains(&form.fields().len()));
+    let error = response.extensions().get::<ApiError>();
+    let (Some(form), Some(error)) = (form, error.filter(|error| error.status() != StatusCode::UNAUTHORIZED))
+    else {
+        return response;
+    };
+    let mut page = error_page(error, &form_again(form));
+    // The audit log reads them.
+    *page.extensions_mut() = std::mem::take(response.extensions_mut());
+    page
+}
+
+fn form_again(form: &Form) -> Markup {
+    html! {
+        h2 { "Your input" }
+        form.fields.wide method="post" {
+            @for (name, value) in form.fields() {
+                label {
+                    (name.replace('_', " ")) " "
+                    @if name.contains("password") {
+                        input type="password" name=(name) autocomplete="new-password";
+                    } @else if value.contains('\n') || value.len() > 80 {
+                        // Browsers drop the first line break of a text area.
+                        textarea name=(name) rows="8" { "\n" (value) }
+                    } @else {
+                        input name=(name) value=(value);
+                    }
+                }
+            }
+            button { "Submit again" }
+        }
+    }
+}
+
+fn error_page(error: &ApiError, below: &Markup) -> Response {
+    let status = error.status();
+    let body = error.body();
+    let title = match status {
+        StatusCode::NOT_FOUND => "Not found",
+        StatusCode::FORBIDDEN => "Not authorized",
+        _ if status.is_client_error() => "Request rejected",
+        _ => "Something went wrong",
+    };
+    let content = html! {
+        header { a.home href="/console" { "Chronik" } }
+        main id="main" {
+            h1 { (title) }
+            div #failure {
+                p { (prose(&body.message)) }
+                @if !body.hint.is_empty() { p.hint { (prose(&body.hint)) } }
+            }
+            (below)
+            p.actions { a href="/console" { "Go to the overview" } a href="/console/topics" { "Go to the topics" } }
+        }
+    };
+    let mut response = whole(title, &content);
+    *response.status_mut() = status;
+    response
+}
