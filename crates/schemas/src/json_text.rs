@@ -11,7 +11,7 @@ use crate::InvalidSchema;
 /// records.
 const MAX_TEXT: usize = 1024 * 1024;
 
-/// The maximum nesting depth of a schema's JSON, which is the limit of the recursive parser.
+/// The maximum nesting depth of JSON, which is also that of `serde_json`.
 pub(crate) const MAX_DEPTH: usize = 127;
 
 /// Parses a schema text. Accepts C-style comments, as Avro's own parser does.
@@ -37,7 +37,7 @@ pub(crate) fn check_length(text: &str) -> Result<(), InvalidSchema> {
 
 /// Parses JSON without comments, of any length.
 pub(crate) fn parse(text: &str) -> Result<Value, InvalidSchema> {
-    serde_json::from_str(text)
+    crate::parse_stored_value(text.as_bytes())
         .map_err(|error| InvalidSchema(format!("the schema is not valid JSON: {error}")))
 }
 

@@ -6,11 +6,13 @@ mod fault;
 mod frame;
 mod json;
 mod json_text;
+mod json_value;
 mod parsed;
 mod protobuf;
 
 pub use avro::AvroSchema;
 pub use frame::frame;
 pub use json::JsonSchema;
+pub use json_value::{InvalidJson, deserialize_value, parse_stored_value, parse_value};
 pub use parsed::{InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType};
 pub use protobuf::ProtobufSchema;

@@ -10,6 +10,7 @@ mod matching;
 mod messages;
 mod model;
 mod pattern;
+mod sample;
 #[cfg(test)]
 mod tests;
 
@@ -52,8 +53,8 @@ impl JsonSchema {
         }
     }
 
-    pub(crate) fn sample(&self) -> serde_json::Value {
-        serde_json::Value::Null
+    pub(crate) fn sample(&self) -> Value {
+        sample::sample(&self.0.documents)
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
@@ -67,7 +68,7 @@ impl JsonSchema {
     }
 
     pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
-        serde_json::from_slice(bytes)
+        crate::parse_stored_value(bytes)
             .map_err(|error| SchemaMismatch(format!("the value is not valid JSON: {error}")))
     }
 
