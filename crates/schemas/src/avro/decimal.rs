@@ -1,71 +1,129 @@
-//! Decimals, which Avro stores as big-endian two's complement integers.
+//! Decimals, which Avro stores as big-endian two's complement integers. They are never rounded.
 
-/// The largest scale that is formatted as a decimal.
-const MAX_SCALE: u32 = 1000;
+use num_bigint::{BigInt, Sign};
 
-/// Formats a decimal, such as `-12.50`. Values longer than 16 bytes are shown as bytes.
-pub(super) fn show(bytes: &[u8], scale: u32) -> String {
-    let Some(number) = whole(bytes).filter(|_| scale < MAX_SCALE) else {
-        return bytes.iter().fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}"));
-    };
-    let sign = if number < 0 { "-" } else { "" };
+use super::limits::ValueBudget;
+use super::number::NumberLiteral;
+use crate::fault::ValueFault;
+
+/// The maximum number of digits, and the maximum scale of a `decimal`. Converting between bases takes quadratic time.
+const MAX_DIGITS: usize = 10_000;
+
+/// The size of the largest integer with [`MAX_DIGITS`] digits, in bytes.
+const MAX_BYTES: usize = 4153;
+
+/// A `big-decimal` with a larger scale is formatted with an exponent.
+const MAX_PLAIN_SCALE: usize = 100;
+
+/// Formats a `decimal`, such as `-12.50`. Returns `None` if it has no bytes, or too many digits.
+pub(super) fn show(bytes: &[u8], scale: u32, limits: &mut ValueBudget) -> Result<Option<String>, ValueFault> {
     let scale = scale as usize;
+    if scale > MAX_DIGITS {
+        return Ok(None);
+    }
+    limits.spend(scale)?;
+    Ok(digits(bytes, limits)?.map(|(sign, digits)| with_point(sign, &digits, scale)))
+}
+
+/// Formats a `big-decimal` so that parsing it gives the same scale. Returns `None` as [`show`] does.
+pub(super) fn show_big(
+    bytes: &[u8],
+    scale: i32,
+    limits: &mut ValueBudget,
+) -> Result<Option<String>, ValueFault> {
+    Ok(digits(bytes, limits)?.map(|(sign, digits)| match usize::try_from(scale) {
+        Ok(scale @ ..=MAX_PLAIN_SCALE) => with_point(sign, &digits, scale),
+        _ => format!("{sign}{digits}e{:+}", -i64::from(scale)),
+    }))
+}
+
+/// Returns the sign and the digits of an integer.
+fn digits(bytes: &[u8], limits: &mut ValueBudget) -> Result<Option<(&'static str, String)>, ValueFault> {
+    // A `fixed` repeats the sign up to its size.
+    let is_padding = |pair: &&[u8]| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff]);
+    let bytes = bytes.get(bytes.windows(2).take_while(is_padding).count()..).unwrap_or(bytes);
+    if !(1..=MAX_BYTES).contains(&bytes.len()) {
+        return Ok(None);
+    }
+    limits.spend(conversion_cost(bytes.len() * 5 / 2))?;
+    let number = BigInt::from_signed_bytes_be(bytes);
+    let sign = if number.sign() == Sign::Minus { "-" } else { "" };
+    let digits = number.magnitude().to_string();
+    Ok((digits.len() <= MAX_DIGITS).then_some((sign, digits)))
+}
+
+fn with_point(sign: &str, digits: &str, scale: usize) -> String {
     // Keep at least one digit before the point.
-    let digits = format!("{:0>width$}", number.unsigned_abs(), width = scale + 1);
-    match digits.len().checked_sub(scale).and_then(|point| digits.split_at_checked(point)) {
-        Some((before, after)) if !after.is_empty() => format!("{sign}{before}.{after}"),
-        _ => format!("{sign}{digits}"),
+    let mut text = format!("{sign}{}{digits}", "0".repeat((scale + 1).saturating_sub(digits.len())));
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
     }
+    text
 }
 
-fn whole(bytes: &[u8]) -> Option<i128> {
-    let first = *bytes.first()?;
-    let missing = 16usize.checked_sub(bytes.len())?;
-    let mut all = [if first >= 0x80 { 0xff } else { 0 }; 16];
-    all.get_mut(missing..)?.copy_from_slice(bytes);
-    Some(i128::from_be_bytes(all))
+/// Converts a number to the bytes of a `decimal`. `size` is the size of a `fixed` type, which holds `precision` digits.
+/// `subject` formats the number for an error.
+pub(super) fn read(
+    number: &NumberLiteral,
+    (precision, scale): (u32, u32),
+    size: Option<usize>,
+    subject: impl Fn() -> String,
+    limits: &mut ValueBudget,
+) -> Result<Vec<u8>, ValueFault> {
+    let too_many = |most: u32, side: &str| {
+        ValueFault::new(format!(
+            "{} has more than the {most} digits {side} the point that decimal({precision},{scale}) holds",
+            subject()
+        ))
+    };
+    let (digits, own_scale) = number.reduced();
+    let zeros = if digits.is_empty() { 0 } else { i64::from(scale) - own_scale };
+    if zeros < 0 {
+        return Err(too_many(scale, "after"));
+    }
+    if digits.len() as i64 + zeros > i64::from(precision) {
+        return Err(too_many(precision.saturating_sub(scale), "before"));
+    }
+    let bytes = integer(number.is_negative, digits, zeros as usize, subject, limits)?;
+    let fill = if number.is_negative && !digits.is_empty() { 0xff } else { 0 };
+    Ok([vec![fill; size.unwrap_or(0).saturating_sub(bytes.len())], bytes].concat())
 }
 
-/// Parses a formatted decimal into bytes. `size` is the size of a `fixed` type.
-pub(super) fn read(text: &str, precision: u32, scale: u32, size: Option<usize>) -> Result<Vec<u8>, String> {
-    if let Some(digits) = text.strip_prefix("0x") {
-        let bytes = super::encode::hex(digits)
-            .ok_or_else(|| format!("{text:?} has no valid hexadecimal bytes after 0x"))?;
-        return match size.filter(|size| *size != bytes.len()) {
-            Some(size) => Err(format!("{text:?} has {} bytes, but the type requires {size}", bytes.len())),
-            None => Ok(bytes),
-        };
+/// Converts a number to the unscaled bytes and the scale of a `big-decimal`.
+pub(super) fn read_big(
+    number: &NumberLiteral,
+    subject: impl Fn() -> String,
+    limits: &mut ValueBudget,
+) -> Result<(Vec<u8>, i32), ValueFault> {
+    let scale = i32::try_from(number.scale).map_err(|_| {
+        ValueFault::new(format!("{} is out of range for a big-decimal, whose scale is an int", subject()))
+    })?;
+    Ok((integer(number.is_negative, &number.digits, 0, subject, limits)?, scale))
+}
+
+/// Returns the fewest bytes that hold the integer with these digits, followed by `zeros` zeros.
+fn integer(
+    is_negative: bool,
+    digits: &str,
+    zeros: usize,
+    subject: impl Fn() -> String,
+    limits: &mut ValueBudget,
+) -> Result<Vec<u8>, ValueFault> {
+    let count = digits.len().saturating_add(zeros);
+    if count > MAX_DIGITS {
+        return Err(ValueFault::new(format!(
+            "{} needs {count} digits, which exceeds the limit of {MAX_DIGITS}; write its bytes in hexadecimal, as \
+             \"0x…\"",
+            subject()
+        )));
     }
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => ("-", digits),
-        None => ("", text),
-    };
-    let (before, after) = digits.split_once('.').unwrap_or((digits, ""));
-    let missing = (scale as usize).checked_sub(after.len()).filter(|_| scale < MAX_SCALE);
-    let good = !before.is_empty()
-        && [before, after].iter().all(|part| part.bytes().all(|digit| digit.is_ascii_digit()));
-    let (true, Some(missing)) = (good, missing) else {
-        return Err(format!("{text:?} is not a decimal number with up to {scale} digits after the point"));
-    };
-    let digits = format!("{before}{after}{}", "0".repeat(missing));
-    let digits = digits.trim_start_matches('0');
-    let number: Option<i128> =
-        format!("{sign}0{digits}").parse().ok().filter(|_| digits.len() <= precision as usize);
-    let number = number.ok_or_else(|| format!("{text:?} has more than {} digits", precision.min(38)))?;
-    let bytes = number.to_be_bytes();
-    let fill = if number < 0 { 0xff } else { 0 };
-    let sign = |byte: u8| (byte >= 0x80) == (number < 0);
-    // Use the fewest bytes that preserve the sign.
-    let spare = bytes
-        .windows(2)
-        .take_while(|pair| matches!(pair, [one, next] if *one == fill && sign(*next)))
-        .count();
-    let short = bytes.get(spare..).unwrap_or(&bytes);
-    match size {
-        None => Ok(short.to_vec()),
-        Some(size) => match size.checked_sub(short.len()) {
-            Some(more) => Ok([vec![fill; more], short.to_vec()].concat()),
-            None => Err(format!("{text:?} does not fit in {size} bytes")),
-        },
-    }
+    limits.spend(conversion_cost(count))?;
+    let sign = if is_negative { "-" } else { "" };
+    let number = format!("{sign}0{digits}{}", "0".repeat(zeros)).parse::<BigInt>();
+    Ok(number.map_err(|error| ValueFault::new(format!("{}: {error}", subject())))?.to_signed_bytes_be())
+}
+
+/// Returns the budget that converting this many digits uses, so that one record cannot take long.
+fn conversion_cost(digits: usize) -> usize {
+    digits + digits * digits / 1000
 }

@@ -1,12 +1,13 @@
 //! Decodes Avro's binary encoding to JSON, in a human-readable form or in Avro's JSON encoding.
 
+use std::fmt::Write as _;
+
 use serde_json::{Map, Number, Value};
 
 use super::limits::{VALUE, ValueBudget};
 use super::logical::Logical;
-use super::shape::{self, JsonShape};
 use super::types::{AvroKind, AvroType, AvroTypeId, Types};
-use super::{decimal, moment};
+use super::{decimal, moment, shape};
 use crate::JsonForm;
 use crate::fault::ValueFault;
 
@@ -40,7 +41,7 @@ struct AvroDecoder<'a> {
     form: JsonForm,
 }
 
-impl AvroDecoder<'_> {
+impl<'a> AvroDecoder<'a> {
     fn value(&mut self, id: AvroTypeId) -> Result<Value, ValueFault> {
         self.limits.spend(VALUE)?;
         let types = self.types;
@@ -56,9 +57,9 @@ impl AvroDecoder<'_> {
                 let number = self.long()?;
                 let number = i32::try_from(number)
                     .map_err(|_| ValueFault::new(format!("{number} is too large for an int")))?;
-                whole(number.into(), self.logical(one))
+                whole(number.into(), self.logical(one), self.form)
             }
-            AvroKind::Long => whole(self.long()?, self.logical(one)),
+            AvroKind::Long => whole(self.long()?, self.logical(one), self.form),
             AvroKind::Float => {
                 let number = f32::from_le_bytes(self.array()?);
                 // Use the shortest digits that round-trip as a `float`: 0.1, not 0.10000000149011612.
@@ -70,14 +71,13 @@ impl AvroDecoder<'_> {
                 self.bytes(length, one)?
             }
             AvroKind::Fixed(_, size) => self.bytes(*size, one)?,
-            AvroKind::String => {
-                let length = self.length()?;
-                String::from_utf8_lossy(self.take(length)?).into_owned().into()
-            }
+            AvroKind::String => self.text()?.into(),
             AvroKind::Enum(_, symbols) => {
                 let at = self.length()?;
                 let symbol = symbols.list.get(at);
-                symbol.ok_or_else(|| ValueFault::new(format!("the enum has no symbol {at}")))?.as_str().into()
+                let symbol = symbol.ok_or_else(|| ValueFault::new(format!("the enum has no symbol {at}")))?;
+                self.limits.spend(symbol.len())?;
+                symbol.as_str().into()
             }
             AvroKind::Union(branches) => {
                 let (branch, value) = self.branch(branches)?;
@@ -101,10 +101,9 @@ impl AvroDecoder<'_> {
                 let mut map = Map::new();
                 while let Some(count) = self.block()? {
                     for _ in 0..count {
-                        let length = self.length()?;
-                        let name = String::from_utf8_lossy(self.take(length)?).into_owned();
-                        let value = self.value(*values).map_err(|fault| fault.within(&name))?;
-                        map.insert(name, value);
+                        let name = self.text()?;
+                        let value = self.value(*values).map_err(|fault| fault.within(name))?;
+                        map.insert(name.to_owned(), value);
                     }
                 }
                 self.limits.leave();
@@ -145,12 +144,7 @@ impl AvroDecoder<'_> {
         value: Value,
     ) -> Result<Value, ValueFault> {
         let is_clear = match self.form {
-            JsonForm::Readable => {
-                // A map with the key `long` could be misread as a `long` branch.
-                let looks_named = shape::named(self.types, branches, &value)
-                    .is_some_and(|(at, ..)| shape::is_named(self.types, branches, at));
-                !looks_named && shape::only(self.types, branches, JsonShape::of(&value)) == Some(branch)
-            }
+            JsonForm::Readable => !shape::needs_name(self.types, branches, branch, &value),
             JsonForm::Standard => value.is_null(),
             JsonForm::Typed => true,
         };
@@ -176,7 +170,16 @@ impl AvroDecoder<'_> {
         let logical = self.logical(one);
         let bytes = self.take(length)?;
         Ok(match logical {
-            Some(Logical::Decimal { scale, .. }) => decimal::show(bytes, scale).into(),
+            Some(Logical::Decimal { scale, .. }) => {
+                decimal_value(decimal::show(bytes, scale, &mut self.limits)?, bytes, self.form)
+            }
+            Some(Logical::BigDecimal) => {
+                let text = match self.split_big_decimal(bytes) {
+                    Some((unscaled, scale)) => decimal::show_big(unscaled, scale, &mut self.limits)?,
+                    None => None,
+                };
+                decimal_value(text, bytes, self.form)
+            }
             Some(Logical::Uuid) => uuid(bytes).into(),
             Some(Logical::Duration) => {
                 let part = |at: usize| {
@@ -190,12 +193,26 @@ impl AvroDecoder<'_> {
         })
     }
 
+    /// Returns the unscaled integer and the scale of a `big-decimal`, which holds them as `bytes` and an `int`.
+    fn split_big_decimal(&self, bytes: &'a [u8]) -> Option<(&'a [u8], i32)> {
+        let mut inner = AvroDecoder { rest: bytes, limits: ValueBudget::of(0), ..*self };
+        let unscaled = inner.length().and_then(|length| inner.take(length)).ok()?;
+        let scale = i32::try_from(inner.long().ok()?).ok()?;
+        inner.rest.is_empty().then_some((unscaled, scale))
+    }
+
+    fn text(&mut self) -> Result<&'a str, ValueFault> {
+        let length = self.length()?;
+        std::str::from_utf8(self.take(length)?)
+            .map_err(|error| ValueFault::new(format!("a string is not valid UTF-8: {error}")))
+    }
+
     /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &AvroType) -> Option<Logical> {
         one.logical.filter(|_| self.form != JsonForm::Standard)
     }
 
-    fn take(&mut self, length: usize) -> Result<&[u8], ValueFault> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8], ValueFault> {
         let left = self.rest.len();
         let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(|| {
             ValueFault::new(format!("the record is truncated: expected {length} more bytes, found {left}"))
@@ -218,16 +235,34 @@ impl AvroDecoder<'_> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let [byte] = self.array()?;
+            if shift == 63 && byte > 1 {
+                break;
+            }
             number |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Ok((number >> 1) as i64 ^ -((number & 1) as i64));
             }
         }
-        Err(ValueFault::new("a varint is longer than ten bytes"))
+        Err(ValueFault::new("a varint has more than 64 bits"))
     }
 }
 
-fn whole(number: i64, logical: Option<Logical>) -> Value {
+/// Renders a decimal. One that could not be formatted is rendered as its bytes, in hexadecimal.
+fn decimal_value(text: Option<String>, bytes: &[u8], form: JsonForm) -> Value {
+    match text {
+        Some(text) if form == JsonForm::Typed => text.parse().map_or_else(|_| text.into(), Value::Number),
+        Some(text) => text.into(),
+        None => {
+            let mut text = "0x".to_owned();
+            for byte in bytes {
+                let _ = write!(text, "{byte:02x}");
+            }
+            text.into()
+        }
+    }
+}
+
+fn whole(number: i64, logical: Option<Logical>, form: JsonForm) -> Value {
     let text = match logical {
         Some(Logical::Date) => moment::date(number),
         Some(Logical::Time(unit)) => moment::time(number, unit),
@@ -238,8 +273,8 @@ fn whole(number: i64, logical: Option<Logical>) -> Value {
     match (text, logical) {
         (Some(text), _) => text.into(),
         // An out-of-range time is still rendered as a string, so that the union branch stays identifiable.
-        (None, Some(_)) => number.to_string().into(),
-        (None, None) => number.into(),
+        (None, Some(_)) if form == JsonForm::Readable => number.to_string().into(),
+        (None, _) => number.into(),
     }
 }
 

@@ -2,20 +2,28 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Value};
 
 use super::limits::{VALUE, ValueBudget};
 use super::logical::Logical;
+use super::number::FloatFit;
+use super::scalar::{self, unfit};
 use super::shape::{self, JsonShape};
 use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Types};
-use super::{decimal, moment};
 use crate::JsonForm;
 use crate::fault::ValueFault;
 use crate::json_text::short;
 
-/// The record size that the encoding limits are derived from. It allows a million values, counting the union branches
-/// that are tried.
+/// The record size that the encoding limits are derived from. It allows a million values or 64 MiB of text, counting
+/// defaults and the union branches that are tried.
 const ROOM: usize = 256 * 1024;
+
+// The losses by which a union's branches are ranked. One loss outweighs any number of smaller ones.
+
+/// The value is kept, but was written like one of another type: `1.0` for an `int`, `"007"` for a `decimal`.
+const OTHER_NOTATION: u64 = 1;
+const ROUNDED_TO_DOUBLE: u64 = 1 << 21;
+const ROUNDED_TO_FLOAT: u64 = 1 << 42;
 
 /// Encodes a value.
 pub(super) fn encode(
@@ -24,12 +32,18 @@ pub(super) fn encode(
     value: &Value,
     form: JsonForm,
 ) -> Result<Vec<u8>, ValueFault> {
-    let mut writer =
-        AvroEncoder { types, out: Vec::new(), limits: ValueBudget::of(ROOM), form, is_default: false };
+    let mut writer = AvroEncoder {
+        types,
+        out: Vec::new(),
+        limits: ValueBudget::of(ROOM),
+        form,
+        is_default: false,
+        loss: 0,
+    };
     let one = types.get(root);
     match &one.kind {
         // Registry clients write top-level bytes without a length prefix.
-        AvroKind::Bytes => bytes(one, writer.logical(one), None, value),
+        AvroKind::Bytes => writer.bytes(one, None, value),
         _ => {
             writer.value(root, value)?;
             Ok(writer.out)
@@ -44,41 +58,48 @@ struct AvroEncoder<'a> {
     form: JsonForm,
     /// Whether a field default is being encoded. Defaults use neither logical types nor union branch names.
     is_default: bool,
+    /// The sum of the losses of the values in `out`.
+    loss: u64,
 }
 
 impl AvroEncoder<'_> {
     fn value(&mut self, id: AvroTypeId, value: &Value) -> Result<(), ValueFault> {
-        self.limits.spend(VALUE)?;
+        let text = value.as_str().or_else(|| Some(value.as_number()?.as_str()));
+        self.limits.spend(VALUE + text.map_or(0, str::len))?;
         let types = self.types;
         let one = types.get(id);
-        let logical = self.logical(one);
         match (&one.kind, value) {
             (AvroKind::Null, Value::Null) => {}
             (AvroKind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
             (AvroKind::Int | AvroKind::Long, _) => {
-                let number = whole(logical, value).ok_or_else(|| unfit(one, value))?;
-                if matches!(one.kind, AvroKind::Int) && i32::try_from(number).is_err() {
-                    return Err(ValueFault::new(format!("{number} is too large for an int")));
-                }
+                let number = scalar::integer(one, self.logical(one), value)?;
+                let is_usual = match value {
+                    Value::String(text) => text.parse::<i64>().is_err(),
+                    _ => value.is_i64() && text != Some("-0"),
+                };
+                self.lose(OTHER_NOTATION, !is_usual);
                 self.long(number);
             }
             (AvroKind::Float, _) => {
-                let number = float(value).ok_or_else(|| unfit(one, value))?;
-                self.out.extend((number as f32).to_le_bytes());
+                let (number, fit) = scalar::float::<f32>(one, value, self.is_default)?;
+                self.lose(ROUNDED_TO_FLOAT, fit != FloatFit::Exact);
+                self.out.extend(number.to_le_bytes());
             }
             (AvroKind::Double, _) => {
-                let number = float(value).ok_or_else(|| unfit(one, value))?;
+                let (number, fit) = scalar::float::<f64>(one, value, self.is_default)?;
+                self.lose(ROUNDED_TO_DOUBLE, fit != FloatFit::Exact);
                 self.out.extend(number.to_le_bytes());
             }
             (AvroKind::Bytes, _) => {
-                let bytes = bytes(one, logical, None, value)?;
+                let bytes = self.bytes(one, None, value)?;
                 self.long(bytes.len() as i64);
                 self.out.extend(bytes);
             }
             (AvroKind::Fixed(_, size), _) => {
                 // A short number may expand to the full size.
                 self.limits.spend(*size)?;
-                self.out.extend(bytes(one, logical, Some(*size), value)?);
+                let bytes = self.bytes(one, Some(*size), value)?;
+                self.out.extend(bytes);
             }
             (AvroKind::String, Value::String(text)) => self.text(text),
             (AvroKind::Enum(_, symbols), Value::String(text)) => {
@@ -106,6 +127,7 @@ impl AvroEncoder<'_> {
                     self.long(map.len() as i64);
                 }
                 for (name, each) in map {
+                    self.limits.spend(name.len())?;
                     self.text(name);
                     self.value(*values, each).map_err(|fault| fault.within(name))?;
                 }
@@ -143,12 +165,12 @@ impl AvroEncoder<'_> {
         Err(ValueFault::new(format!("the schema has no field {:?}", strange.map_or("", String::as_str))))
     }
 
-    /// Encodes a union's value. The branch is the first of:
+    /// Encodes a union's value. A branch name that `decode` would have written selects its branch. Otherwise, these
+    /// are tried in order, and the first one with the least loss is used:
     ///
-    /// 1. the named branch, if that branch is always named;
-    /// 2. the only branch with the value's shape;
-    /// 3. the named branch;
-    /// 4. the first branch that accepts the value.
+    /// 1. the only branch with the value's shape;
+    /// 2. the named branch;
+    /// 3. the other branches, unless one is named.
     fn branch(&mut self, branches: &[AvroTypeId], value: &Value) -> Result<(), ValueFault> {
         self.limits.enter()?;
         let written = self.choose(branches, value);
@@ -158,38 +180,46 @@ impl AvroEncoder<'_> {
 
     fn choose(&mut self, branches: &[AvroTypeId], value: &Value) -> Result<(), ValueFault> {
         self.limits.spend(branches.len())?;
-        let start = self.out.len();
         let tagged = shape::named(self.types, branches, value);
-        let is_sure = |at| match self.form {
+        let is_sure = match self.form {
             _ if self.is_default => false,
-            JsonForm::Readable | JsonForm::Typed => shape::is_named(self.types, branches, at),
+            JsonForm::Readable | JsonForm::Typed => shape::reads_as_named(self.types, branches, value),
             JsonForm::Standard => true,
         };
-        if let Some((at, tag, inner)) = tagged.filter(|(at, ..)| is_sure(*at)) {
-            let written = self.of_branch(branches, at, inner).map_err(|fault| fault.within(tag));
-            if written.is_ok() || self.form == JsonForm::Standard {
-                return written;
+        let mut fault = None;
+        if let Some((at, tag, inner)) = tagged.filter(|_| is_sure) {
+            match self.of_branch(branches, at, inner).map_err(|fault| fault.within(tag)) {
+                // Hand-written input may omit the branch name.
+                Err(error) if self.form != JsonForm::Standard => fault = Some(error),
+                written => return written,
             }
-            // Hand-written input may omit the branch name.
-            self.out.truncate(start);
         }
         let only = shape::only(self.types, branches, JsonShape::of(value));
-        let mut fault = None;
-        if let Some(at) = only.and_then(|only| branches.iter().position(|branch| *branch == only)) {
-            match self.of_branch(branches, at, value) {
-                Ok(()) => return Ok(()),
-                Err(error) => fault = Some(error),
+        let only = only.and_then(|only| branches.iter().position(|branch| *branch == only));
+        let named = tagged.filter(|_| !is_sure).map(|(at, tag, inner)| (at, Some(tag), inner));
+        let others = (0..branches.len()).filter(|at| tagged.is_none() && Some(*at) != only);
+        let unnamed = |at| (at, None, value);
+        let (start, loss) = (self.out.len(), self.loss);
+        let mut best: Option<(u64, Vec<u8>)> = None;
+        for (at, tag, value) in only.map(unnamed).into_iter().chain(named).chain(others.map(unnamed)) {
+            match (self.of_branch(branches, at, value), tag) {
+                (Ok(()), _) if self.loss == loss => return Ok(()),
+                (Ok(()), _) => {
+                    let attempt = (std::mem::replace(&mut self.loss, loss), self.out.split_off(start));
+                    best = best.filter(|(least, _)| *least <= attempt.0).or(Some(attempt));
+                }
+                // An untried branch might be the one that keeps the value.
+                (Err(error), _) if self.limits.is_exhausted() => return Err(error),
+                (Err(error), Some(tag)) => fault = Some(error.within(tag)),
+                (Err(error), None) if Some(at) == only => fault = fault.or(Some(error)),
+                (Err(error), None) if self.is_only_type(branches, at) => fault = fault.or(Some(error)),
+                (Err(_), None) => {}
             }
-            self.out.truncate(start);
         }
-        if let Some((at, tag, inner)) = tagged {
-            return self.of_branch(branches, at, inner).map_err(|fault| fault.within(tag));
-        }
-        for at in 0..branches.len() {
-            if self.of_branch(branches, at, value).is_ok() {
-                return Ok(());
-            }
-            self.out.truncate(start);
+        if let Some((least, bytes)) = best {
+            self.loss = least;
+            self.out.extend(bytes);
+            return Ok(());
         }
         Err(fault.unwrap_or_else(|| {
             let tags: Vec<String> =
@@ -202,21 +232,44 @@ impl AvroEncoder<'_> {
         }))
     }
 
+    /// Returns whether the union only makes the logical type at this index optional, so that its error is the cause.
+    fn is_only_type(&self, branches: &[AvroTypeId], at: usize) -> bool {
+        let is_as_expected = |(index, branch): (usize, &AvroTypeId)| match self.types.get(*branch) {
+            one if index == at => self.logical(one).is_some(),
+            one => matches!(one.kind, AvroKind::Null),
+        };
+        branches.len() <= 2 && branches.iter().enumerate().all(is_as_expected)
+    }
+
+    /// Encodes a value as the branch at this index. A failure leaves no trace, except in the budget.
     fn of_branch(&mut self, branches: &[AvroTypeId], at: usize, value: &Value) -> Result<(), ValueFault> {
         let branch =
             *branches.get(at).ok_or_else(|| ValueFault::new(format!("the union has no branch {at}")))?;
+        let (start, loss, depth, is_default) =
+            (self.out.len(), self.loss, *self.limits.depth(), self.is_default);
         self.long(at as i64);
-        // A failed attempt returns without restoring these.
-        let (depth, is_default) = (*self.limits.depth(), self.is_default);
-        let written = self.value(branch, value);
-        *self.limits.depth() = depth;
-        self.is_default = is_default;
-        written
+        self.value(branch, value).inspect_err(|_| {
+            self.out.truncate(start);
+            (self.loss, *self.limits.depth(), self.is_default) = (loss, depth, is_default);
+        })
+    }
+
+    fn bytes(&mut self, one: &AvroType, size: Option<usize>, value: &Value) -> Result<Vec<u8>, ValueFault> {
+        let logical = self.logical(one);
+        if let (Some(Logical::Decimal { .. } | Logical::BigDecimal), Value::String(text)) = (logical, value) {
+            let has_leading_zero = matches!(text.as_bytes(), [b'0', next, ..] if *next != b'.');
+            self.lose(OTHER_NOTATION, has_leading_zero || text.contains(['e', 'E']));
+        }
+        scalar::bytes(one, logical, size, value, &mut self.limits)
+    }
+
+    fn lose(&mut self, loss: u64, is_lost: bool) {
+        self.loss = self.loss.saturating_add(if is_lost { loss } else { 0 });
     }
 
     /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &AvroType) -> Option<Logical> {
-        one.logical.filter(|_| self.form == JsonForm::Readable && !self.is_default)
+        one.logical.filter(|_| self.form != JsonForm::Standard && !self.is_default)
     }
 
     fn text(&mut self, text: &str) {
@@ -225,102 +278,16 @@ impl AvroEncoder<'_> {
     }
 
     fn long(&mut self, number: i64) {
-        let mut rest = ((number << 1) ^ (number >> 63)) as u64;
-        while rest >= 0x80 {
-            self.out.push(rest as u8 | 0x80);
-            rest >>= 7;
-        }
-        self.out.push(rest as u8);
+        write_long(&mut self.out, number);
     }
 }
 
-fn whole(logical: Option<Logical>, value: &Value) -> Option<i64> {
-    let (Some(logical), Value::String(text)) = (logical, value) else {
-        return value.as_i64();
-    };
-    let moment = match logical {
-        Logical::Date => moment::read_date(text),
-        Logical::Time(unit) => moment::read_time(text, unit),
-        Logical::Timestamp(unit) => moment::read_timestamp(text, unit),
-        Logical::LocalTimestamp(unit) => moment::read_local(text, unit),
-        _ => None,
-    };
-    moment.or_else(|| text.parse().ok())
-}
-
-fn float(value: &Value) -> Option<f64> {
-    match value.as_str() {
-        Some("NaN") => Some(f64::NAN),
-        Some("Infinity") => Some(f64::INFINITY),
-        Some("-Infinity") => Some(f64::NEG_INFINITY),
-        _ => value.as_f64(),
+/// Appends a zigzag varint.
+pub(super) fn write_long(out: &mut Vec<u8>, number: i64) {
+    let mut rest = ((number << 1) ^ (number >> 63)) as u64;
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
     }
-}
-
-fn bytes(
-    one: &AvroType,
-    logical: Option<Logical>,
-    size: Option<usize>,
-    value: &Value,
-) -> Result<Vec<u8>, ValueFault> {
-    let bytes = match (logical, value) {
-        (Some(Logical::Decimal { precision, scale }), Value::String(text)) => {
-            decimal::read(text, precision, scale, size).map_err(ValueFault::new)?
-        }
-        (Some(Logical::Decimal { precision, scale }), Value::Number(number)) => {
-            decimal::read(&plain(number), precision, scale, size).map_err(ValueFault::new)?
-        }
-        (Some(Logical::Uuid), Value::String(text)) => {
-            hex(&text.replace('-', "")).ok_or_else(|| unfit(one, value))?
-        }
-        (Some(Logical::Duration), Value::Object(map)) => {
-            let part = |name: &str| map.get(name)?.as_u64().and_then(|part| u32::try_from(part).ok());
-            let parts = part("months").zip(part("days")).zip(part("millis"));
-            let ((months, days), millis) = parts.ok_or_else(|| unfit(one, value))?;
-            [months, days, millis].map(u32::to_le_bytes).concat()
-        }
-        (_, Value::String(text)) => {
-            let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
-            bytes.map_err(|_| {
-                ValueFault::new(format!(
-                    "{} has characters above U+00FF; each character must represent one byte",
-                    short(value)
-                ))
-            })?
-        }
-        _ => return Err(unfit(one, value)),
-    };
-    match size.filter(|size| *size != bytes.len()) {
-        Some(size) => Err(ValueFault::new(format!(
-            "{} has {} bytes, but the type requires {size}",
-            short(value),
-            bytes.len()
-        ))),
-        None => Ok(bytes),
-    }
-}
-
-/// Formats a number in decimal notation: without the exponent that JSON uses for 0.000001, and without a trailing
-/// point. Large numbers are unchanged, because they may have lost precision.
-fn plain(number: &Number) -> String {
-    match number.as_f64().filter(|float| number.is_f64() && float.abs() < 1e15) {
-        Some(float) => float.to_string(),
-        None => number.to_string(),
-    }
-}
-
-/// Decodes hexadecimal digits.
-pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = digits.chars().map(|digit| digit.to_digit(16)?.try_into().ok()).collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    Some(digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect())
-}
-
-fn unfit(one: &AvroType, value: &Value) -> ValueFault {
-    let logical = one.properties.get("logicalType").filter(|_| one.logical.is_some()).and_then(Value::as_str);
-    ValueFault::new(format!(
-        "{} is not a valid {}",
-        short(value),
-        logical.map_or_else(|| one.kind.tag(), str::to_owned)
-    ))
+    out.push(rest as u8);
 }

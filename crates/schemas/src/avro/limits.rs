@@ -38,6 +38,10 @@ impl ValueBudget {
         }
     }
 
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.left == 0
+    }
+
     pub(super) fn enter(&mut self) -> Result<(), ValueFault> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {

@@ -10,10 +10,17 @@ mod decode;
 mod defaults;
 mod encode;
 mod equal;
+#[cfg(test)]
+mod exact_tests;
 mod limits;
 mod logical;
 mod moment;
+mod number;
 mod parse;
+mod sample;
+#[cfg(test)]
+mod sample_tests;
+mod scalar;
 mod shape;
 #[cfg(test)]
 mod tests;
@@ -89,8 +96,8 @@ impl AvroSchema {
         write::write(types, *root, HashSet::new(), false).unwrap_or_else(|_| canonical.clone())
     }
 
-    pub(crate) fn sample(&self) -> serde_json::Value {
-        serde_json::Value::Null
+    pub(crate) fn sample(&self) -> Value {
+        sample::sample(&self.0.types, self.0.root)
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::logical::TimeUnit;
+use super::logical::{Logical, TimeUnit};
 
 const DAY: i128 = 24 * 60 * 60 * 1_000_000_000;
 
@@ -41,28 +41,27 @@ fn shown(nanos: i128) -> Option<String> {
     OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format(&Rfc3339).ok()
 }
 
-// These return `None` for other formats, and for times that are finer than the unit.
-
-pub(super) fn read_timestamp(text: &str, unit: TimeUnit) -> Option<i64> {
-    whole(read(text)?, unit.nanos())
-}
-
-pub(super) fn read_local(text: &str, unit: TimeUnit) -> Option<i64> {
-    whole(read(&format!("{text}Z"))?, unit.nanos())
-}
-
-pub(super) fn read_date(text: &str) -> Option<i64> {
-    whole(read(&format!("{text}T00:00:00Z"))?, DAY)
-}
-
-pub(super) fn read_time(text: &str, unit: TimeUnit) -> Option<i64> {
-    whole(read(&format!("1970-01-01T{text}Z"))?, unit.nanos())
-}
-
-fn read(text: &str) -> Option<i128> {
-    Some(OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos())
-}
-
-fn whole(nanos: i128, unit: i128) -> Option<i64> {
-    (nanos % unit == 0).then(|| i64::try_from(nanos / unit).ok())?
+/// Parses a date or a time. The error is the reason why the type cannot hold it.
+pub(super) fn read(text: &str, logical: Logical) -> Result<i64, String> {
+    let (full, unit, example) = match logical {
+        Logical::Date => (format!("{text}T00:00:00Z"), DAY, "2026-01-31"),
+        Logical::Time(unit) => (format!("1970-01-01T{text}Z"), unit.nanos(), "12:00:00.5"),
+        Logical::Timestamp(unit) => (text.to_owned(), unit.nanos(), "2026-01-31T12:00:00.5Z"),
+        Logical::LocalTimestamp(unit) => (format!("{text}Z"), unit.nanos(), "2026-01-31T12:00:00.5"),
+        _ => return Err("expected an integer".to_owned()),
+    };
+    let parsed = OffsetDateTime::parse(&full, &Rfc3339);
+    let nanos = parsed.map_err(|_| format!("expected an integer, or a string like {example:?}"))?;
+    let nanos = nanos.unix_timestamp_nanos();
+    // The parser rounds leap seconds down, and drops the digits after the ninth.
+    if full.get(17..19) == Some("60") {
+        return Err("Avro has no leap seconds".to_owned());
+    }
+    let fraction = full.get(19..).and_then(|rest| rest.strip_prefix('.')).unwrap_or_default();
+    let has_dropped_digits =
+        fraction.bytes().take_while(u8::is_ascii_digit).skip(9).any(|digit| digit != b'0');
+    if has_dropped_digits || nanos % unit != 0 {
+        return Err(format!("the type holds {} digits after the point", 9u32.saturating_sub(unit.ilog10())));
+    }
+    i64::try_from(nanos / unit).map_err(|_| "nanoseconds only reach from 1677-09-21 to 2262-04-11".to_owned())
 }

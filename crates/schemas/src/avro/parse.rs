@@ -43,7 +43,8 @@ impl AvroParser {
 
     /// Parses a whole schema.
     pub(super) fn read(&mut self, text: &str) -> Result<AvroTypeId, InvalidSchema> {
-        let json = json_text::read(text)?;
+        let mut json = json_text::read(text)?;
+        to_doubles(&mut json)?;
         let read = self.any(&json, "")?;
         self.link()?;
         // If an equal type was already defined, keep using that one.
@@ -312,6 +313,23 @@ impl AvroParser {
         let good = name.starts_with(letter) && name.chars().all(|each| letter(each) || digit(each));
         let rule = "Names consist of letters, digits and _, and must not start with a digit";
         if good { Ok(()) } else { Err(InvalidSchema(format!("invalid {what} {name:?}. {rule}"))) }
+    }
+}
+
+/// Replaces every number that is not a 64-bit integer with the nearest `double`. The canonical text, and with it the
+/// schema's id, must not depend on how a number is spelled: `1.50` is `1.5`.
+fn to_doubles(json: &mut Value) -> Result<(), InvalidSchema> {
+    match json {
+        Value::Number(number) if number.as_str() == "-0" || !(number.is_i64() || number.is_u64()) => {
+            let double = number.as_f64().map(Value::from);
+            *json = double.ok_or_else(|| {
+                InvalidSchema(format!("{} is out of range for a double; write it as a string", short(json)))
+            })?;
+            Ok(())
+        }
+        Value::Array(list) => list.iter_mut().try_for_each(to_doubles),
+        Value::Object(map) => map.values_mut().try_for_each(to_doubles),
+        _ => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::logical::Logical;
+use super::number;
 use super::types::{AvroKind, AvroType, AvroTypeId, Types};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +57,29 @@ pub(super) fn named<'v>(
     Some((at, name, inner))
 }
 
-/// Returns whether this branch is always named, because another branch has the same shape.
-pub(super) fn is_named(types: &Types, branches: &[AvroTypeId], at: usize) -> bool {
-    let branch = branches.get(at).copied();
-    let shape = branch.map(|branch| JsonShape::of_type(types.get(branch)));
-    shape.is_some_and(|shape| shape != JsonShape::Object && only(types, branches, shape) != branch)
+/// Returns whether the readable form wraps this value of a branch in the branch's name.
+pub(super) fn needs_name(types: &Types, branches: &[AvroTypeId], branch: AvroTypeId, value: &Value) -> bool {
+    // A map with the key `long` could be misread as a `long` branch.
+    only(types, branches, JsonShape::of(value)) != Some(branch) || reads_as_named(types, branches, value)
+}
+
+/// Returns whether a value looks like one that the readable form has wrapped in its branch's name.
+pub(super) fn reads_as_named(types: &Types, branches: &[AvroTypeId], mut value: &Value) -> bool {
+    while let Some((at, _, inner)) = named(types, branches, value) {
+        let Some(&branch) = branches.get(at) else { break };
+        let one = types.get(branch);
+        let shape = JsonShape::of_type(one);
+        let is_non_finite = matches!(one.kind, AvroKind::Float | AvroKind::Double)
+            && inner.as_str().and_then(number::non_finite).is_some();
+        if is_non_finite || only(types, branches, shape) != Some(branch) {
+            return true;
+        }
+        if shape != JsonShape::Object {
+            break;
+        }
+        value = inner;
+    }
+    false
 }
 
 /// Returns the only branch of a union with this shape. Its values are rendered without the branch name.

@@ -42,6 +42,28 @@ fn the_canonical_text_is_ordered_and_compact() {
 }
 
 #[test]
+fn the_spelling_of_a_number_does_not_change_a_schema() {
+    let fixed = |number: &str| format!(r#"{{"type":"fixed","name":"F","size":1,"x":[{number}]}}"#);
+    for (written, printed) in [
+        ("1.50", "1.5"),
+        ("1e2", "100.0"),
+        ("-0", "-0.0"),
+        ("1e-999", "0.0"),
+        ("0.1234567890123456789", "0.12345678901234568"),
+        ("18446744073709551615", "18446744073709551615"),
+        ("100000000000000000000", "1.0E20"),
+    ] {
+        assert_eq!(canonical(&fixed(written)), fixed(printed));
+        // Two definitions of a name must be equal.
+        let twice = format!(r#"[{},{{"type":"array","items":{}}}]"#, fixed(written), fixed(printed));
+        assert_eq!(canonical(&twice), format!(r#"[{},{{"type":"array","items":"F"}}]"#, fixed(printed)));
+    }
+    rejected(&fixed("1e999"), "out of range");
+    rejected(r#"{"type":"fixed","name":"F","size":1.0}"#, "size");
+    misfit(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":1.0}]}"#, "valid int");
+}
+
+#[test]
 fn types_are_printed_once_and_then_referenced_by_name() {
     let text = r#"{"type": "record", "name": "a.Tree", "fields": [
         {"name": "left", "type": ["null", "Tree"], "default": null},

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use crate::{JsonForm, ParsedSchema, SchemaType};
 
-fn schema(text: &str) -> ParsedSchema {
+pub(super) fn schema(text: &str) -> ParsedSchema {
     ParsedSchema::parse(SchemaType::Avro, text, &[]).expect(text)
 }
 
-fn field(of: &str) -> ParsedSchema {
+pub(super) fn field(of: &str) -> ParsedSchema {
     schema(&format!(r#"{{"type":"record","name":"R","fields":[{{"name":"f","type":{of}}}]}}"#))
 }
 
@@ -62,11 +62,7 @@ fn logical_types_are_human_readable() {
     assert!(small.encode(&json!({"f": 1e22})).is_err());
     let whole = field(r#"{"type":"bytes","logicalType":"decimal","precision":9}"#);
     assert_eq!(whole.encode(&json!({"f": 2.0})), Ok(vec![2, 2]));
-    both(
-        &decimal,
-        &[[34, 1].as_slice(), &[0; 16]].concat(),
-        &json!({"f": format!("0x01{}", "00".repeat(16))}),
-    );
+    both(&decimal, &[0], &json!({"f": "0x"}));
     let uuid = field(r#"{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}"#);
     both(&uuid, &[0xab; 16], &json!({"f": "abababab-abab-abab-abab-abababababab"}));
     let duration = field(r#"{"type":"fixed","name":"D","size":12,"logicalType":"duration"}"#);
@@ -174,7 +170,7 @@ fn trying_nested_union_branches_terminates() {
 }
 
 /// Returns a schema with every type, in error-prone positions.
-fn every_type() -> ParsedSchema {
+pub(super) fn every_type() -> ParsedSchema {
     schema(
         r#"{"type":"record","name":"n.R","fields":[
         {"name":"next","type":["null","R",{"type":"map","values":["string","bytes","boolean"]}]},

@@ -169,6 +169,8 @@ proptest! {
             let normal = read(&schema.normalized()).map(|again| again.normalized());
             prop_assert_eq!(normal, Some(schema.normalized()));
             prop_assert!(schema.problems_reading(&schema).is_empty());
+            let sample = schema.sample();
+            prop_assert_eq!(schema.encode(&sample).and_then(|bytes| schema.decode(&bytes)), Ok(sample));
         }
     }
 }
