@@ -87,7 +87,7 @@ pub(super) struct ProtoField {
     pub kind: ProtoFieldType,
     pub name: String,
     pub number: i32,
-    pub default: Option<String>,
+    pub default: Option<Literal>,
     pub json_name: Option<String>,
     pub options: Vec<ProtoOption>,
 }
@@ -159,6 +159,8 @@ pub(super) struct ProtoOption {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Literal {
     Text(String),
+    /// A string whose escape sequences are not valid UTF-8.
+    Bytes(Vec<u8>),
     /// `true`, or the name of an enum constant.
     Word(String),
     Number(String),
@@ -169,11 +171,11 @@ pub(super) enum Literal {
 }
 
 impl Literal {
-    /// Returns the value if it is a single word, number or string.
+    /// Returns the value if it is a single word, number or text.
     pub(super) fn plain(&self) -> Option<&str> {
         match self {
             Literal::Text(text) | Literal::Word(text) | Literal::Number(text) => Some(text),
-            Literal::Map(_) | Literal::List(_) | Literal::Inner(_) => None,
+            Literal::Bytes(_) | Literal::Map(_) | Literal::List(_) | Literal::Inner(_) => None,
         }
     }
 }

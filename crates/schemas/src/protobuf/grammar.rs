@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 
 use super::file::{
-    Constant, Enum, Extend, Extensions, Label, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup,
-    ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
+    Constant, Enum, Extend, Extensions, Label, Literal, Oneof, ProtoField, ProtoFieldType, ProtoFile,
+    ProtoGroup, ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
 };
 use super::reader::{DEEPEST, ProtoLexer};
 use crate::InvalidSchema;
@@ -220,21 +220,24 @@ impl ProtoParser<'_> {
         let number = self.reader.number()?;
         let mut options = self.reader.settings()?;
         let default = self.take_out(&mut options, "default")?;
-        let json_name = self.take_out(&mut options, "json_name")?;
+        let json_name = match self.take_out(&mut options, "json_name")? {
+            Some(Literal::Bytes(_)) => return Err(self.reader.error_here("'json_name' is not valid UTF-8")),
+            name => name.as_ref().and_then(Literal::plain).map(str::to_owned),
+        };
         self.reader.expect(b';')?;
         Ok(ProtoField { label, kind, name, number, default, json_name, options })
     }
 
     /// Removes a pseudo-option, which belongs to the field itself.
-    fn take_out(&self, options: &mut Vec<ProtoOption>, name: &str) -> Result<Option<String>, InvalidSchema> {
+    fn take_out(&self, options: &mut Vec<ProtoOption>, name: &str) -> Result<Option<Literal>, InvalidSchema> {
         let mut found = None;
         for option in options.extract_if(.., |option| !option.custom && option.name == name) {
-            let Some(value) = option.value.plain() else {
+            if matches!(option.value, Literal::Map(_) | Literal::List(_) | Literal::Inner(_)) {
                 return Err(self
                     .reader
                     .error_here(format_args!("'{name}' must be a string, a number or an identifier")));
-            };
-            found = Some(value.to_owned());
+            }
+            found = Some(option.value);
         }
         Ok(found)
     }
@@ -319,8 +322,8 @@ impl ProtoParser<'_> {
         if matches!(self.reader.peek()?, b',' | b';' | b'[') {
             return Ok(Range::Number(first));
         }
-        let word = self.reader.word()?;
-        if word != "to" {
+        if !self.reader.take_keyword("to")? {
+            let word = self.reader.word()?;
             return Err(self.reader.error_here(format_args!("expected ',', ';' or 'to', found '{word}'")));
         }
         let last = match self.reader.peek()? {

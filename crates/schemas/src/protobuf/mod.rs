@@ -1,13 +1,12 @@
 //! Protocol Buffers schemas.
 
 mod compare;
-mod cost;
 mod descriptor;
 mod difference;
 mod file;
 mod grammar;
-mod json;
 mod known;
+mod literal;
 mod names;
 mod normalize;
 mod printer;
@@ -21,12 +20,12 @@ use std::sync::{Arc, OnceLock};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use prost_reflect::DescriptorPool;
 
 use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch};
 use compare::ComparedSchema;
 use file::ProtoFile;
 use names::NameResolver;
+use values::MessageTypes;
 
 /// The maximum size of one file's text. By default, topics accept no larger records.
 const LONGEST: usize = 1 << 20;
@@ -38,7 +37,7 @@ pub struct ProtobufSchema {
     /// The imported files, by import name.
     imported: Arc<[(String, ProtoFile)]>,
     canonical: Arc<str>,
-    pool: Arc<OnceLock<Result<DescriptorPool, SchemaMismatch>>>,
+    types: Arc<OnceLock<Result<MessageTypes, SchemaMismatch>>>,
 }
 
 impl ProtobufSchema {
@@ -59,7 +58,7 @@ impl ProtobufSchema {
         });
         let imported = imported.collect::<Result<Arc<[_]>, InvalidSchema>>()?;
         let canonical = printer::print(&file).into();
-        Ok(ProtobufSchema { file: Arc::new(file), imported, canonical, pool: Arc::default() })
+        Ok(ProtobufSchema { file: Arc::new(file), imported, canonical, types: Arc::default() })
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -74,10 +73,6 @@ impl ProtobufSchema {
     /// Returns the file's descriptor in base64, which some clients request.
     pub fn serialized(&self) -> String {
         BASE64.encode(self.descriptor_of("default", &self.file))
-    }
-
-    pub(crate) fn sample(&self) -> serde_json::Value {
-        serde_json::Value::Null
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {

@@ -79,7 +79,7 @@ impl Normalizer<'_> {
 
     fn message(&self, scope: &str, message: &ProtoMessage) -> Result<ProtoMessage, InvalidSchema> {
         let mut oneofs = all(&message.oneofs, |oneof| self.oneof(scope, oneof))?;
-        oneofs.retain(|oneof| !oneof.fields.is_empty());
+        oneofs.retain(|oneof| !(oneof.fields.is_empty() && oneof.groups.is_empty()));
         oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
         let extensions = message.extensions.iter().flat_map(|extensions| {
             let options = self.settings(scope, &extensions.options);
@@ -384,7 +384,7 @@ fn number(text: &str) -> String {
         None => None,
     };
     if let Some(whole) = whole {
-        return if whole == 0 { "0".to_owned() } else { format!("{sign}{whole}") };
+        return format!("{sign}{whole}");
     }
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() && digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') => {

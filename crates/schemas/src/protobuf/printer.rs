@@ -6,6 +6,8 @@ use super::file::{
     ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, enums, is_scalar, messages,
 };
 use super::grammar::GREATEST_NUMBER;
+use super::literal;
+use super::reader::ProtoLexer;
 
 /// Returns the text of the file.
 pub(super) fn print(file: &ProtoFile) -> String {
@@ -112,7 +114,7 @@ impl Printer {
         let inner = level + 1;
         let mut braces = self.open(level, &format!("message {}", message.name));
         self.part(&mut braces, &message.reserved);
-        message.reserved.iter().for_each(|ranges| self.reserved(ranges, inner));
+        message.reserved.iter().for_each(|ranges| self.reserved(ranges, GREATEST_NUMBER, inner));
         self.part(&mut braces, &message.options);
         self.options(&message.options, inner);
         self.part(&mut braces, &message.fields);
@@ -130,14 +132,14 @@ impl Printer {
         self.close(&braces);
     }
 
-    fn reserved(&mut self, ranges: &[Range], level: usize) {
-        self.line(level, &format!("reserved {};", listed(ranges)));
+    fn reserved(&mut self, ranges: &[Range], greatest: i32, level: usize) {
+        self.line(level, &format!("reserved {};", listed(ranges, greatest)));
     }
 
     fn extensions(&mut self, extensions: &Extensions, level: usize) {
         self.indent(level);
         self.add("extensions ");
-        self.add(&listed(&extensions.ranges));
+        self.add(&listed(&extensions.ranges, GREATEST_NUMBER));
         self.settings(extensions.options.iter().collect(), level);
         self.add(";\n");
     }
@@ -171,7 +173,7 @@ impl Printer {
     fn one_enum(&mut self, one: &Enum, level: usize) {
         let mut braces = self.open(level, &format!("enum {}", one.name));
         self.part(&mut braces, &one.reserved);
-        one.reserved.iter().for_each(|ranges| self.reserved(ranges, level + 1));
+        one.reserved.iter().for_each(|ranges| self.reserved(ranges, i32::MAX, level + 1));
         // An enum has no blank lines between its sections.
         if braces.is_empty {
             self.part(&mut braces, &one.options);
@@ -292,6 +294,7 @@ impl Printer {
     fn literal(&mut self, literal: &Literal, level: usize) {
         match literal {
             Literal::Text(text) => self.add(&format!("\"{}\"", escaped(text))),
+            Literal::Bytes(bytes) => self.add(&format!("\"{}\"", literal::escape(bytes))),
             Literal::Word(word) | Literal::Number(word) => self.add(word),
             Literal::Inner(inner) => self.setting(inner, level),
             Literal::Map(entries) => {
@@ -323,14 +326,19 @@ impl Printer {
 pub(super) fn own_settings(field: &ProtoField) -> impl Iterator<Item = ProtoOption> {
     let setting = |name: &str, value| ProtoOption { name: name.to_owned(), custom: false, value };
     let default =
-        field.default.as_ref().map(|text| setting("default", literal_of_default(&field.kind, text)));
+        field.default.as_ref().map(|value| setting("default", literal_of_default(&field.kind, value)));
     let json_name = field.json_name.as_ref().map(|text| setting("json_name", Literal::Text(text.clone())));
     default.into_iter().chain(json_name)
 }
 
 /// Returns a default as a literal of the field's type.
-fn literal_of_default(kind: &ProtoFieldType, text: &str) -> Literal {
+fn literal_of_default(kind: &ProtoFieldType, value: &Literal) -> Literal {
+    let Some(text) = value.plain() else { return value.clone() };
     match kind {
+        // Without quotes, this text could not be parsed again.
+        _ if !ProtoLexer::new(text).signed_word().is_ok_and(|word| word == text) => {
+            Literal::Text(text.to_owned())
+        }
         ProtoFieldType::Named(name) if matches!(name.as_str(), "string" | "bytes") => {
             Literal::Text(text.to_owned())
         }
@@ -339,11 +347,12 @@ fn literal_of_default(kind: &ProtoFieldType, text: &str) -> Literal {
     }
 }
 
-fn listed(ranges: &[Range]) -> String {
+/// Formats ranges, where `max` stands for `greatest`.
+fn listed(ranges: &[Range], greatest: i32) -> String {
     let texts = ranges.iter().map(|range| match range {
         Range::Name(name) => format!("\"{}\"", escaped(name)),
         Range::Number(number) => number.to_string(),
-        Range::Numbers(first, last) if *last >= GREATEST_NUMBER => format!("{first} to max"),
+        Range::Numbers(first, last) if *last >= greatest => format!("{first} to max"),
         Range::Numbers(first, last) => format!("{first} to {last}"),
     });
     texts.collect::<Vec<_>>().join(", ")

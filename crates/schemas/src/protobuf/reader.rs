@@ -1,5 +1,7 @@
 //! The lexer for `.proto` files: words, numbers and quoted strings.
 
+use super::file::Literal;
+use super::literal;
 use crate::InvalidSchema;
 
 /// The maximum nesting depth of messages, and of option values. Descriptor decoders allow 100 for both together, and
@@ -18,7 +20,7 @@ pub(super) struct ProtoLexer<'a> {
 
 impl<'a> ProtoLexer<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        ProtoLexer { text, at: 0, depth: 0 }
+        ProtoLexer { text: text.strip_prefix('\u{feff}').unwrap_or(text), at: 0, depth: 0 }
     }
 
     /// Returns the number of bytes read.
@@ -59,7 +61,7 @@ impl<'a> ProtoLexer<'a> {
     fn skip(&mut self) -> Result<(), InvalidSchema> {
         loop {
             let rest = self.rest();
-            let trimmed = rest.trim_start_matches([' ', '\t', '\r', '\n']);
+            let trimmed = rest.trim_start_matches([' ', '\t', '\r', '\n', '\u{b}', '\u{c}']);
             self.at += rest.len() - trimmed.len();
             if trimmed.starts_with("//") {
                 self.at += trimmed.find('\n').unwrap_or(trimmed.len());
@@ -164,88 +166,94 @@ impl<'a> ProtoLexer<'a> {
         Err(self.error_here(format_args!("the fully qualified name exceeds {LONGEST_NAME} characters")))
     }
 
-    /// Reads an option name: `name`, `(name)` or `[name]`. Returns the bare name and the opening bracket, if any.
-    pub(super) fn option_name(&mut self, dots: bool) -> Result<(&'a str, Option<u8>), InvalidSchema> {
+    /// Reads an option name: `name`, `(name)`, `[name]` or `[type/url]`. Returns the bare name and the opening bracket,
+    /// if any.
+    pub(super) fn option_name(&mut self, dots: bool) -> Result<(String, Option<u8>), InvalidSchema> {
         let close = match self.peek()? {
             b'(' => b')',
             b'[' => b']',
-            _ => return Ok((self.letters(dots)?, None)),
+            _ => return Ok((self.letters(dots)?.to_owned(), None)),
         };
         let open = self.byte();
         self.at += 1;
-        let word = self.word()?;
+        let mut name = self.word()?.to_owned();
+        while close == b']' && self.take(b'/')? {
+            name.push('/');
+            name.push_str(self.word()?);
+        }
         self.expect(close)?;
-        Ok((word, open))
+        Ok((name, open))
     }
 
-    /// Reads a decimal or hexadecimal integer.
-    pub(super) fn number(&mut self) -> Result<i32, InvalidSchema> {
+    /// Consumes this keyword if it is next. Unlike a [word](Self::word), it ends before a minus sign.
+    pub(super) fn take_keyword(&mut self, keyword: &str) -> Result<bool, InvalidSchema> {
+        self.skip()?;
+        let after = self.rest().strip_prefix(keyword);
+        let found =
+            after.is_some_and(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_'));
+        self.at += if found { keyword.len() } else { 0 };
+        Ok(found)
+    }
+
+    /// Reads a number or an identifier, with its sign. A plus sign is dropped.
+    pub(super) fn signed_word(&mut self) -> Result<String, InvalidSchema> {
+        let sign = if !self.take(b'+')? && self.take(b'-')? { "-" } else { "" };
         let word = self.word()?;
-        let hexadecimal = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
-        let number = match hexadecimal {
-            Some(digits) => i32::from_str_radix(digits, 16),
-            None => word.parse(),
-        };
-        number.map_err(|_| self.error_here(format_args!("expected an integer, found '{word}'")))
+        let mut text = format!("{sign}{word}");
+        let is_number = word.starts_with(|c: char| c.is_ascii_digit() || c == '.');
+        if is_number && word.ends_with(['e', 'E']) && self.byte() == Some(b'+') {
+            self.at += 1;
+            text.push('+');
+            text.push_str(self.word()?);
+        }
+        Ok(text)
     }
 
-    /// Reads a quoted string. Adjacent strings are concatenated.
+    /// Reads a 32-bit integer.
+    pub(super) fn number(&mut self) -> Result<i32, InvalidSchema> {
+        let word = self.signed_word()?;
+        let number = literal::integer(&word).and_then(|number| i32::try_from(number).ok());
+        number.ok_or_else(|| self.error_here(format_args!("expected an integer, found '{word}'")))
+    }
+
+    /// Reads a quoted string that must be text.
     pub(super) fn quoted(&mut self) -> Result<String, InvalidSchema> {
-        let mut text = String::new();
+        match self.string()? {
+            Literal::Text(text) => Ok(text),
+            _ => Err(self.error_here("the escape sequences of this string are not valid UTF-8")),
+        }
+    }
+
+    /// Reads a quoted string, whose escape sequences may form any bytes. Adjacent strings are concatenated.
+    pub(super) fn string(&mut self) -> Result<Literal, InvalidSchema> {
+        let mut bytes = Vec::new();
         loop {
             let quote = self.peek()?;
             if !matches!(quote, b'"' | b'\'') {
                 return Err(self.error_here("expected a quoted string"));
             }
             self.at += 1;
-            self.until(char::from(quote), &mut text)?;
+            self.until(char::from(quote), &mut bytes)?;
             self.skip()?;
             if !matches!(self.byte(), Some(b'"' | b'\'')) {
-                return Ok(text);
+                return Ok(
+                    String::from_utf8(bytes).map_or_else(|e| Literal::Bytes(e.into_bytes()), Literal::Text)
+                );
             }
         }
     }
 
-    fn until(&mut self, quote: char, text: &mut String) -> Result<(), InvalidSchema> {
+    fn until(&mut self, quote: char, bytes: &mut Vec<u8>) -> Result<(), InvalidSchema> {
         loop {
             let rest = self.rest();
             let end = rest.find([quote, '\\']).ok_or_else(|| self.error_here("unterminated string"))?;
-            text.push_str(rest.get(..end).unwrap_or(""));
+            bytes.extend_from_slice(rest.as_bytes().get(..end).unwrap_or_default());
             self.at += end + 1;
             if rest.as_bytes().get(end) != Some(&b'\\') {
                 return Ok(());
             }
-            text.push(self.escaped()?);
+            let length = literal::unescape(self.rest(), bytes);
+            self.at += length.ok_or_else(|| self.error_here("incomplete or invalid escape sequence"))?;
         }
-    }
-
-    /// Reads the escape sequence after a backslash.
-    fn escaped(&mut self) -> Result<char, InvalidSchema> {
-        let c = self.rest().chars().next().ok_or_else(|| self.error_here("unterminated string"))?;
-        if c.is_digit(8) {
-            return self.code(8, 3);
-        }
-        self.at += c.len_utf8();
-        Ok(match c {
-            'a' => '\u{7}',
-            'b' => '\u{8}',
-            'f' => '\u{c}',
-            'n' => '\n',
-            'r' => '\r',
-            't' => '\t',
-            'v' => '\u{b}',
-            'x' | 'X' => return self.code(16, 2),
-            other => other,
-        })
-    }
-
-    fn code(&mut self, radix: u32, longest: usize) -> Result<char, InvalidSchema> {
-        let digits = self.rest().chars().take(longest).map_while(|c| c.to_digit(radix)).collect::<Vec<_>>();
-        if digits.is_empty() {
-            return Err(self.error_here("expected digits after \\x"));
-        }
-        self.at += digits.len();
-        let code = digits.into_iter().fold(0, |code, digit| code * radix + digit);
-        char::from_u32(code).ok_or_else(|| self.error_here("invalid character code"))
     }
 }

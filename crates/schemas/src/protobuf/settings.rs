@@ -25,17 +25,17 @@ impl ProtoLexer<'_> {
     /// Parses `name = value`, or `name: value` within a value.
     pub(super) fn setting(&mut self, between: u8) -> Result<ProtoOption, InvalidSchema> {
         let (name, around) = self.option_name(true)?;
-        let name = if around == Some(b'[') { format!("[{name}]") } else { name.to_owned() };
+        let name = if around == Some(b'[') { format!("[{name}]") } else { name };
         let mut parts = Vec::new();
         while between == b'=' && self.take(b'.')? {
             let (part, around) = self.option_name(false)?;
-            parts.push((part.to_owned(), around == Some(b'(')));
+            parts.push((part, around == Some(b'(')));
             if parts.len() > 16 {
                 return Err(self.error_here("an option name may have at most 16 parts"));
             }
         }
-        // The colon is optional before a map.
-        if between == b'=' || self.peek()? != b'{' {
+        // The colon is optional before a map or a list of maps.
+        if between == b'=' || !matches!(self.peek()?, b'{' | b'<' | b'[') {
             self.expect(between)?;
         }
         let mut value = self.literal()?;
@@ -47,9 +47,9 @@ impl ProtoLexer<'_> {
 
     fn literal(&mut self) -> Result<Literal, InvalidSchema> {
         Ok(match self.peek()? {
-            b'{' => {
+            open @ (b'{' | b'<') => {
                 self.enter()?;
-                let map = self.map()?;
+                let map = self.map(open, if open == b'{' { b'}' } else { b'>' })?;
                 self.leave();
                 Literal::Map(map)
             }
@@ -59,17 +59,17 @@ impl ProtoLexer<'_> {
                 self.leave();
                 Literal::List(list)
             }
-            b'"' | b'\'' => Literal::Text(self.quoted()?),
-            b'0'..=b'9' | b'-' => Literal::Number(self.word()?.to_owned()),
-            _ => Literal::Word(self.word()?.to_owned()),
+            b'"' | b'\'' => self.string()?,
+            b'0'..=b'9' | b'-' | b'+' => Literal::Number(self.signed_word()?),
+            _ => Literal::Word(self.signed_word()?),
         })
     }
 
-    fn map(&mut self) -> Result<Vec<(String, Literal)>, InvalidSchema> {
-        self.expect(b'{')?;
+    fn map(&mut self, open: u8, close: u8) -> Result<Vec<(String, Literal)>, InvalidSchema> {
+        self.expect(open)?;
         let mut entries: Vec<(String, Literal)> = Vec::new();
         let mut places = HashMap::new();
-        while !self.take(b'}')? {
+        while !self.take(close)? {
             let ProtoOption { name, value, .. } = self.setting(b':')?;
             let place = *places.entry(name.clone()).or_insert(entries.len());
             match entries.get_mut(place) {

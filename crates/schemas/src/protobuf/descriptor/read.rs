@@ -7,8 +7,8 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use super::options;
 use crate::InvalidSchema;
 use crate::protobuf::file::{
-    Constant, Enum, Extend, Extensions, Label, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoMessage,
-    ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax,
+    Constant, Enum, Extend, Extensions, Label, Literal, Oneof, ProtoField, ProtoFieldType, ProtoFile,
+    ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax,
 };
 use crate::protobuf::reader::ProtoLexer;
 
@@ -204,11 +204,11 @@ fn field(part: &DescriptorView, is_proto3: bool) -> ProtoField {
 }
 
 /// Converts a default. Bytes are escaped as in source code.
-fn default(kind: i32, text: String) -> String {
+fn default(kind: i32, text: String) -> Literal {
     if scalar(kind) == "bytes" {
-        ProtoLexer::new(&format!("\"{text}\"")).quoted().unwrap_or(text)
+        ProtoLexer::new(&format!("\"{text}\"")).string().unwrap_or(Literal::Text(text))
     } else {
-        text
+        Literal::Text(text)
     }
 }
 

@@ -5,9 +5,10 @@ use prost_reflect::prost::Message as _;
 
 use super::options;
 use crate::protobuf::file::{
-    Enum, Extend, Label, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup, ProtoMessage, ProtoOption,
-    ProtoService, ProtoType, Range, Rpc, Syntax, enums, is_scalar, messages,
+    Enum, Extend, Label, Literal, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup, ProtoMessage,
+    ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, enums, is_scalar, messages,
 };
+use crate::protobuf::literal;
 use crate::protobuf::names::{NameResolver, TypeDefinition, within};
 
 /// The scalar types with their descriptor type numbers.
@@ -199,8 +200,8 @@ impl DescriptorWriter<'_> {
                 out.text(6, &format!(".{}", within(scope, &entry_name(&field.name))));
             }
         }
-        if let Some(text) = &field.default {
-            out.text(7, &default(&field.kind, text));
+        if let Some(value) = &field.default {
+            out.text(7, &default(&field.kind, value));
         }
         self.options(out, 8, "google.protobuf.FieldOptions", &field.options);
         oneof.into_iter().for_each(|place| out.count(9, place));
@@ -299,22 +300,20 @@ fn is_entry(message: &ProtoMessage) -> bool {
     (key.number, value.number) == (1, 2) && matches!(&key.kind, ProtoFieldType::Named(name) if is_key(name))
 }
 
-/// Converts a default. Descriptors store bytes as text, with numeric escapes for non-printable bytes.
-fn default(kind: &ProtoFieldType, text: &str) -> String {
-    if !matches!(kind, ProtoFieldType::Named(name) if name == "bytes") {
-        return text.to_owned();
+/// Converts a default. Descriptors store integers in decimal, and bytes with escape sequences.
+fn default(kind: &ProtoFieldType, value: &Literal) -> String {
+    let bytes = match value {
+        Literal::Bytes(bytes) => bytes,
+        other => other.plain().unwrap_or_default().as_bytes(),
+    };
+    let text = String::from_utf8_lossy(bytes);
+    let name = if let ProtoFieldType::Named(name) = kind { name.as_str() } else { "" };
+    match (name, literal::integer(&text)) {
+        ("bytes", _) => literal::escape(bytes),
+        ("double" | "float", Some(0)) if text.starts_with('-') => "-0".to_owned(),
+        (name, Some(number)) if name != "string" => number.to_string(),
+        _ => text.into_owned(),
     }
-    let mut escaped = String::with_capacity(text.len());
-    for byte in
-        text.chars().flat_map(|c| u8::try_from(c).map_or_else(|_| c.to_string().into_bytes(), |b| vec![b]))
-    {
-        if byte.is_ascii_alphanumeric() || byte == b' ' {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("\\{byte:03o}"));
-        }
-    }
-    escaped
 }
 
 fn bounds(range: &Range) -> Option<(i32, i32)> {

@@ -99,3 +99,14 @@ fn a_change_in_an_import_is_reported_at_the_fields_that_use_it() {
     assert_eq!(problems, expected);
     assert_eq!(short(&writer.problems_reading(&writer)), [""; 0]);
 }
+
+#[test]
+fn a_field_can_be_added_to_thousands() {
+    for (open, close) in [("", ""), ("oneof o {", "}")] {
+        let [writer, reader] = [16_000, 16_001].map(|count| {
+            let fields = (1..=count).map(|number| format!("M f{number} = {number};")).collect::<String>();
+            parsed(&format!("syntax = 'proto3'; message M {{ {open} {fields} {close} }}"))
+        });
+        assert_eq!(short(&reader.problems_reading(&writer)), [""; 0]);
+    }
+}

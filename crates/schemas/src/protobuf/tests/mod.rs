@@ -3,6 +3,7 @@
 mod compare;
 mod damaged;
 mod descriptor;
+mod mapping;
 mod normalize;
 mod text;
 mod values;
@@ -63,12 +64,14 @@ message Receipt { string order_id = 1; }
 
 #[test]
 fn a_value_that_would_take_too_much_memory_is_not_decoded() {
-    let schema =
-        parsed("syntax = \"proto3\"; message A { repeated A all = 1; int32 n = 2; repeated bool bits = 3; }");
+    let name = "n".repeat(1000);
+    let schema = parsed(&format!(
+        "syntax = 'proto3'; message A {{ repeated A all = 1; int32 {name} = 2; repeated bool bits = 3; }}"
+    ));
     let nested = |count| [&[0][..], &[0x0a, 2, 0x10, 1].repeat(count)].concat();
     assert_eq!(schema.decode(&nested(1_000)).unwrap()["all"].as_array().unwrap().len(), 1_000);
     let packed = [&[0, 0x1a, 0x80, 0x80, 0x80, 0x02][..], &vec![1; 4 << 20]].concat();
-    for bytes in [nested(250_000), packed] {
-        assert!(schema.decode(&bytes).unwrap_err().0.contains("takes more than 256 MiB"));
+    for (bytes, expected) in [(nested(10_000), "more than 10 MiB"), (packed, "more than 256 MiB")] {
+        assert!(schema.decode(&bytes).is_err_and(|error| error.0.ends_with(expected)), "{expected}");
     }
 }

@@ -100,3 +100,24 @@ fn names_can_not_make_a_short_text_long() {
         assert!(parse_error(&text).contains("name exceeds 512 characters"), "{text}");
     }
 }
+
+#[test]
+fn literals_have_the_values_that_protoc_gives_them() {
+    let schema = parsed(
+        r#"message M { optional bytes b = 010 [default = "\xff\1" 'é']; optional double d = 0XA [default = - 1.e+3];
+          optional string s = 1 [default = "\303\251\u00e9\ud83d\ude00\U0001F600"]; optional int32 i = 2 [default = -0x10]; }
+        enum E { A = -0x80000000; reserved -5 to-1, 1 to 600000000; }"#,
+    );
+    for expected in [
+        r#"b = 8 [default = "\377\001\303\251"]"#,
+        "d = 10 [default = -1.e+3]",
+        r#"s = 1 [default = "éé😀😀"]"#,
+        "A = -2147483648",
+        "reserved -5 to -1, 1 to 600000000;",
+    ] {
+        assert!(schema.canonical().contains(expected), "{expected}: {}", schema.canonical());
+    }
+    assert_eq!(parsed(schema.canonical()).canonical(), schema.canonical());
+    assert_eq!(parsed(&schema.serialized()).normalized(), schema.normalized());
+    assert_eq!(schema.encode(&serde_json::json!({"i": 1})).unwrap(), [0, 16, 1]);
+}

@@ -82,7 +82,7 @@ fn mismatched_values_are_rejected_with_a_reason() {
     for (value, expected) in [
         (json!({"b": {"k": {"someN": [1, "x"]}}}), "b.k.someN[1]: \"x\" is not a valid int32 ("),
         (json!({"b": {"k": {"some_n": [1.5]}}}), "b.k.some_n[0]: 1.5 is not a valid int32 ("),
-        (json!({"b": {"k": {"n": 1}}}), "b.k: {\"n\":1} is not a valid B ("),
+        (json!({"b": {"k": {"n": 1}}}), "b.k: B has no field \"n\"; its fields are [\"someN\"]"),
     ] {
         let error = schema.encode(&value).unwrap_err().0;
         assert!(error.starts_with(expected), "{error}");
