@@ -76,6 +76,12 @@ impl<'a> Prefix<'a> {
         let (context, subject) = split(written);
         Self { context: Some(context), subject }
     }
+
+    /// Returns whether the prefix selects a qualified subject name.
+    pub(crate) fn selects(&self, name: &str) -> bool {
+        let (context, subject) = split(name);
+        self.context.is_none_or(|own| own == context) && subject.starts_with(self.subject)
+    }
 }
 
 /// Returns the topic that a subject belongs to: its name without `-key` or `-value`.

@@ -8,7 +8,9 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_records::{Batch, BatchBuilder, BatchOptions, Batches, DEFAULT_MAX_DECOMPRESSED_BYTES};
+use chronik_records::{
+    Batch, BatchBuilder, BatchOptions, Batches, Compression, DEFAULT_MAX_DECOMPRESSED_BYTES,
+};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -18,6 +20,10 @@ use crate::log::{Log, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC};
 use crate::parser::CachingParser;
 use crate::record::{InvalidRegistryRecord, RegistryKey, RegistryValue};
 use crate::state::{RegistryChange, RegistryState, SkipReason};
+
+/// Larger batches are compressed. A record holds its schema as a quoted string, so the largest schemas would otherwise
+/// exceed the topic's `max.message.bytes`.
+const UNCOMPRESSED_BYTES_MAX: usize = 512 << 10;
 
 /// How long a write is retried while the topic has no leader.
 const WRITE_WAIT: Duration = Duration::from_secs(15);
@@ -415,15 +421,18 @@ fn batch(
     records: &[(RegistryKey, Option<RegistryValue>)],
     now_ms: i64,
 ) -> LookupResult<Bytes> {
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    let mut add = |key: &[u8], value: Option<&[u8]>| {
-        batch.append(now_ms, Some(key), value, &[]).map_err(RegistryError::too_large)
-    };
+    let mut encoded = Vec::new();
     for (key, value) in records {
-        if let Some(spelling) = state.other_spelling(key) {
-            add(spelling, None)?;
-        }
-        add(&key.write(), value.as_ref().map(RegistryValue::write).as_deref())?;
+        encoded.extend(state.other_spelling(key).map(|spelling| (spelling.to_vec(), None)));
+        encoded.push((key.write().to_vec(), value.as_ref().map(RegistryValue::write)));
+    }
+    let bytes: usize =
+        encoded.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.len())).sum();
+    let compression = if bytes > UNCOMPRESSED_BYTES_MAX { Compression::Gzip } else { Compression::None };
+    let mut batch =
+        BatchBuilder::new(BatchOptions { encoding: compression.into(), ..BatchOptions::default() });
+    for (key, value) in &encoded {
+        batch.append(now_ms, Some(key), value.as_deref(), &[]).map_err(RegistryError::too_large)?;
     }
     batch.finish().map_err(RegistryError::too_large)
 }

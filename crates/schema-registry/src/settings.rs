@@ -107,7 +107,7 @@ pub struct Config {
     pub(crate) normalize: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     validate_fields: Option<bool>,
-    /// Whether defaults in new schemas must match their types. `false` also allows nonstandard names.
+    /// Whether new schemas must have standard names, and defaults that match their types. The default is `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) validate_new_schemas: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

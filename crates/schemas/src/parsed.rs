@@ -119,8 +119,7 @@ impl ParsedSchema {
         }
     }
 
-    /// Validates the schema's defaults against their types. This applies only to Avro, and registries require it only
-    /// when they normalize a new schema.
+    /// Validates the schema's defaults against their types. This applies only to Avro, and only to new schemas.
     ///
     /// # Errors
     /// The first invalid default.

@@ -49,7 +49,7 @@ for (const javaScriptEnabled of [true, false]) {
     await page.locator('[name=name]').fill(topic)
     await page.locator('[name=name]').press('Enter')
     await page.waitForURL(`**/console/topics/${topic}`)
-    assert.match(chronik(broker, ['topic', 'describe', topic]), /3 partitions/)
+    assert.equal(chronik(broker, ['topic', 'describe', topic]).match(/^\d/gm)?.length, 3)
   })
 }
 

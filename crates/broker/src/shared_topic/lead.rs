@@ -75,7 +75,16 @@ pub(super) async fn append(
     let time = replicas.append_time(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX));
     let rules = partition.settings().produce_rules(PRODUCE_VERSION);
     let checked =
-        validate_produce(batch.clone(), &rules, time.wall_ms).map_err(|error| refused(&error.message))?;
+        validate_produce(batch.clone(), &rules, time.wall_ms).map_err(|error| match error.code {
+            ErrorCode::MessageTooLarge => refused(&format!(
+                "its {} bytes exceed max.message.bytes; raise it with `chronik topic alter {} --set \
+             max.message.bytes={}`",
+                batch.len(),
+                partition.topic,
+                batch.len().saturating_mul(2)
+            )),
+            _ => refused(&error.message),
+        })?;
     let (size, count) = (checked.size(), checked.count());
     let batch = if checked.rewritten { checked.to_bytes(0, 0) } else { batch };
     let wait = ProduceWait::new(1);

@@ -240,3 +240,62 @@ fn in_a_secured_cluster_a_subject_belongs_to_its_topic() {
     let count = |(_, ids): (u16, Value)| ids.as_array().unwrap().len();
     assert_eq!((count(alice("GET", &ids, None)), count(admin("GET", &ids, None))), (1, 2));
 }
+
+#[test]
+fn aliases_and_contexts_are_listed() {
+    let node = Node::start(&["--ephemeral"]);
+    for subject in ["orders-value", "returns-value", ":.lab:trials-value"] {
+        assert_eq!(register(&node, subject, avro(&["a"])).0, 200);
+    }
+    assert_eq!(call(&node, "PUT", "/config/sales", Some(json!({"alias": "orders-value"}))).0, 200);
+    let listed = |query: &str| {
+        let (_, schemas) = get(&node, &format!("/schemas?{query}"));
+        schemas
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| json!([one["subject"], one["aliases"]]))
+            .collect::<Value>()
+    };
+    assert_eq!(listed("aliases=true"), json!([["orders-value", ["sales"]], ["returns-value", null]]));
+    assert_eq!(listed("aliases=true&subjectPrefix=sal"), json!([["orders-value", ["sales"]]]));
+    assert_eq!(listed("subjectPrefix=sal"), json!([]));
+    assert_eq!(listed("subjectPrefix=ord"), json!([["orders-value", null]]));
+    for path in ["/contexts", "/contexts/.lab/contexts", "/registry/contexts/.lab/contexts/"] {
+        assert_eq!(get(&node, path), (200, json!([".", ".lab"])), "{path}");
+    }
+}
+
+#[test]
+fn a_schema_of_the_documented_size_is_registered() {
+    let node = Node::start(&["--ephemeral"]);
+    // Text that compresses badly, and in which quoting adds a lot.
+    let mut state = 38u64;
+    let mut schema = |bytes: usize| {
+        let mut text = String::from(r#"{"type":"enum","name":"E","symbols":["A"],"doc":""#);
+        while text.len() < bytes - 4 {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            match char::from(b' ' + (state >> 33) as u8 % 95) {
+                '"' | '\\' => text.push_str("\\\""),
+                other => text.push(other),
+            }
+        }
+        text + "\"}"
+    };
+    let largest = schema(1 << 20);
+    assert_eq!(register(&node, "large", json!({"schema": largest})).1["id"], 1);
+    assert_eq!(get(&node, "/schemas/ids/1").1["schema"].as_str().map(str::len), Some(largest.len()));
+    let (status, error) = register(&node, "larger", json!({"schema": schema((1 << 20) + 8)}));
+    assert!(status == 422 && error["message"].as_str().unwrap().contains("1048576"), "{error}");
+
+    let set_limit = |bytes: &str| {
+        let set = format!("max.message.bytes={bytes}");
+        assert!(node.admin(&["topic", "alter", "_schemas", "--set", &set]).status.success());
+    };
+    set_limit("10000");
+    let medium = json!({"schema": schema(20_000)});
+    let (_, error) = register(&node, "medium", medium.clone());
+    let remedy = error["message"].as_str().unwrap().split_once("--set max.message.bytes=").unwrap().1;
+    set_limit(remedy.trim_end_matches('`'));
+    assert_eq!(register(&node, "medium", medium).0, 200);
+}

@@ -17,6 +17,9 @@ use crate::schema::Schema;
 use crate::settings::Config;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
+/// No schema type rejects a text of this size as too long.
+const REPARSED_BYTES_MIN: usize = 1 << 20;
+
 /// A schema in a request.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -129,9 +132,6 @@ impl CandidateSchema {
         }
         let parsed = parser.parse(state, subject, &sent, age)?;
         if normalize {
-            if age == ParseStrictness::New {
-                parsed.check_defaults().map_err(RegistryError::invalid)?;
-            }
             let schema = rewritten(&sent, &parsed.normalized(), sorted(&sent.references));
             let parsed = parser.parse(state, subject, &schema, age)?;
             return Ok(Self { schema, parsed });
@@ -139,7 +139,12 @@ impl CandidateSchema {
         let schema = if *parsed.canonical() == *sent.text {
             sent
         } else {
-            rewritten(&sent, parsed.canonical(), sent.references.to_vec())
+            let schema = rewritten(&sent, parsed.canonical(), sent.references.to_vec());
+            // Formatting may take the text past the size limit, and then it could never be read again.
+            if schema.text.len() > sent.text.len().max(REPARSED_BYTES_MIN) {
+                parser.parse(state, subject, &schema, ParseStrictness::Stored)?;
+            }
+            schema
         };
         Ok(Self { schema, parsed })
     }
@@ -158,11 +163,21 @@ impl CandidateSchema {
         } else {
             ParseStrictness::New
         };
-        let candidate = Self::read(state, parser, subject, sent, normalize, age)?;
-        if config.validate_new_schemas == Some(true) {
-            candidate.parsed.check_defaults().map_err(RegistryError::invalid)?;
+        Self::read(state, parser, subject, sent, normalize, age)
+    }
+
+    /// Rejects defaults that do not match their types, unless the config allows them. A reader would fail on each
+    /// record that needs such a default.
+    pub(super) fn check_defaults(&self, config: &Config) -> Result<(), RegistryError> {
+        if config.validate_new_schemas == Some(false) {
+            return Ok(());
         }
-        Ok(candidate)
+        self.parsed.check_defaults().map_err(|problem| {
+            RegistryError::invalid(format!(
+                "{problem}; correct the default or its type (a default of null needs a union with \"null\"), or set \
+                 validateNewSchemas=false in the subject's config"
+            ))
+        })
     }
 
     /// Finds the schema among the versions of a subject, latest first.

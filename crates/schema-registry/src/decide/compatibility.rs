@@ -77,6 +77,7 @@ pub(crate) fn check(
     let config = state.config_in_scope(subject);
     let normalize = normalize || config.normalize == Some(true);
     let candidate = CandidateSchema::read_new(state, parser, subject, request.plain()?, normalize, &config)?;
+    candidate.check_defaults(&config)?;
     let incompatibility = incompatibility(state, parser, subject, &config, &candidate, previous)?;
     Ok(incompatibility.map(Incompatibility::messages).unwrap_or_default())
 }

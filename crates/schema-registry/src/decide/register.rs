@@ -51,6 +51,8 @@ pub(crate) fn register(
             CandidateSchema::read(state, parser, subject, sent, normalize, ParseStrictness::Stored)?;
         let known = match request.version {
             0 => candidate.find(state, parser, subject, DeletedFilter::Hidden),
+            // Only an import may repeat a version number.
+            1.. if requested.is_none() => None,
             number => state
                 .version(subject, number, DeletedFilter::Hidden)
                 .filter(|version| candidate.equals(state, parser, subject, version)),
@@ -78,6 +80,9 @@ pub(crate) fn register(
     {
         return Ok(RegistryDecision::known(RegisteredVersion::of(version)));
     }
+    if !mode.imports() {
+        candidate.check_defaults(&config)?;
+    }
     if !mode.imports() && !force {
         let previous = versions.iter().filter(|version| !version.deleted).collect();
         if let Some(incompatibility) =
@@ -91,7 +96,7 @@ pub(crate) fn register(
         number if number == next || mode.imports() => number,
         number => {
             return Err(RegistryError::invalid(format!(
-                "version {number} was requested, but the next version is {next}"
+                "version {number} was requested, but the next version is {next}; omit \"version\" to register or find the schema"
             )));
         }
     };

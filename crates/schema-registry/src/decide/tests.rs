@@ -257,17 +257,33 @@ fn metadata_is_inherited_from_the_config_and_the_previous_version() {
 }
 
 #[test]
-fn defaults_are_checked_only_with_normalization_or_validation() {
+fn defaults_of_new_schemas_are_checked_unless_disabled() {
     let mut registry = Registry::default();
-    let incompatibility = text(record("A", json!([{"name": "a", "type": "string", "default": null}])));
-    registry.set("strict", json!({"normalize": true}));
-    assert_eq!(registry.register("strict", incompatibility.clone()), Err(42201));
-    assert_eq!(registry.register("orders", incompatibility.clone()), Ok((1, 1)));
-    registry.set("checked", json!({"validateNewSchemas": true}));
-    assert_eq!(registry.register("checked", incompatibility.clone()), Err(42201));
-    assert_eq!(registry.find("orders", incompatibility), Ok(("orders".to_owned(), 1)));
+    let invalid = text(record("A", json!([{"name": "a", "type": "string", "default": null}])));
+    assert_eq!(registry.register("orders", invalid.clone()), Err(42201));
+    // Producers register their schema at every start. Default metadata takes another path to the existing version.
+    registry.set("tagged", json!({"defaultMetadata": {"properties": {"team": "x"}}}));
+    for (subject, id) in [("orders", 1), ("tagged", 2)] {
+        for is_validated in [false, true] {
+            registry.set(subject, json!({"validateNewSchemas": is_validated}));
+            assert_eq!(registry.register(subject, invalid.clone()), Ok((id, 1)));
+        }
+    }
+    assert_eq!(registry.find("orders", invalid), Ok(("orders".to_owned(), 1)));
     let unusual = text(record("Größe", json!([])));
     assert_eq!(registry.register("sizes", unusual.clone()), Err(42201));
     registry.set("sizes", json!({"validateNewSchemas": false}));
-    assert_eq!(registry.register("sizes", unusual), Ok((2, 1)));
+    assert_eq!(registry.register("sizes", unusual), Ok((3, 1)));
+}
+
+#[test]
+fn a_version_number_is_registered_once() {
+    let mut registry = Registry::default();
+    let numbered = |version: i32| json!({"schema": "\"string\"", "version": version});
+    assert_eq!(registry.register("orders", numbered(1)), Ok((1, 1)));
+    assert_eq!(registry.register("orders", numbered(1)), Err(42201));
+    assert_eq!(registry.register("orders", numbered(3)), Err(42201));
+    for any in [0, -1] {
+        assert_eq!(registry.register("orders", numbered(any)), Ok((1, 1)));
+    }
 }

@@ -19,15 +19,16 @@ use crate::state::RegistryState;
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let delete_about = "Deletes an empty context";
+    let listing = |path, id| {
+        let operation = paged(common(Operation::get(path, id, "Lists all contexts")));
+        let operation = operation.query::<String>("contextPrefix", "Filter by context name prefix");
+        with_response::<Vec<String>>(operation, "The context names")
+    };
+    // Clients whose base URL names a context append their usual paths to it.
+    let below = listing("/contexts/{context}/contexts", "contexts_list_below");
     routes
-        .add(
-            with_response::<Vec<String>>(
-                paged(common(Operation::get("/contexts", "contexts_list", "Lists contexts")))
-                    .query::<String>("contextPrefix", "Filter by context name prefix"),
-                "The context names",
-            ),
-            list,
-        )
+        .add(listing("/contexts", "contexts_list"), list)
+        .add(below.path::<String>("context", "Any context name"), list)
         .add(
             common(Operation::new(Method::DELETE, "/contexts/{context}", "contexts_delete", delete_about))
                 .path::<String>("context", "The context name")

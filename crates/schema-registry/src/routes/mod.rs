@@ -34,7 +34,7 @@ const TYPES: [&str; 3] =
 /// The content type of schemas that are not JSON.
 const PLAIN: &str = "text/plain";
 /// The maximum body size: the largest schema that the topic accepts, plus JSON quoting.
-const BODY_BYTES_MAX: usize = 2 << 20;
+const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// Returns all routes. Each is also served under `/registry`, and most under `/contexts/CONTEXT`. Confluent's registry
 /// accepts a trailing slash on any path, and its Java client sends one.

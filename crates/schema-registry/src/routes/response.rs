@@ -36,6 +36,9 @@ pub(super) struct SchemaResponse {
     ts: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
+    /// The aliases of the subject, if requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) aliases: Option<Vec<String>>,
 }
 
 impl SchemaResponse {

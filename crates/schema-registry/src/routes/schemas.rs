@@ -1,5 +1,6 @@
 //! `/schemas`: schemas by id.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::SchemaGuid;
@@ -73,6 +74,8 @@ struct SchemaListQuery {
     deleted: bool,
     #[serde(default, deserialize_with = "flag")]
     latest_only: bool,
+    #[serde(default, deserialize_with = "flag")]
+    aliases: bool,
     #[serde(default)]
     rule_type: String,
     #[serde(default)]
@@ -94,6 +97,10 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             with_response::<Vec<SchemaResponse>>(
                 listed(get("/schemas", "schemas_list", "Lists schemas"))
                     .query::<String>("subjectPrefix", "Filter by subject prefix")
+                    .query::<bool>(
+                        "aliases",
+                        "Also match the prefix against aliases, and list them with each schema",
+                    )
                     .query::<bool>("latestOnly", "Return only the latest version of each subject")
                     .query::<String>("ruleType", "Return only schemas that have a rule of this type"),
                 "The schemas, by subject and version",
@@ -211,7 +218,19 @@ async fn list(
     let found = registry.read(move |state, _| {
         let deleted = DeletedFilter::shown(query.deleted);
         let prefix = Prefix::of(&prefix);
-        let seen = state.subjects(&prefix).filter(|(subject, _)| rights.sees(subject));
+        let mut aliases: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        if query.aliases {
+            for (alias, target) in
+                state.aliases().filter(|(alias, _)| prefix.selects(alias) && rights.sees(alias))
+            {
+                aliases.entry(seen_from(alias, target)).or_default().push(alias.to_owned());
+            }
+        }
+        let targets = aliases.keys().filter(|target| !prefix.selects(target));
+        let mut subjects: Vec<_> = targets.map(|target| (target.as_str(), state.versions(target))).collect();
+        subjects.extend(state.subjects(&prefix));
+        subjects.sort_by_key(|(subject, _)| split(subject));
+        let seen = subjects.into_iter().filter(|(subject, _)| rights.sees(subject));
         let all = seen.flat_map(|(subject, versions)| {
             let shown = versions.iter().filter(move |version| deleted.admits(version.deleted));
             let count = if query.latest_only { 1 } else { usize::MAX };
@@ -226,14 +245,25 @@ async fn list(
         let all = all.filter(|(_, version)| has_rule(version));
         let page = Pagination { offset: query.offset, limit: query.limit };
         let schemas = page.of(all, SCHEMAS_MAX).into_iter();
-        let bytes: usize = schemas.clone().map(|(_, version)| version.schema.size).sum();
+        let bytes: usize = schemas
+            .clone()
+            .map(|(subject, version)| {
+                version.schema.size
+                    + aliases.get(subject).into_iter().flatten().map(String::len).sum::<usize>()
+            })
+            .sum();
         if bytes > LIST_BYTES_MAX {
             return Err(RegistryError::too_large(format!(
                 "the schemas total {bytes} bytes, which exceeds the list limit of {LIST_BYTES_MAX}: \
                  page through them with offset and limit"
             )));
         }
-        Ok(schemas.map(|(subject, version)| SchemaResponse::of_version(subject, version)).collect::<Vec<_>>())
+        let response = |(subject, version): (&str, _)| {
+            let mut response = SchemaResponse::of_version(subject, version);
+            response.aliases = aliases.get(subject).cloned();
+            response
+        };
+        Ok(schemas.map(response).collect::<Vec<_>>())
     });
     incoming.respond(found.await)
 }

@@ -72,6 +72,13 @@ impl RegistryState {
         self.configs.get(name)
     }
 
+    /// Returns each name that is an alias, with its target as written.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = (&str, &str)> {
+        let aliases =
+            self.configs.iter().filter_map(|(name, config)| Some((&**name, config.alias.as_deref()?)));
+        aliases.filter(|(_, target)| !target.is_empty())
+    }
+
     /// Returns the effective config for a name.
     pub(crate) fn config_in_scope(&self, name: &str) -> Config {
         match self.configs.get(name) {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, NamedType, Symbols, Types};
 use super::write;
 
-/// The work limit: each comparison of a type, field or symbol is one step. Two unions of a few thousand types reach it.
+/// The work limit: each comparison of a type, field or symbol is one step.
 const MAX_STEPS: usize = 1_000_000;
 
 /// This many bytes of problem text count as one step.
@@ -25,6 +25,10 @@ const MAX_DEPTH: usize = 1000;
 /// The maximum number of reported problems. A type reports its problems at every use.
 const MAX_PROBLEMS: usize = 1000;
 
+/// A union with more branches is searched by name. Smaller ones are compared branch by branch, as in Avro's library,
+/// because that order decides the paths in messages.
+const SCANNED_BRANCHES_MAX: usize = 16;
+
 /// One reason why values cannot be read.
 #[derive(Clone, Debug)]
 struct ResolutionProblem {
@@ -38,12 +42,22 @@ type ResolutionProblems = Rc<Vec<ResolutionProblem>>;
 
 /// Returns the reasons why `reader` cannot read data written with `writer`, with `%s` placeholders for their names.
 pub(super) fn problems(reader: (&Types, AvroTypeId), writer: (&Types, AvroTypeId)) -> Vec<String> {
+    problems_scanning(SCANNED_BRANCHES_MAX, reader, writer)
+}
+
+fn problems_scanning(
+    scanned_max: usize,
+    reader: (&Types, AvroTypeId),
+    writer: (&Types, AvroTypeId),
+) -> Vec<String> {
     let mut check = ResolutionCheck {
         reader: reader.0,
         writer: writer.0,
         known: HashMap::new(),
         path_segments: Vec::new(),
         none: Rc::default(),
+        scanned_max,
+        unions: HashMap::new(),
         steps: 0,
     };
     match check.pair(reader.1, writer.1) {
@@ -60,7 +74,48 @@ struct ResolutionCheck<'a> {
     known: HashMap<(AvroTypeId, AvroTypeId), Option<ResolutionProblems>>,
     path_segments: Vec<String>,
     none: ResolutionProblems,
+    scanned_max: usize,
+    /// The large unions of the reader that were searched so far.
+    unions: HashMap<AvroTypeId, Rc<BranchIndex<'a>>>,
     steps: usize,
+}
+
+/// The branches of a union, by the names of the types that they may be able to read.
+#[derive(Default)]
+struct BranchIndex<'a> {
+    unnamed: Vec<AvroTypeId>,
+    /// By namespace and name, including aliases.
+    by_full_name: HashMap<(&'a str, &'a str), Vec<AvroTypeId>>,
+    /// By name alone, because resolution ignores namespaces.
+    by_name: HashMap<&'a str, Vec<AvroTypeId>>,
+}
+
+impl<'a> BranchIndex<'a> {
+    fn of(types: &'a Types, branches: &[AvroTypeId]) -> Self {
+        let mut index = Self::default();
+        for branch in branches {
+            let Some(named) = types.get(*branch).kind.named() else {
+                index.unnamed.push(*branch);
+                continue;
+            };
+            index.by_name.entry(&named.name.name).or_default().push(*branch);
+            for name in [&named.name].into_iter().chain(&named.aliases) {
+                index.by_full_name.entry((&name.space, &name.name)).or_default().push(*branch);
+            }
+        }
+        index
+    }
+
+    /// Returns every branch that may be able to read a type, the most likely first.
+    fn candidates(&self, writer: &'a AvroKind) -> impl Iterator<Item = &AvroTypeId> {
+        let lists = match writer.named().map(|named| &named.name) {
+            Some(name) => {
+                [self.by_full_name.get(&(&*name.space, &*name.name)), self.by_name.get(&*name.name)]
+            }
+            None => [Some(&self.unnamed), None],
+        };
+        lists.into_iter().flatten().flatten()
+    }
 }
 
 impl ResolutionCheck<'_> {
@@ -161,12 +216,18 @@ impl ResolutionCheck<'_> {
                 Ok(Rc::new(all))
             }
             (AvroKind::Union(branches), _) => {
-                for branch in branches {
-                    if self.apart(*branch, writer)? {
-                        return Ok(self.none.clone());
-                    }
-                }
-                Ok(Rc::new(vec![self.lacking(from)]))
+                let is_read = if branches.len() > self.scanned_max {
+                    let types = self.reader;
+                    let index = self
+                        .unions
+                        .entry(reader)
+                        .or_insert_with(|| Rc::new(BranchIndex::of(types, branches)));
+                    let index = Rc::clone(index);
+                    self.any_reads(index.candidates(&from.kind), writer)?
+                } else {
+                    self.any_reads(branches.iter(), writer)?
+                };
+                Ok(if is_read { self.none.clone() } else { Rc::new(vec![self.lacking(from)]) })
             }
             (one, other) if reads(one, other) => Ok(self.none.clone()),
             _ => {
@@ -178,6 +239,19 @@ impl ResolutionCheck<'_> {
                 Ok(Rc::new(vec![self.problem("TYPE_MISMATCH", "", detail)]))
             }
         }
+    }
+
+    fn any_reads<'b>(
+        &mut self,
+        branches: impl Iterator<Item = &'b AvroTypeId>,
+        writer: AvroTypeId,
+    ) -> Result<bool, String> {
+        for branch in branches {
+            if self.apart(*branch, writer)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Compares the names of two types, ignoring namespaces. They must match, unless the reader has the writer's full
@@ -312,4 +386,42 @@ fn reads(to: &AvroKind, from: &AvroKind) -> bool {
 
 fn capitals(kind: &AvroKind) -> String {
     kind.word().to_ascii_uppercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+    use serde_json::{Value, json};
+
+    use super::problems_scanning;
+    use crate::AvroSchema;
+
+    /// A union of primitives, and of records and enums whose names, namespaces and aliases collide.
+    fn union() -> impl Strategy<Value = AvroSchema> {
+        let types = ["int", "long", "string", "bytes"];
+        let named =
+            prop::collection::btree_map((0..2, 0..3), (0..5usize, prop::option::of((0..2, 0..3))), 0..6);
+        (prop::sample::subsequence(types.to_vec(), 0..3), named).prop_map(move |(primitives, named)| {
+            let named = named.into_iter().map(|((space, name), (content, alias))| {
+                let name = format!("s{space}.N{name}");
+                let aliases: Vec<_> = alias.iter().map(|(space, name)| format!("s{space}.N{name}")).collect();
+                match types.get(content) {
+                    Some(of) => json!({"type": "record", "name": name, "aliases": aliases, "fields": [{"name": "f", "type": of}]}),
+                    None => json!({"type": "enum", "name": name, "aliases": aliases, "symbols": ["A"]}),
+                }
+            });
+            let branches: Value = primitives.into_iter().map(Value::from).chain(named).collect();
+            AvroSchema::parse(&branches.to_string(), &[]).unwrap()
+        })
+    }
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Config::with_cases(500) })]
+        #[test]
+        fn searching_by_name_equals_scanning(reader in union(), writer in union()) {
+            let problems = |max| problems_scanning(max, (&reader.0.types, reader.0.root), (&writer.0.types, writer.0.root));
+            prop_assert_eq!(problems(0), problems(usize::MAX));
+        }
+    }
 }

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
+use super::fingerprint::Fingerprints;
 use super::matching;
 use super::messages;
 use super::model::{
@@ -46,6 +47,7 @@ pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Vec<String> {
         open: HashSet::new(),
         assumed: HashSet::new(),
         bad: HashMap::new(),
+        fingerprints: Fingerprints::default(),
         depth: 0,
         steps: 0,
     };
@@ -71,6 +73,7 @@ struct JsonComparison<'a> {
     assumed: HashSet<(RuleId, RuleId)>,
     /// Pairs that earlier rounds found incompatible.
     bad: HashMap<(RuleId, RuleId), JsonProblems>,
+    fingerprints: Fingerprints,
     depth: usize,
     steps: usize,
 }
@@ -234,13 +237,17 @@ impl JsonComparison<'_> {
             found.add("SUM_TYPE_NARROWED", "");
         }
         // Each schema of the smaller group needs a distinct match.
-        let edges: Vec<Vec<usize>> = olds
-            .iter()
-            .map(|old| {
-                (0..news.len()).filter(|at| news.get(*at).is_some_and(|new| self.good(*old, *new))).collect()
-            })
-            .collect();
-        if matching::size(&edges, news.len()) < olds.len().min(news.len()) {
+        self.steps += olds.len() + news.len();
+        let [before, after] = [olds, news].map(|rules| self.fingerprints.of(self.model, rules));
+        let mut fits = |old: usize, new: usize| {
+            olds.get(old).zip(news.get(new)).is_some_and(|(old, new)| self.good(*old, *new))
+        };
+        let is_covered = if olds.len() <= news.len() {
+            matching::covers(&before, &after, fits)
+        } else {
+            matching::covers(&after, &before, |new, old| fits(old, new))
+        };
+        if !is_covered {
             found.add("COMBINED_TYPE_SUBSCHEMAS_CHANGED", "");
         }
     }

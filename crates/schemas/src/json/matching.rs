@@ -1,64 +1,90 @@
-//! Maximum bipartite matching.
+//! Bipartite matching, for the subschemas of two groups. Testing a pair is expensive, so pairs are tested on demand and
+//! the likely ones first: a group that gains, loses, reorders or changes members takes linear time.
 
-/// The maximum number of candidates to try. Beyond it the result may be too small, which is the conservative direction.
-const MAX_CANDIDATES: usize = 20_000_000;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
-/// Returns the size of a maximum matching. `edges` lists, for each member of one group, the indexes of its candidates
-/// in the other group.
-pub(super) fn size(edges: &[Vec<usize>], others: usize) -> usize {
-    let mut partners = vec![None; others];
-    let mut pairs = 0;
-    let mut left = MAX_CANDIDATES;
-    for start in 0..edges.len() {
-        let mut seen = vec![false; others];
-        pairs += usize::from(find(edges, start, &mut seen, &mut partners, 0, &mut left));
+/// Returns whether each of `few` can have a partner of its own among `many`. Members are given by their fingerprints,
+/// which only decide the order of the tests. `fits` tests a pair of indexes.
+pub(super) fn covers(few: &[u64], many: &[u64], mut fits: impl FnMut(usize, usize) -> bool) -> bool {
+    let mut alike: HashMap<u64, VecDeque<usize>> = HashMap::new();
+    for (other, fingerprint) in many.iter().enumerate() {
+        alike.entry(*fingerprint).or_default().push_back(other);
     }
-    pairs
+    let mut matching =
+        Matching { free: (0..many.len()).collect(), partners: HashMap::new(), size: many.len() };
+    let mut unmatched = Vec::new();
+    for (one, fingerprint) in few.iter().enumerate() {
+        match alike.get_mut(fingerprint).and_then(VecDeque::pop_front).filter(|other| fits(one, *other)) {
+            Some(other) => matching.pair(one, other),
+            None => unmatched.push(one),
+        }
+    }
+    unmatched.into_iter().all(|one| matching.augment(one, &mut fits))
 }
 
-/// Finds an augmenting path.
-fn find(
-    edges: &[Vec<usize>],
-    of: usize,
-    seen: &mut [bool],
-    partners: &mut [Option<usize>],
-    depth: usize,
-    left: &mut usize,
-) -> bool {
-    // Give up on longer paths too.
-    if depth > 500 {
-        return false;
+struct Matching {
+    /// The members of the larger group that have no partner.
+    free: BTreeSet<usize>,
+    /// The partners of the others.
+    partners: HashMap<usize, usize>,
+    /// The size of the larger group.
+    size: usize,
+}
+
+impl Matching {
+    fn pair(&mut self, one: usize, other: usize) {
+        self.free.remove(&other);
+        self.partners.insert(other, one);
     }
-    for other in edges.get(of).into_iter().flatten() {
-        let Some(fewer) = left.checked_sub(1) else { return false };
-        *left = fewer;
-        if seen.get(*other).copied().unwrap_or(true) {
-            continue;
+
+    /// Finds a partner for `start`, if necessary by moving other members along an augmenting path.
+    fn augment(&mut self, start: usize, fits: &mut impl FnMut(usize, usize) -> bool) -> bool {
+        // For each displaced member: the member that would take its partner, and that partner.
+        let mut displaced_by = HashMap::new();
+        let mut unvisited: Option<Vec<(usize, usize)>> = None;
+        let mut queue = VecDeque::from([start]);
+        while let Some(one) = queue.pop_front() {
+            if let Some(other) = self.free.iter().copied().find(|other| fits(one, *other)) {
+                let mut next = Some((one, other));
+                while let Some((one, other)) = next {
+                    self.pair(one, other);
+                    next = displaced_by.remove(&one);
+                }
+                return true;
+            }
+            let taken =
+                || (0..self.size).filter_map(|other| Some((other, *self.partners.get(&other)?))).collect();
+            unvisited.get_or_insert_with(taken).retain(|(other, partner)| {
+                let is_fit = fits(one, *other);
+                if is_fit {
+                    displaced_by.insert(*partner, (one, *other));
+                    queue.push_back(*partner);
+                }
+                !is_fit
+            });
         }
-        if let Some(seen) = seen.get_mut(*other) {
-            *seen = true;
-        }
-        let free = match partners.get(*other).copied().flatten() {
-            Some(before) => find(edges, before, seen, partners, depth + 1, left),
-            None => true,
-        };
-        if let Some(partner) = partners.get_mut(*other).filter(|_| free) {
-            *partner = Some(of);
-            return true;
-        }
+        false
     }
-    false
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Tries every assignment.
+    fn covers_by_force(one: usize, used: u32, fits: &dyn Fn(usize, usize) -> bool) -> bool {
+        let takes = |other: usize| fits(one, other) && covers_by_force(one + 1, used | 1 << other, fits);
+        one == 3 || (0..4).any(|other| used & 1 << other == 0 && takes(other))
+    }
+
     #[test]
-    fn augmenting_paths_increase_the_matching() {
-        assert_eq!(size(&[vec![0, 1], vec![0]], 2), 2);
-        assert_eq!(size(&[vec![0], vec![0]], 2), 1);
-        assert_eq!(size(&[vec![0, 1], vec![0, 2], vec![0], vec![]], 3), 3);
-        assert_eq!(size(&[], 0), 0);
+    fn every_small_graph_gets_the_right_result_whatever_the_fingerprints() {
+        for graph in 0..1u32 << 12 {
+            let fits = |one: usize, other: usize| graph >> (one * 4 + other) & 1 == 1;
+            let expected = covers_by_force(0, 0, &fits);
+            for many in [[0, 1, 2, 3], [3, 2, 1, 0], [1, 1, 1, 1], [7, 7, 7, 7]] {
+                assert_eq!(covers(&[0, 1, 2], &many, fits), expected, "{graph:012b} {many:?}");
+            }
+        }
     }
 }

@@ -6,6 +6,7 @@ mod compare;
 mod documents;
 mod draft;
 mod exact;
+mod fingerprint;
 mod matching;
 mod messages;
 mod model;

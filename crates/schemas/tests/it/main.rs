@@ -5,3 +5,4 @@
 mod avro;
 mod hostile;
 mod json;
+mod large_unions;
