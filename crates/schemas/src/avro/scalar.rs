@@ -21,13 +21,11 @@ pub(super) fn integer(one: &AvroType, logical: Option<Logical>, value: &Value) -
         _ => (i64::MIN, i64::MAX),
     };
     let number = match (value, logical) {
-        (Value::Number(number), _) => number.as_i64().map_or_else(
-            || {
-                let literal = NumberLiteral::parse(number.as_str()).filter(NumberLiteral::is_integer);
-                literal.map(|literal| literal.to_i64()).ok_or_else(|| unfit(one, value))
-            },
-            |number| Ok(Some(number)),
-        )?,
+        (Value::Number(number), _) if number.is_i64() => number.as_i64(),
+        (Value::Number(number), _) => {
+            let literal = NumberLiteral::parse(number.as_str()).filter(NumberLiteral::is_integer);
+            literal.ok_or_else(|| unfit(one, value))?.to_i64()
+        }
         // A time beyond the year 9999 is displayed as its number, in a string.
         (Value::String(text), Some(logical)) => {
             Some(text.parse().or_else(|_| moment::read(text, logical)).map_err(|reason| {

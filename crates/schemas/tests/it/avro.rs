@@ -175,6 +175,16 @@ proptest! {
     }
 }
 
+/// Spells floats as `serde_json` does, because numbers are compared by their text. Java writes `1.0E-4`.
+fn respelled(json: Value) -> Value {
+    match json {
+        Value::Number(number) if number.is_f64() => number.as_f64().into(),
+        Value::Array(list) => list.into_iter().map(respelled).collect(),
+        Value::Object(map) => map.into_iter().map(|(name, value)| (name, respelled(value))).collect(),
+        other => other,
+    }
+}
+
 /// Compares with Apache Avro's Java library (1.12). `AVRO_JARS` is a directory with `avro` and its dependencies;
 /// `AVRO_SEED` reproduces a run.
 #[test]
@@ -231,7 +241,7 @@ fn apache_avro_gives_the_same_results() {
                     let written = schema.encode_as(JsonForm::Standard, &json);
                     assert_eq!(written.as_deref(), Ok(&*bytes), "{reader}");
                 }
-                assert_eq!(schema.decode_as(JsonForm::Standard, &bytes).as_ref(), Ok(&json), "{reader}");
+                assert_eq!(schema.decode_as(JsonForm::Standard, &bytes), Ok(respelled(json)), "{reader}");
             }
         }
 
