@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::NodeId;
 use chronik_protocol::Str;
-use chronik_protocol::messages::describe_groups::DescribeGroupsRequest;
+use chronik_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroup};
 use chronik_protocol::messages::list_groups::ListGroupsRequest;
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use chronik_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use chronik_protocol::messages::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseTopics,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::member::assigned;
-use crate::read::LATEST;
+use crate::read::{EARLIEST, LATEST};
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// The last versions that identify topics by name.
@@ -81,19 +84,96 @@ pub struct GroupOffset {
     pub partition: i32,
     /// The committed offset, if there is one.
     pub committed: Option<i64>,
-    /// The partition's end offset; absent if the partition no longer exists.
+    /// The partition's log start offset; absent if the partition has no leader or no longer exists.
+    pub start: Option<i64>,
+    /// The partition's end offset; absent if the partition has no leader or no longer exists.
     pub end: Option<i64>,
-    /// The end offset minus the committed offset.
+    /// The end offset minus the committed offset; absent if either is.
     pub lag: Option<i64>,
     /// The client id of the member that the partition is assigned to.
     pub client_id: Option<String>,
 }
 
-impl GroupDescription {
-    /// Returns the total lag over all partitions.
-    pub fn lag(&self) -> i64 {
-        self.offsets.iter().filter_map(|offset| offset.lag).sum()
+impl GroupOffset {
+    /// Returns the lag or, without a committed offset, its upper bound: all records of the partition. Returns `None` if
+    /// the partition's offsets are unknown.
+    pub fn unread(&self) -> Option<i64> {
+        Some(self.end?.saturating_sub(self.committed.or(self.start)?).max(0))
     }
+}
+
+impl GroupDescription {
+    /// Returns the sum of [`GroupOffset::unread`], or `None` if one is unknown or the group has no partitions.
+    pub fn lag(&self) -> Option<i64> {
+        let sum = |sum: i64, offset: &GroupOffset| Some(sum.saturating_add(offset.unread()?));
+        self.offsets.iter().try_fold(0, sum).filter(|_| !self.offsets.is_empty())
+    }
+
+    /// Returns the partitions that have a committed offset or are assigned to a member.
+    pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.offsets.iter().map(|offset| (offset.topic.clone(), offset.partition))
+    }
+
+    /// Sets each partition's start and end offsets, and its lag.
+    pub fn set_log_offsets(
+        &mut self,
+        starts: &BTreeMap<TopicPartition, i64>,
+        ends: &BTreeMap<TopicPartition, i64>,
+    ) {
+        for offset in &mut self.offsets {
+            let key = (offset.topic.clone(), offset.partition);
+            (offset.start, offset.end) = (starts.get(&key).copied(), ends.get(&key).copied());
+            offset.lag = offset.committed.zip(offset.end).map(|(committed, end)| end - committed);
+        }
+    }
+
+    fn new(described: &DescribedGroup, committed: &BTreeMap<TopicPartition, i64>) -> Self {
+        let mut owners: BTreeMap<TopicPartition, Option<String>> =
+            committed.keys().map(|key| (key.clone(), None)).collect();
+        let mut members = Vec::new();
+        for member in &described.members {
+            // Other protocols, such as Kafka Connect's, do not assign partitions.
+            let is_consumer = &*described.protocol_type == "consumer";
+            let assigned = if is_consumer { assigned(&member.member_assignment) } else { Vec::new() };
+            members.push(GroupMember {
+                id: member.member_id.to_string(),
+                instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                partitions: assigned
+                    .iter()
+                    .map(|(topic, partition)| format!("{topic}-{partition}"))
+                    .collect(),
+            });
+            owners.extend(assigned.into_iter().map(|key| (key, Some(member.client_id.to_string()))));
+        }
+        let offset = |(key, client_id): (TopicPartition, Option<String>)| GroupOffset {
+            committed: committed.get(&key).copied(),
+            start: None,
+            end: None,
+            lag: None,
+            client_id,
+            topic: key.0,
+            partition: key.1,
+        };
+        Self {
+            group: described.group_id.to_string(),
+            state: described.group_state.to_string(),
+            protocol: described.protocol_data.to_string(),
+            members,
+            offsets: owners.into_iter().map(offset).collect(),
+        }
+    }
+}
+
+/// Returns the offsets of one group of an OffsetFetch response.
+fn committed_in(topics: &[OffsetFetchResponseTopics]) -> impl Iterator<Item = (TopicPartition, i64)> {
+    topics.iter().flat_map(|topic| {
+        let committed = topic.partitions.iter().filter(|partition| partition.committed_offset >= 0);
+        committed.map(|partition| {
+            ((topic.name.to_string(), partition.partition_index), partition.committed_offset)
+        })
+    })
 }
 
 impl Client {
@@ -102,24 +182,33 @@ impl Client {
     /// # Errors
     /// Fails if no broker is reachable.
     pub async fn groups(&self, states: &[String]) -> Result<GroupListing, ClientError> {
-        let request =
-            ListGroupsRequest { states_filter: states.iter().map(Str::from).collect(), ..Default::default() };
         // Each broker lists only the groups that it coordinates, so query all of them.
         let brokers = self.metadata(Some(&[]), false).await?.brokers;
         let mut found = GroupListing::default();
         for broker in brokers {
-            let response = self.send(To::Broker(broker.node_id), &request).await?;
-            let checked =
-                ClientError::check(response.error_code, None, || format!("broker {}", broker.node_id));
-            found.rejections.extend(checked.err());
-            found.groups.extend(response.groups.into_iter().map(|group| GroupSummary {
-                group: group.group_id.to_string(),
-                state: group.group_state.to_string(),
-                r#type: group.group_type.to_string(),
-                protocol: group.protocol_type.to_string(),
-            }));
+            let listing = self.groups_of(broker.node_id, states).await?;
+            found.groups.extend(listing.groups);
+            found.rejections.extend(listing.rejections);
         }
         Ok(found)
+    }
+
+    /// Like [`Client::groups`], for the groups that one broker coordinates.
+    ///
+    /// # Errors
+    /// Fails if the broker is unreachable.
+    pub async fn groups_of(&self, broker: NodeId, states: &[String]) -> Result<GroupListing, ClientError> {
+        let request =
+            ListGroupsRequest { states_filter: states.iter().map(Str::from).collect(), ..Default::default() };
+        let response = self.send(To::Broker(broker), &request).await?;
+        let checked = ClientError::check(response.error_code, None, || format!("broker {broker}"));
+        let groups = response.groups.into_iter().map(|group| GroupSummary {
+            group: group.group_id.to_string(),
+            state: group.group_state.to_string(),
+            r#type: group.group_type.to_string(),
+            protocol: group.protocol_type.to_string(),
+        });
+        Ok(GroupListing { groups: groups.collect(), rejections: checked.err().into_iter().collect() })
     }
 
     /// Describes a group with its members, offsets and lag.
@@ -132,48 +221,35 @@ impl Client {
         let response = self.send(To::Group(group), &request).await?;
         let described = response.groups.into_iter().next().unwrap_or_default();
         ClientError::check(described.error_code, described.error_message.as_deref(), what)?;
-        let mut owners = BTreeMap::new();
-        let mut members = Vec::new();
-        for member in &described.members {
-            let assigned = assigned(&member.member_assignment);
-            for partition in &assigned {
-                owners.insert(partition.clone(), member.client_id.to_string());
-            }
-            members.push(GroupMember {
-                id: member.member_id.to_string(),
-                instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
-                client_id: member.client_id.to_string(),
-                host: member.client_host.to_string(),
-                partitions: assigned
-                    .iter()
-                    .map(|(topic, partition)| format!("{topic}-{partition}"))
-                    .collect(),
-            });
-        }
-        let committed = self.committed_offsets(group).await?;
-        let mut partitions: Vec<TopicPartition> = committed.keys().chain(owners.keys()).cloned().collect();
-        partitions.sort();
-        partitions.dedup();
-        // Offsets may outlive their topic.
-        let ends = self.offsets_at(&partitions, LATEST).await?;
-        let offset = |key: TopicPartition| {
-            let (committed, end) = (committed.get(&key).copied(), ends.get(&key).copied());
-            GroupOffset {
-                committed,
-                end,
-                lag: committed.zip(end).map(|(committed, end)| end - committed),
-                client_id: owners.get(&key).cloned(),
-                topic: key.0,
-                partition: key.1,
-            }
+        let mut description = GroupDescription::new(&described, &self.committed_offsets(group).await?);
+        let partitions: Vec<TopicPartition> = description.partitions().collect();
+        let starts = self.offsets_at(&partitions, EARLIEST).await?;
+        description.set_log_offsets(&starts, &self.offsets_at(&partitions, LATEST).await?);
+        Ok(description)
+    }
+
+    /// Describes many groups of one coordinator with two requests, and omits those that it rejects. The lag is unknown
+    /// until [`GroupDescription::set_log_offsets`] is called.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unreachable.
+    pub async fn describe_groups(
+        &self,
+        coordinator: NodeId,
+        groups: &[GroupSummary],
+    ) -> Result<Vec<GroupDescription>, ClientError> {
+        let ids = || groups.iter().map(|group| Str::from(&group.group));
+        let request = DescribeGroupsRequest { groups: ids().collect(), ..Default::default() };
+        let described = self.send(To::Broker(coordinator), &request).await?;
+        let all_offsets = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
+        let make = |_| OffsetFetchRequest { groups: ids().map(all_offsets).collect(), ..Default::default() };
+        let fetched = self.send_up_to(To::Broker(coordinator), OFFSET_FETCH_BY_NAME, make).await?;
+        let fetched = fetched.groups.iter().filter(|group| group.error_code == 0);
+        let fetched: BTreeMap<&str, _> = fetched.map(|group| (&*group.group_id, &group.topics)).collect();
+        let description = |group: &DescribedGroup| {
+            Some(GroupDescription::new(group, &committed_in(fetched.get(&*group.group_id)?).collect()))
         };
-        Ok(GroupDescription {
-            group: group.to_owned(),
-            state: described.group_state.to_string(),
-            protocol: described.protocol_data.to_string(),
-            members,
-            offsets: partitions.into_iter().map(offset).collect(),
-        })
+        Ok(described.groups.iter().filter(|group| group.error_code == 0).filter_map(description).collect())
     }
 
     /// Fetches a group's committed offsets.
@@ -205,12 +281,7 @@ impl Client {
         }
         for entry in response.groups {
             ClientError::check(entry.error_code, None, what)?;
-            for topic in entry.topics {
-                for partition in topic.partitions {
-                    let key = (topic.name.to_string(), partition.partition_index);
-                    committed.insert(key, partition.committed_offset);
-                }
-            }
+            committed.extend(committed_in(&entry.topics));
         }
         committed.retain(|_, offset| *offset >= 0);
         Ok(committed)

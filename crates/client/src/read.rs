@@ -166,33 +166,48 @@ impl Client {
                 topic.partitions.iter().map(move |one| ((name, one.partition_index), one.leader_id))
             })
             .collect();
-        let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            let Some(&leader) = leaders.get(&(topic.as_str(), *partition)) else { continue };
-            if leader >= 0 {
-                by_leader.entry(leader).or_default().entry(topic).or_default().push(ListOffsetsPartition {
-                    partition_index: *partition,
-                    timestamp,
-                    ..Default::default()
-                });
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+        for key in partitions {
+            if let Some(&leader) = leaders.get(&(key.0.as_str(), key.1)).filter(|leader| **leader >= 0) {
+                by_leader.entry(leader).or_default().push(key.clone());
             }
         }
         let mut offsets = BTreeMap::new();
-        for (leader, topics) in by_leader {
-            let topic =
-                |(name, partitions): (&str, _)| ListOffsetsTopic { name: Str::from(name), partitions };
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: i8::from(read_committed),
-                topics: topics.into_iter().map(topic).collect(),
-                ..Default::default()
-            };
-            let response = self.send(To::Broker(leader), &request).await?;
-            for topic in response.topics {
-                for found in topic.partitions {
-                    if found.error_code == 0 && found.offset >= 0 {
-                        offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
-                    }
+        for (leader, partitions) in by_leader {
+            offsets.extend(self.offsets_on(leader, &partitions, timestamp, read_committed).await?);
+        }
+        Ok(offsets)
+    }
+
+    /// [`Client::offsets_at`] or [`Client::stable_offsets_at`] for partitions whose leader is known.
+    ///
+    /// # Errors
+    /// Fails if the leader is unreachable.
+    pub async fn offsets_on(
+        &self,
+        leader: NodeId,
+        partitions: &[TopicPartition],
+        timestamp: Timestamp,
+        read_committed: bool,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (topic, partition) in partitions {
+            let requested =
+                ListOffsetsPartition { partition_index: *partition, timestamp, ..Default::default() };
+            topics.entry(topic).or_default().push(requested);
+        }
+        let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: Str::from(name), partitions };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: i8::from(read_committed),
+            topics: topics.into_iter().map(topic).collect(),
+            ..Default::default()
+        };
+        let mut offsets = BTreeMap::new();
+        for topic in self.send(To::Broker(leader), &request).await?.topics {
+            for found in topic.partitions {
+                if found.error_code == 0 && found.offset >= 0 {
+                    offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
                 }
             }
         }

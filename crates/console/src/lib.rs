@@ -6,6 +6,8 @@
 
 mod access;
 mod assets;
+mod audit;
+mod charts;
 mod failure;
 mod form;
 mod groups;
@@ -17,6 +19,7 @@ mod paging;
 mod quotas;
 mod reassignments;
 mod records;
+mod reports;
 mod samples;
 mod schemas;
 mod session;
@@ -26,8 +29,10 @@ mod transactions;
 mod values;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use chronik_base::{BoxFuture, NodeId};
+use bytes::Bytes;
+use chronik_base::{BoxFuture, CallError, NodeId};
 use chronik_http::axum::http::{StatusCode, Uri};
 use chronik_http::{ApiError, Routes};
 use chronik_schema_registry::Registry;
@@ -36,7 +41,8 @@ use chronik_status::{ClusterStatus, TopicSummary};
 use crate::page::page;
 
 pub use groups::LAG_INTERVAL;
-pub use samples::{MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
+pub use reports::handle_peer_call;
+pub use samples::{LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
 
 /// The node state that the console reads.
 pub trait ConsoleBackend: Send + Sync + 'static {
@@ -48,6 +54,24 @@ pub trait ConsoleBackend: Send + Sync + 'static {
 
     /// Returns a group's lag over the last hour from its coordinator, as (age in seconds, records).
     fn group_lags(&self, coordinator: NodeId, group: String) -> BoxFuture<Vec<(u32, u64)>>;
+
+    /// Returns this node's id.
+    fn node_id(&self) -> NodeId;
+
+    /// Returns the registered brokers, each with whether it is fenced.
+    fn brokers(&self) -> Vec<(NodeId, bool)>;
+
+    /// Returns this node's current counters.
+    fn sample(&self) -> MetricsSample;
+
+    /// Returns the partitions that this node leads, of the topics whose names pass `is_selected`.
+    fn led_topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Vec<LedTopic>;
+
+    /// Sends a request to another node's [`handle_peer_call`].
+    fn call(&self, node: NodeId, request: &[u8], timeout: Duration) -> BoxFuture<Result<Bytes, CallError>>;
+
+    /// Returns `audit.topic`.
+    fn audit_topic(&self) -> Option<String>;
 }
 
 /// State shared by all pages.
@@ -55,6 +79,7 @@ pub(crate) struct Console {
     node: Arc<dyn ConsoleBackend>,
     history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
+    surveys: groups::SurveyCache,
 }
 
 type SharedConsole = Arc<Console>;
@@ -71,14 +96,15 @@ pub fn routes(
     registry: Arc<Registry>,
 ) -> Routes {
     let routes = Routes::new("console", "Web console")
-        .add(page("/console", "console").sees_cluster(), overview::show)
-        .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show)
         .add(page("/console/{*path}", "console_nothing").public(), nothing);
     let sections = [
         access::add,
         assets::add,
+        audit::add,
         groups::add,
         new_schema::add,
+        nodes::add,
+        overview::add,
         quotas::add,
         reassignments::add,
         records::add,
@@ -89,5 +115,10 @@ pub fn routes(
         transactions::add,
     ];
     let routes = sections.into_iter().fold(routes, |routes, add| add(routes));
-    routes.around(failure::keep_input).with_state(Arc::new(Console { node, history, registry }))
+    routes.around(failure::keep_input).with_state(Arc::new(Console {
+        node,
+        history,
+        registry,
+        surveys: Default::default(),
+    }))
 }

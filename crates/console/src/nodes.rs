@@ -1,64 +1,150 @@
-//! The nodes page: addresses, leadership, and the metadata quorum.
+//! The nodes page: state, load, leadership, and the metadata quorum.
+
+mod node;
 
 use chronik_access::Operation as Right;
-use chronik_http::Requester;
 use chronik_http::axum::extract::State;
-use chronik_status::{ClusterStatus, count, duration};
+use chronik_http::{Requester, Routes};
+use chronik_status::{BrokerStatus, ClusterStatus, bytes, count, duration};
 use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::page::{ConsolePage, MenuSection, may_with_cluster};
-use crate::reassignments;
+use crate::charts::{bytes_per_second, milliseconds, per_second};
+use crate::page::{ConsolePage, MenuSection, command, may_with_cluster, page};
+use crate::reports::{ClusterReport, NodeReport, ReportRequest};
 use crate::values::number;
+use crate::{SharedConsole, overview, reassignments};
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
+const PATH: &str = "/console/nodes";
+
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
+    routes
+        .add(page(PATH, "console_nodes").sees_cluster(), list)
+        .add(page("/console/nodes/{id}", "console_node").sees_cluster(), node::show)
+}
+
+async fn list(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
+    let report =
+        ClusterReport::collect(&console, &ReportRequest { node: true, ..ReportRequest::default() }).await;
     let status = console.node.status();
-    let leader = status.metadata.leader;
-    // A single node has nowhere to move replicas to.
-    let may_move = may_with_cluster(&requester, Right::Alter) && status.brokers.len() > 1;
+    let may_move = may_move(&requester, &status);
     let body = html! {
         h1 { "Nodes" }
         div #nodes data-refresh="5" {
-            (crate::overview::problems(&status))
+            (overview::cluster_problems(&status, &report))
+            (load(&status, &report))
+            (report.missing_note())
+            h2 { "Placement" }
             div.scroll {
-                table {
+                table.sortable.unbroken {
                     thead { tr {
-                        th { "Node" } th { "Address" } th { "Rack" } th { "State" } th.number { "Leaders" } th.number { "Replicas" }
-                        th { "Quorum role" } @if may_move { td {} }
+                        th { "Node" } th { "Address" } th { "Rack" } th.number { "Leaders" } th.number { "Replicas" }
+                        th { "Quorum role" } th { "Version" } th.number { "Uptime" } @if may_move { td {} }
                     } }
                     tbody {
                         @for broker in &status.brokers {
+                            @let own = report.nodes.get(&broker.id).map(|node| &node.status);
                             tr {
-                                th scope="row" { (broker.id) }
+                                th scope="row" data-sort=(broker.id) { (broker.id) }
                                 td { (broker.address) }
                                 td { (broker.rack.as_deref().unwrap_or("–")) }
-                                td {
-                                    @if broker.shutting_down { span.at-risk { "shutting down" } }
-                                    @else if broker.fenced { span.failing { "fenced" } }
-                                    @else { span.good { "up" } }
-                                    @if let Some(ms) = broker.last_heartbeat_ms { " " small { "last heartbeat " (duration(ms)) " ago" } }
-                                }
-                                td.number { (number(broker.leaders)) }
-                                td.number { (number(broker.replicas)) }
-                                td {
-                                    @if leader == Some(broker.id) { "leader" }
-                                    @else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) { "voter" }
-                                    @else { "observer" }
-                                }
-                                @if may_move { td { a href={ (reassignments::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } } }
+                                td.number data-sort=(broker.leaders) { (number(broker.leaders)) }
+                                td.number data-sort=(broker.replicas) { (number(broker.replicas)) }
+                                td { (quorum_role(&status, broker)) }
+                                td { (own.map_or("–", |own| &own.version)) }
+                                (figure(own.map(|own| own.uptime_ms as f64), |ms| duration(ms as u64)))
+                                @if may_move { td.links { (drain(broker)) } }
                             }
                         }
                     }
                 }
             }
             @if may_move { (balance(&status)) }
-            p.hint {
-                "Node " (status.node_id) " served this page; Chronik " (status.version) ", uptime "
-                (duration(status.uptime_ms)) ". CLI equivalent: " code { "chronik cluster status" }
-            }
+            p.hint { "Node " (status.node_id) " served this page." }
         }
+        (command("chronik cluster status"))
     };
     ConsolePage::new(&requester, MenuSection::Nodes, "Nodes", body)
+}
+
+fn may_move(requester: &Requester, status: &ClusterStatus) -> bool {
+    // A single node has nowhere to move replicas to.
+    may_with_cluster(requester, Right::Alter) && status.brokers.len() > 1
+}
+
+fn drain(broker: &BrokerStatus) -> Markup {
+    html! { a href={ (reassignments::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } }
+}
+
+/// Renders each node's state, throughput and disk.
+pub(crate) fn load(status: &ClusterStatus, report: &ClusterReport) -> Markup {
+    html! {
+        div.scroll {
+            table.sortable.unbroken {
+                thead { tr {
+                    th { "Node" } th { "State" } th.number { "Records in" } th.number { "Bytes in" } th.number { "Bytes out" }
+                    th.number { "Produce latency" } th { "Disk" }
+                } }
+                tbody {
+                    @for broker in &status.brokers {
+                        @let node = report.nodes.get(&broker.id);
+                        @let rates = node.and_then(NodeReport::rates);
+                        @let disk = node.and_then(NodeReport::disk);
+                        tr {
+                            th scope="row" data-sort=(broker.id) { a href={ (PATH) "/" (broker.id) } { "Node " (broker.id) } }
+                            td { (state(status, broker, node)) }
+                            (figure(rates.map(|rates| rates.records_in), per_second))
+                            (figure(rates.map(|rates| rates.bytes_in), bytes_per_second))
+                            (figure(rates.map(|rates| rates.bytes_out), bytes_per_second))
+                            (figure(rates.and_then(|rates| rates.latency_ms()), milliseconds))
+                            td data-sort=(disk.map_or(-1.0, percent)) { @if let Some(disk) = disk { (disk_usage(disk)) } @else { "–" } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Renders a sortable cell.
+fn figure(value: Option<f64>, format: fn(f64) -> String) -> Markup {
+    html! { td.number data-sort=(value.unwrap_or(-1.0)) { (value.map_or("–".to_owned(), format)) } }
+}
+
+fn percent((used, total): (u64, u64)) -> f64 {
+    used as f64 / total.max(1) as f64 * 100.0
+}
+
+fn disk_usage(disk: (u64, u64)) -> Markup {
+    let percent = percent(disk).round();
+    html! {
+        meter min="0" max="100" low="80" high="90" optimum="0" value=(percent) aria-hidden="true" {}
+        " " (percent) " % used, " (bytes(disk.1.saturating_sub(disk.0))) " free"
+    }
+}
+
+fn state(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Markup {
+    // The metadata leader's heartbeats to itself, such as those of a standalone node, say nothing.
+    let heartbeat = broker.last_heartbeat_ms.filter(|_| broker.id != status.node_id);
+    html! {
+        @if broker.shutting_down { span.at-risk { "shutting down" } }
+        @else if broker.fenced { span.failing { "fenced" } }
+        @else if report.is_none() { span.at-risk { "no report" } }
+        @else if report.is_some_and(|report| report.status.not_ready.is_some()) { span.failing { "not ready" } }
+        @else { span.good { "up" } }
+        @if broker.in_maintenance { ", in maintenance" }
+        @if broker.cordoned { ", cordoned" }
+        @if let Some(ms) = heartbeat { " " small { "last heartbeat " (duration(ms)) " ago" } }
+    }
+}
+
+fn quorum_role(status: &ClusterStatus, broker: &BrokerStatus) -> &'static str {
+    if status.metadata.leader == Some(broker.id) {
+        "leader"
+    } else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) {
+        "voter"
+    } else {
+        "observer"
+    }
 }
 
 /// Renders the balancing actions.

@@ -1,47 +1,167 @@
-//! The overview page: problems and their remedies, throughput, and node health.
+//! The overview page: problems and their remedies, cluster-wide throughput, and the topics and groups to look at first.
 
-use std::time::Duration;
-
-use chronik_charts::{HistoryChart as Chart, Series};
-use chronik_http::Requester;
+use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
-use chronik_status::{ClusterStatus, Severity, bytes, duration};
-use maud::{Markup, PreEscaped, html};
+use chronik_http::{Requester, Routes};
+use chronik_status::{ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, count, duration};
+use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::page::{ConsolePage, MenuSection};
-use crate::samples::{MetricsSample, SAMPLE_INTERVAL, average_wait_ms, rate};
+use crate::charts::{self, bytes_per_second, per_second};
+use crate::page::{ConsolePage, MenuSection, page, prose};
+use crate::reports::{ClusterReport, ReportRequest, TOPICS_MAX, busiest_first};
+use crate::samples::{AgedSample, Rates, TopicActivity, timeline};
 use crate::values::number;
+use crate::{Console, SharedConsole, groups, nodes};
 
-const HOUR_SECONDS: f64 = 3600.0;
+/// The number of topics, and of groups.
+const ROWS: usize = 8;
 
-pub(crate) async fn show(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
-    let status = console.node.status();
+/// Nodes that start within this time of each other, in milliseconds, count as started together.
+const STARTED_TOGETHER_MS: u64 = 60_000;
+
+pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
+    routes.add(page("/console", "console").for_authenticated(), show)
+}
+
+async fn show(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
+    let sees_cluster = requester.rights.sees(Right::Describe, ResourceKind::Cluster, CLUSTER_NAME);
+    let ((report, topics), lags) = tokio::join!(
+        report_and_topics(&console, &requester, sees_cluster),
+        groups::furthest_behind(&console, &requester, ROWS)
+    );
+    let status = report.nodes.get(&console.node.node_id()).map(|own| &own.status).filter(|_| sees_cluster);
+    let samples: Vec<&[AgedSample]> = report.nodes.values().map(|node| &*node.samples).collect();
+    let timeline = timeline(&samples);
     let body = html! {
         h1 { "Overview" }
-        div #now data-refresh="5" {
-            (problems(&status))
-            (tiles(&status, console.history.latest()))
+        @if let Some(status) = status {
+            div #now data-refresh="5" {
+                (cluster_problems(status, &report))
+                (tiles(status, &report, timeline.last().map(|(_, rates)| rates)))
+                (report.missing_note())
+            }
         }
-        h2 { "Last hour on node " (status.node_id) }
-        div #charts .charts data-refresh="10" { (charts(&console)) }
+        div.columns {
+            section #busiest data-refresh="5" { h2 { "Busiest topics" } (topics) }
+            section #behind data-refresh="5" { h2 { "Largest consumer lag" } (lags) }
+        }
+        @if let Some(status) = status {
+            div #charts data-refresh="5" {
+                h2 { "Throughput, latency and disk" }
+                (charts::traffic(&timeline, "Fullest disk"))
+                (restarts(&report))
+            }
+            div #nodes data-refresh="5" { h2 { "Nodes" } (nodes::load(status, &report)) }
+        } @else {
+            p.hint { "Cluster health, nodes and charts need the Describe operation on the cluster." }
+        }
     };
     ConsolePage::new(&requester, MenuSection::Overview, "Overview", body)
 }
 
-/// Renders the problems, worded as in `chronik cluster status`.
-pub(crate) fn problems(status: &ClusterStatus) -> Markup {
+/// Collects the nodes' reports, and renders the busiest topics that the principal may describe.
+async fn report_and_topics(
+    console: &Console,
+    requester: &Requester,
+    sees_cluster: bool,
+) -> (ClusterReport, Markup) {
+    let (node, rights) = (console.node.clone(), requester.rights.clone());
+    let visible = move || node.topics(&|name| rights.sees(Right::Describe, ResourceKind::Topic, name));
+    let mut topics = tokio::task::spawn_blocking(visible).await.unwrap_or_default();
+    topics.retain(|topic| !topic.is_internal);
+    let all = topics.len();
+    let names = |topics: &[TopicSummary]| topics.iter().map(|topic| topic.name.clone()).collect();
+    let busiest = all > TOPICS_MAX;
+    let request = ReportRequest {
+        node: sees_cluster,
+        busiest,
+        topics: if busiest { Vec::new() } else { names(&topics) },
+    };
+    let report = ClusterReport::collect(console, &request).await;
+    let mut rows = ranked(&topics, &report);
+    if busiest {
+        // A topic may be among the busiest of only some of its leaders, so request the totals by name.
+        let chosen: Vec<TopicSummary> = rows.into_iter().map(|(topic, _)| topic).collect();
+        let request = ReportRequest { topics: names(&chosen), ..ReportRequest::default() };
+        rows = ranked(&chosen, &ClusterReport::collect(console, &request).await);
+    }
+    (report, topic_table(requester, &rows, all))
+}
+
+fn ranked(topics: &[TopicSummary], report: &ClusterReport) -> Vec<(TopicSummary, TopicActivity)> {
+    let activities = report.topics();
+    let activity = |topic: &TopicSummary| activities.get(topic.name.as_str()).copied().unwrap_or_default();
+    let mut rows: Vec<_> = topics.iter().map(|topic| (topic, activity(topic))).collect();
+    rows.sort_by(|one, other| busiest_first(&one.1, &other.1));
+    rows.into_iter().take(ROWS).map(|(topic, activity)| (topic.clone(), activity)).collect()
+}
+
+fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], all: usize) -> Markup {
     html! {
-        @if status.problems.is_empty() {
-            p.good role="status" { "The cluster is healthy." }
+        @if rows.is_empty() { p.hint { "There are no topics, or none that you may describe." } }
+        @else {
+            div.scroll {
+                table.sortable {
+                    thead { tr { th { "Topic" } th.number { "Records in" } th.number { "Records" } td {} } }
+                    tbody {
+                        @for (topic, activity) in rows {
+                            @let figure = |text: String| html! {
+                                @if activity.partitions == 0 { "unknown" }
+                                @else { @if activity.partitions < topic.partitions { small { "at least" } " " } (text) }
+                            };
+                            tr {
+                                th scope="row" { a href={ "/console/topics/" (topic.name) } { (topic.name) } }
+                                td.number data-sort=(activity.records_per_second) { (figure(per_second(activity.records_per_second))) }
+                                td.number data-sort=(activity.records) { (figure(number(activity.records))) }
+                                td.links {
+                                    @if requester.rights.sees(Right::Read, ResourceKind::Topic, &topic.name) {
+                                        a href={ "/console/topics/" (topic.name) "/records" } { "Browse" span.unseen { " " (topic.name) } }
+                                    }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        @if all > rows.len() { p { a href="/console/topics" { "All " (count(all as u64, "topic", "topics")) } } }
+    }
+}
+
+/// Renders this node's view of the cluster's problems, and those that only other nodes know, such as a full disk.
+pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -> Markup {
+    let others = report.nodes.iter().filter(|(id, _)| **id != status.node_id);
+    let local = others
+        .flat_map(|(_, node)| &node.status.problems)
+        .filter(|problem| problem.kind == ProblemKind::NotReady);
+    let mut all: Vec<&Problem> = status.problems.iter().collect();
+    for problem in local {
+        if !all.contains(&problem) {
+            all.push(problem);
+        }
+    }
+    all.sort_by_key(|problem| problem.severity);
+    problems(&all, "The cluster is healthy.")
+}
+
+/// Renders problems, worded as in `chronik cluster status`.
+pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Markup {
+    html! {
+        @if problems.is_empty() {
+            p.good role="status" { (otherwise) }
         } @else {
             div role="status" {
                 ul.problems {
-                    @for problem in &status.problems {
-                        li class=(class_of(problem.severity)) {
-                            strong { (word_of(problem.severity)) ": " }
-                            (problem.what)
-                            @if !problem.action.is_empty() { span.action { (problem.action) } }
+                    @for problem in problems {
+                        @let (class, word) = match problem.severity {
+                            Severity::Failing => ("failing", "Failing"),
+                            Severity::AtRisk => ("at-risk", "At risk"),
+                            Severity::Notice => ("notice", "Notice"),
+                        };
+                        li class=(class) {
+                            strong { (word) ": " }
+                            (prose(&problem.what))
+                            @if !problem.action.is_empty() { span.action { (prose(&problem.action)) } }
                         }
                     }
                 }
@@ -50,83 +170,40 @@ pub(crate) fn problems(status: &ClusterStatus) -> Markup {
     }
 }
 
-fn class_of(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Failing => "failing",
-        Severity::AtRisk => "at-risk",
-        Severity::Notice => "notice",
-    }
-}
-
-fn word_of(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Failing => "Failing",
-        Severity::AtRisk => "At risk",
-        Severity::Notice => "Notice",
-    }
-}
-
-fn tiles(status: &ClusterStatus, latest: Option<(MetricsSample, MetricsSample, f64)>) -> Markup {
+fn tiles(status: &ClusterStatus, report: &ClusterReport, rates: Option<&Rates>) -> Markup {
     let totals = &status.totals;
     let live = status.brokers.iter().filter(|broker| !broker.fenced).count();
-    let (before, now, seconds) = latest.unwrap_or((MetricsSample::default(), MetricsSample::default(), 1.0));
-    let disk = now.disk;
+    let disks = report.nodes.values().filter_map(|node| node.disk());
+    let least_free = disks.map(|(used, total)| total.saturating_sub(used)).min();
     html! {
         dl.tiles {
             div { dt { "Nodes" } dd { a href="/console/nodes" { (live) " of " (status.brokers.len()) } } }
             div { dt { "Topics" } dd { a href="/console/topics" { (number(totals.topics)) } } }
             div { dt { "Partitions" } dd { (number(totals.partitions)) } }
-            div { dt { "Records in" } dd { (per_second(rate(before.records_in, now.records_in, seconds))) } }
-            div { dt { "Bytes in" } dd { (bytes_per_second(rate(before.bytes_in, now.bytes_in, seconds))) } }
-            div { dt { "Bytes out" } dd { (bytes_per_second(rate(before.bytes_out, now.bytes_out, seconds))) } }
-            @if disk.1 > 0 {
-                div { dt { "Disk free" } dd { (bytes(disk.1.saturating_sub(disk.0))) } }
-            }
-            div { dt { "Uptime" } dd { (duration(status.uptime_ms)) } }
+            div { dt { "Under-replicated" } dd.at-risk[totals.under_replicated > 0] { (number(totals.under_replicated)) } }
+            (rate_tiles(rates))
+            @if let Some(free) = least_free { div { dt { @if status.brokers.len() > 1 { "Least disk free" } @else { "Disk free" } } dd { (bytes(free)) } } }
         }
     }
 }
 
-fn per_second(value: f64) -> String {
-    format!("{}/s", number(value.round() as u64))
-}
-
-fn bytes_per_second(value: f64) -> String {
-    format!("{}/s", bytes(value.round() as u64))
-}
-
-fn charts(console: &SharedConsole) -> Markup {
-    let history = &console.history;
-    let records = history.lines(&[("in", |a, b, s| Some(rate(a.records_in, b.records_in, s)))]);
-    let traffic = history.lines(&[
-        ("in", |a, b, s| Some(rate(a.bytes_in, b.bytes_in, s))),
-        ("out", |a, b, s| Some(rate(a.bytes_out, b.bytes_out, s))),
-    ]);
-    let waits = history.lines(&[("average", |a, b, _| average_wait_ms(a, b))]);
-    let disk = history.lines(&[("used", |_, b, _| Some(b.disk.0 as f64 / b.disk.1.max(1) as f64 * 100.0))]);
+/// Renders the throughput tiles of the cluster or a node.
+pub(crate) fn rate_tiles(rates: Option<&Rates>) -> Markup {
+    let shown = |text: fn(&Rates) -> String| rates.map_or("–".to_owned(), text);
     html! {
-        (chart("Records appended per second", &records, chronik_charts::short, SAMPLE_INTERVAL))
-        (chart("Bytes per second", &traffic, |value| format!("{}B", chronik_charts::short(value)), SAMPLE_INTERVAL))
-        (chart("Average produce latency (acks=all)", &waits, |value| format!("{} ms", chronik_charts::short(value)), SAMPLE_INTERVAL))
-        (chart("Disk usage", &disk, |value| format!("{value:.0} %"), SAMPLE_INTERVAL))
+        div { dt { "Records in" } dd { (shown(|rates| per_second(rates.records_in))) } }
+        div { dt { "Bytes in" } dd { (shown(|rates| bytes_per_second(rates.bytes_in))) } }
+        div { dt { "Bytes out" } dd { (shown(|rates| bytes_per_second(rates.bytes_out))) } }
     }
 }
 
-/// Renders the last hour of series that are sampled every `interval`.
-pub(crate) fn chart(title: &str, series: &[Series], unit: fn(f64) -> String, interval: Duration) -> Markup {
-    // Points further apart than this have missing samples between them.
-    let gap = interval.as_secs_f64() * 2.5;
-    let svg = Chart { title, seconds: HOUR_SECONDS, unit, series, gap }.svg();
+/// Names the nodes whose samples do not cover the whole of the charts.
+fn restarts(report: &ClusterReport) -> Markup {
+    let ages = || report.nodes.iter().filter_map(|(id, node)| Some((id, node.samples.first()?.0)));
+    let oldest = ages().map(|(_, age)| age).max().unwrap_or(0);
     html! {
-        figure {
-            figcaption {
-                (title)
-                @if series.len() > 1 {
-                    @for (index, one) in series.iter().enumerate() { span class={ "key line-" (index) } { (one.name) } }
-                }
-            }
-            // The chart escapes its input.
-            (PreEscaped(svg))
+        @for (id, age) in ages().filter(|(_, age)| oldest - age > STARTED_TOGETHER_MS) {
+            p.hint { "Node " (id) " started " (duration(age)) " ago, so earlier values omit it." }
         }
     }
 }

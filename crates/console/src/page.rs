@@ -22,17 +22,19 @@ pub(crate) enum MenuSection {
     Transactions,
     Schemas,
     Access,
+    Audit,
     Nodes,
 }
 
 impl MenuSection {
-    const ALL: [(MenuSection, &'static str, &'static str); 7] = [
+    const ALL: [(MenuSection, &'static str, &'static str); 8] = [
         (MenuSection::Overview, "/console", "Overview"),
         (MenuSection::Topics, "/console/topics", "Topics"),
         (MenuSection::Groups, "/console/groups", "Groups"),
         (MenuSection::Transactions, "/console/transactions", "Transactions"),
         (MenuSection::Schemas, "/console/schemas", "Schemas"),
         (MenuSection::Access, "/console/access", "Access"),
+        (MenuSection::Audit, "/console/audit", "Audit log"),
         (MenuSection::Nodes, "/console/nodes", "Nodes"),
     ];
 }

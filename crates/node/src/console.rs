@@ -1,15 +1,24 @@
 //! Connects the web console to the node, and samples the statistics that it shows.
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronik_base::{BoxFuture, NodeId};
-use chronik_broker::{Broker, Traffic};
-use chronik_console::{ConsoleBackend, LAG_INTERVAL, MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
+use bytes::Bytes;
+use chronik_base::{BoxFuture, CallError, NodeId, Transport};
+use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, Traffic};
+use chronik_console::{
+    ConsoleBackend, LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL,
+};
 use chronik_http::Routes;
 use chronik_schema_registry::Registry;
+use chronik_search::Search;
 use chronik_status::{ClusterStatus, TopicSummary};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
+
+/// The first byte of the console's calls between nodes. Those of search begin with their version, so a node that
+/// predates the console's calls rejects them.
+const CONSOLE_CALL: u8 = 0xFF;
 
 struct ConsoleNode(Arc<Broker>);
 
@@ -26,6 +35,67 @@ impl ConsoleBackend for ConsoleNode {
         let broker = self.0.clone();
         Box::pin(async move { broker.group_lags(coordinator, &group).await })
     }
+
+    fn node_id(&self) -> NodeId {
+        self.0.node_id()
+    }
+
+    fn brokers(&self) -> Vec<(NodeId, bool)> {
+        self.0.quorum().image().brokers().map(|broker| (broker.id, broker.fenced)).collect()
+    }
+
+    fn sample(&self) -> MetricsSample {
+        figures(&self.0)
+    }
+
+    fn led_topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Vec<LedTopic> {
+        let (image, node) = (self.0.quorum().image(), self.0.node_id());
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let led = image.topics().filter(|topic| is_selected(&topic.name)).filter_map(|topic| {
+            let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == node);
+            let offsets = led.filter_map(|(index, _)| {
+                let bounds = self.0.replicas().committed_bounds(&topic.id, index)?;
+                Some((index, bounds.log_start..bounds.high_watermark))
+            });
+            let partitions: Vec<_> = offsets.collect();
+            let age = now.saturating_sub(Duration::from_millis(u64::try_from(topic.created).unwrap_or(0)));
+            (!partitions.is_empty()).then(|| LedTopic {
+                name: topic.name.to_string(),
+                id: topic.id,
+                age,
+                partitions,
+            })
+        });
+        led.collect()
+    }
+
+    fn call(&self, node: NodeId, request: &[u8], timeout: Duration) -> BoxFuture<Result<Bytes, CallError>> {
+        self.0.peers().call(node, BESIDE_BROKER, [&[CONSOLE_CALL], request].concat().into(), timeout)
+    }
+
+    fn audit_topic(&self) -> Option<String> {
+        self.0.startup_config().audit_topic.clone()
+    }
+}
+
+/// Routes the calls of other nodes that are not for the broker to the console or to search.
+pub(crate) fn handle_peer_calls(
+    peer_handler: &BrokerPeerHandler,
+    broker: &Arc<Broker>,
+    history: &Arc<MetricsHistory>,
+    search: &Arc<Search>,
+) {
+    let (broker, history, search) = (Arc::downgrade(broker), history.clone(), Arc::downgrade(search));
+    peer_handler.set_beside(Box::new(move |payload| {
+        let (Some(broker), Some(search)) = (broker.upgrade(), search.upgrade()) else {
+            return Box::pin(std::future::ready(Err("the node is shutting down".to_owned())));
+        };
+        if payload.first() != Some(&CONSOLE_CALL) {
+            return search.handle_peer_call(&payload);
+        }
+        let node = Arc::new(ConsoleNode(broker));
+        Box::pin(chronik_console::handle_peer_call(node, history.clone(), payload.slice(1..)))
+    }));
 }
 
 /// Returns the console's routes.
@@ -48,16 +118,20 @@ pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -
     })
 }
 
-/// Samples consumer group lag until the task is aborted.
-pub(crate) fn spawn_lags(broker: Arc<Broker>) -> JoinHandle<()> {
+/// Samples end offsets and consumer group lag until the task is aborted.
+pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(LAG_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let broker = broker.clone();
+            let (node, history) = (ConsoleNode(broker.clone()), history.clone());
             // This waits for partition leaders, so it runs on a blocking thread.
-            let _ = tokio::task::spawn_blocking(move || broker.note_group_lags()).await;
+            let sample = move || {
+                history.add_offsets(&node.led_topics(&|_| true));
+                node.0.note_group_lags();
+            };
+            let _ = tokio::task::spawn_blocking(sample).await;
         }
     })
 }

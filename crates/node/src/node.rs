@@ -234,7 +234,7 @@ impl Node {
         }
 
         let schemas = schema_registry::registry(&broker);
-        let search = search::start(&broker, &schemas, &config, &path, &peer_handler)
+        let search = search::start(&broker, &schemas, &config, &path)
             .map_err(|error| StartError::System(format!("failed to start search: {error}")))?;
         let shared = Arc::new(SharedListenerState::new(
             broker.clone(),
@@ -244,13 +244,14 @@ impl Node {
             &config,
         ));
         let history = Arc::new(chronik_console::MetricsHistory::default());
+        crate::console::handle_peer_calls(&peer_handler, &broker, &history, &search);
         let listener_contexts =
             listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
         tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
-        tasks.push(crate::console::spawn_history(broker.clone(), history));
-        tasks.push(crate::console::spawn_lags(broker.clone()));
+        tasks.push(crate::console::spawn_history(broker.clone(), history.clone()));
+        tasks.push(crate::console::spawn_lags(broker.clone(), history));
         tasks.extend(shown.all.into_iter().map(Tls::spawn_refresh));
         tasks.extend(bearer_keys.map(BearerKeys::spawn));
         for follower in followers {

@@ -1,12 +1,12 @@
 //! Connects search to the node: reading records from the broker, and calling other nodes.
 
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId, Transport};
-use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, CommittedError};
+use chronik_broker::{BESIDE_BROKER, Broker, CommittedError};
 use chronik_config::NodeConfig;
 use chronik_log::ReadError;
 use chronik_meta::{Image, Topic};
@@ -135,13 +135,12 @@ impl BrokerHost {
     }
 }
 
-/// Starts search, and registers its handler for calls from other nodes.
+/// Starts search.
 pub(crate) fn start(
     broker: &Arc<Broker>,
     schemas: &Arc<Registry>,
     config: &NodeConfig,
     data_dir: &Path,
-    peer_handler: &BrokerPeerHandler,
 ) -> std::io::Result<Arc<Search>> {
     let options = SearchOptions {
         dir: data_dir.join(DIRECTORY),
@@ -151,13 +150,7 @@ pub(crate) fn start(
         max_decompressed: config.max_decompressed_bytes,
     };
     let host = BrokerHost { broker: broker.clone(), schemas: schemas.clone(), runtime: Handle::current() };
-    let search = Search::start(config.search_enabled, options, Arc::new(host))?;
-    let weak_search: Weak<Search> = Arc::downgrade(&search);
-    peer_handler.set_beside(Box::new(move |payload| match weak_search.upgrade() {
-        Some(search) => search.handle_peer_call(&payload),
-        None => Box::pin(std::future::ready(Err("the node is shutting down".to_owned()))),
-    }));
-    Ok(search)
+    Search::start(config.search_enabled, options, Arc::new(host))
 }
 
 fn is_enabled(topic: &Topic) -> bool {

@@ -23,8 +23,9 @@ struct GroupList {
 struct GroupDetails {
     #[serde(flatten)]
     group: GroupDescription,
-    /// The total lag over all partitions.
-    lag: i64,
+    /// The total lag. All records of a partition without a committed offset count. Null if the lag is unknown: a
+    /// partition has no leader, or the group has no partitions.
+    lag: Option<i64>,
 }
 
 /// The target of an offset reset. Exactly one of `to`, `offset`, `shift` and `time` must be set.

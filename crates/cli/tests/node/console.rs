@@ -218,7 +218,9 @@ fn a_user_sees_only_authorized_resources() {
     assert!(denied.contains("is not authorized to Write") && !denied.contains(">Register<"), "{denied}");
     assert!(matches!(with_cookie("/console/topics/wages").status, 403 | 404));
     assert_eq!(post(&node, "/console/topics/orders/delete", &cookie, "name=orders").status, 403);
-    assert_eq!(with_cookie("/console").status, 403);
+    let overview = with_cookie("/console").body;
+    assert!(overview.contains("/console/topics/orders/records") && !overview.contains("wages"), "{overview}");
+    assert!(!overview.contains("Partitions") && with_cookie("/console/nodes/1").status == 403, "{overview}");
 
     assert_eq!(post(&node, "/console/sign-out", &cookie, "").status, 303);
     assert_eq!(with_cookie("/console/topics").status, 303);

@@ -271,10 +271,17 @@ async fn lag_summary(
 ) -> Result<Json<V3Resource>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let path = path_of(&group);
-    let largest = found.offsets.iter().max_by_key(|offset| offset.lag);
-    let (consumer_id, instance_id, client_id) =
-        largest.map_or(("", None, ""), |offset| owner(&found, offset));
-    let (topic, partition) = largest.map_or(("", 0), |offset| (offset.topic.as_str(), offset.partition));
+    // As in Confluent's REST Proxy, only committed offsets count, and a group without any has no summary.
+    let lags = || found.offsets.iter().filter_map(|offset| Some((offset, offset.lag?)));
+    let Some((largest, max_lag)) = lags().max_by_key(|(_, lag)| *lag) else {
+        return Err(error(
+            404,
+            404,
+            format!("Group {group} has no committed offsets, so its lag is unknown."),
+        ));
+    };
+    let (consumer_id, instance_id, client_id) = owner(&found, largest);
+    let (topic, partition) = (largest.topic.as_str(), largest.partition);
     let fields = json!({
         "consumer_group_id": group,
         "max_lag_consumer_id": consumer_id,
@@ -282,8 +289,8 @@ async fn lag_summary(
         "max_lag_client_id": client_id,
         "max_lag_topic_name": topic,
         "max_lag_partition_id": partition,
-        "max_lag": largest.and_then(|offset| offset.lag).unwrap_or_default(),
-        "total_lag": found.lag(),
+        "max_lag": max_lag,
+        "total_lag": lags().map(|(_, lag)| lag).fold(0, i64::saturating_add),
         "max_lag_consumer": cluster.link(&format!("{path}/consumers/{}", escaped(consumer_id))),
         "max_lag_partition": cluster.link(&format!("/topics/{}/partitions/{partition}", escaped(topic))),
     });

@@ -1,0 +1,393 @@
+//! A consumer group's page: why it is behind, its lag in each partition, and its members.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use chronik_access::{Operation as Right, ResourceKind};
+use chronik_base::Timestamp;
+use chronik_charts::Series;
+use chronik_client::protocol::Str;
+use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
+use chronik_client::{Client, ClientError, GroupDescription, GroupMember, GroupOffset, ReadOptions, To};
+use chronik_http::axum::extract::{RawQuery, State};
+use chronik_http::axum::response::Response;
+use chronik_http::{Path, Query, Requester};
+use chronik_rest::client_of;
+use chronik_status::{count, duration, names};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::survey::LagSum;
+use super::{LAG_INTERVAL, PATH, in_path, path_of, reset};
+use crate::SharedConsole;
+use crate::charts::{ChartUnit, chart};
+use crate::form::{Form, go_to};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose};
+use crate::paging::{ListWindow, Sort};
+use crate::values::{now_ms, signed};
+
+/// The time lag costs a fetch per partition, so it is limited to this many partitions, and to [`OLDEST_TIMEOUT`].
+const OLDEST_MAX: usize = 50;
+const OLDEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many batches of transaction markers and aborted records are skipped to find a record.
+const BATCHES_MAX: usize = 4;
+
+/// The order and range of the partitions.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct PartitionQuery {
+    sort: Sort,
+    from: usize,
+}
+
+/// The offset and timestamp of the oldest unread record, by topic and partition.
+type OldestUnread<'a> = HashMap<(&'a str, i32), (i64, Timestamp)>;
+
+pub(super) async fn show(
+    State(console): State<SharedConsole>,
+    requester: Requester,
+    Path(id): Path<String>,
+    Query(query): Query<PartitionQuery>,
+    RawQuery(raw): RawQuery,
+) -> Result<ConsolePage, PageError> {
+    let client = client_of(&requester);
+    let group = client.describe_group(&id).await?;
+    let history = console.node.group_lags(client.coordinator(&id).await?, id.clone()).await;
+    let oldest = oldest_unread(&client, &requester, &group).await;
+    let may_reset = may_with_group(&requester, Right::Read, &id) && !group.offsets.is_empty();
+    let target = Form::of_query(&raw.unwrap_or_default());
+    let reset = if may_reset { Some(reset::form(&client, &group, &target).await) } else { None };
+    let body = html! {
+        h1 { (id) }
+        div #state data-refresh="10" {
+            (tiles(&group, &oldest))
+            @let causes = causes(&group);
+            @if !causes.is_empty() { ul.problems.causes { @for cause in causes { li { (prose(&cause)) } } } }
+            (lag_chart(&history))
+        }
+        div #partitions data-refresh="10" { (partitions(&requester, &group, &oldest, &query, may_reset)) }
+        div #members data-refresh="10" { (members(&group)) }
+        p.actions { a href={ "/console/audit?type=Group&resource=" (in_path(&id)) } { "Changes to this group" } }
+        @if let Some(reset) = reset { (reset) }
+        @if may_with_group(&requester, Right::Delete, &id) && group.members.is_empty() { (delete_form(&id)) }
+    };
+    Ok(ConsolePage::new(&requester, MenuSection::Groups, id.clone(), body))
+}
+
+/// Reads the oldest unread record of the partitions with the largest lag, in the topics that the principal may read.
+async fn oldest_unread<'a>(
+    client: &Client,
+    requester: &Requester,
+    group: &'a GroupDescription,
+) -> OldestUnread<'a> {
+    let mut behind: Vec<&GroupOffset> =
+        group.offsets.iter().filter(|offset| offset.unread() > Some(0)).collect();
+    behind.sort_by_key(|offset| Reverse(offset.unread()));
+    let readable = behind.into_iter().filter(|offset| may_read(requester, offset)).take(OLDEST_MAX);
+    let readable: Vec<&GroupOffset> = readable.collect();
+    let mut oldest = OldestUnread::new();
+    let read = async {
+        for offset in readable {
+            if let Some(record) = first_record(client, offset).await {
+                oldest.insert((&offset.topic, offset.partition), record);
+            }
+        }
+    };
+    // The table shows which partitions were not reached.
+    let _ = tokio::time::timeout(OLDEST_TIMEOUT, read).await;
+    oldest
+}
+
+fn may_read(requester: &Requester, offset: &GroupOffset) -> bool {
+    requester.rights.sees(Right::Read, ResourceKind::Topic, &offset.topic)
+}
+
+/// Returns the first offset that the group has not consumed and that still exists.
+fn next_offset(offset: &GroupOffset) -> Option<i64> {
+    offset.committed.max(offset.start)
+}
+
+async fn first_record(client: &Client, offset: &GroupOffset) -> Option<(i64, Timestamp)> {
+    // A broker returns one whole batch, however small the limit.
+    let options =
+        ReadOptions { max_bytes: 1, partition_max_bytes: 1, max_wait: Duration::ZERO, read_committed: true };
+    let mut reader =
+        client.read(&offset.topic, BTreeMap::from([(offset.partition, next_offset(offset)?)]), options);
+    let mut first = None;
+    for _ in 0..BATCHES_MAX {
+        let poll = reader.poll(|_, record| {
+            first = Some((record.offset, record.timestamp));
+            false
+        });
+        poll.await.ok()?;
+        if first.is_some() || reader.is_at_end() {
+            break;
+        }
+    }
+    first
+}
+
+/// Returns a record's age, or `None` if it has no timestamp or one in the future.
+fn age_ms(timestamp: Timestamp) -> Option<u64> {
+    u64::try_from(now_ms().saturating_sub(timestamp)).ok().filter(|_| timestamp >= 0)
+}
+
+fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
+    let ages: Vec<u64> = oldest.values().filter_map(|(_, timestamp)| age_ms(*timestamp)).collect();
+    let behind = group.offsets.iter().filter(|offset| offset.unread() != Some(0)).count();
+    html! {
+        dl.tiles {
+            div { dt { "State" } dd { (group.state) } }
+            div { dt { "Members" } dd { (group.members.len()) } }
+            div { dt { "Lag" } dd { (LagSum::of(&group.offsets)) } }
+            @if let Some(ms) = ages.iter().max() {
+                div { dt { "Time lag" } dd { @if ages.len() < behind { small { "at least" } " " } (duration(*ms)) } }
+            }
+            @if !group.protocol.is_empty() { div { dt { "Assignor" } dd { (group.protocol) } } }
+        }
+    }
+}
+
+/// Returns the visible reasons for a group's lag, and for doubting it.
+fn causes(group: &GroupDescription) -> Vec<String> {
+    let lag = LagSum::of(&group.offsets);
+    let records = lag.records.unwrap_or(0);
+    let partitions = |number: usize| count(number as u64, "partition", "partitions");
+    let mut causes = Vec::new();
+    if group.members.is_empty() && records > 0 {
+        causes.push(
+            "The group has no members: its consumers are stopped, or assign their partitions manually."
+                .to_owned(),
+        );
+    }
+    if group.state.ends_with("Rebalance") {
+        causes.push("The group is rebalancing, which pauses consumption. If that repeats, check whether a member exceeds `max.poll.interval.ms`.".to_owned());
+    }
+    if lag.uncommitted > 0 {
+        causes.push(format!(
+            "The group has never committed an offset in {}. The lag includes all records there, although a member may \
+             have read them, or skipped them because of `auto.offset.reset`.",
+            partitions(lag.uncommitted)
+        ));
+    }
+    if lag.unknown > 0 {
+        causes.push(format!(
+            "The lag is unknown in {}: there is no leader, or you may not describe the topic.",
+            partitions(lag.unknown)
+        ));
+    }
+    let deleted = group
+        .offsets
+        .iter()
+        .filter_map(|offset| Some(offset.start?.saturating_sub(offset.committed?).max(0)));
+    let deleted = deleted.fold(0, i64::saturating_add).unsigned_abs();
+    if deleted > 0 {
+        causes.push(format!(
+            "{} deleted before the group consumed them, and the lag includes them. Consumers continue according to `auto.offset.reset`.",
+            count(deleted, "record was", "records were")
+        ));
+    }
+    if let Some(worst) = group.offsets.iter().max_by_key(|offset| offset.unread())
+        && let Some(unread) = worst.unread()
+        && group.offsets.len() > 2
+        && records >= 100
+        && unread >= records / 10 * 8
+    {
+        causes.push(format!(
+            "Most of the lag is in {}-{}. Its consumer may be stuck on the next record, or one key may get most records.",
+            worst.topic, worst.partition
+        ));
+    }
+    let idle = group.members.iter().filter(|member| member.partitions.is_empty()).count();
+    if idle > 0 && records > 0 && group.state == "Stable" {
+        causes.push(format!(
+            "{} no partition, so more members would not help.",
+            count(idle as u64, "member has", "members have")
+        ));
+    }
+    causes
+}
+
+fn lag_chart(history: &[(u32, u64)]) -> Markup {
+    let points = history.iter().map(|(seconds, lag)| (f64::from(*seconds), *lag as f64));
+    let series = [Series { name: "lag".to_owned(), points: points.collect() }];
+    // A new group has too few samples for a line.
+    html! {
+        @if history.len() > 1 { div #lag { (chart("Lag behind committed offsets", &series, ChartUnit::Records, LAG_INTERVAL)) } }
+    }
+}
+
+fn partitions(
+    requester: &Requester,
+    group: &GroupDescription,
+    oldest: &OldestUnread<'_>,
+    query: &PartitionQuery,
+    may_reset: bool,
+) -> Markup {
+    let owners: HashMap<&str, &GroupMember> = (group.members.iter())
+        .flat_map(|member| member.partitions.iter().map(move |name| (name.as_str(), member)))
+        .collect();
+    let name = |offset: &GroupOffset| format!("{}-{}", offset.topic, offset.partition);
+    let record = |offset: &GroupOffset| oldest.get(&(offset.topic.as_str(), offset.partition)).copied();
+    let (mut rows, sort): (Vec<&GroupOffset>, _) = (group.offsets.iter().collect(), &query.sort);
+    match sort.column() {
+        "partition" => sort.apply(&mut rows, |offset| (offset.topic.clone(), offset.partition)),
+        "member" => sort.apply(&mut rows, |offset| offset.client_id.clone()),
+        "lag" => sort.apply(&mut rows, |offset| offset.unread()),
+        "time" => sort.apply(&mut rows, |offset| record(offset).map(|(_, timestamp)| Reverse(timestamp))),
+        _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
+    }
+    let window = ListWindow { from: query.from };
+    let optional = |offset: Option<i64>| offset.map_or("–".to_owned(), signed);
+    html! {
+        h2 { "Partitions" }
+        @if rows.is_empty() { p { "The group has no committed offsets and no assigned partitions." } }
+        @else {
+            div.scroll {
+                table.unbroken {
+                    thead { tr {
+                        (sort.heading("", "partition", "Partition", false))
+                        (sort.heading("", "lag", "Lag", true))
+                        (sort.heading("", "time", "Time lag", true))
+                        (sort.heading("", "member", "Member", false))
+                        th.number { "Committed offset" } th.number { "End offset" }
+                        th { span.unseen { "Actions" } }
+                    } }
+                    tbody {
+                        @for offset in window.of(&rows) {
+                            @let (name, is_behind) = (name(offset), offset.unread() > Some(0));
+                            @let target = format!("?topic={}&partition={}", in_path(&offset.topic), offset.partition);
+                            tr {
+                                th scope="row" { a href={ "/console/topics/" (in_path(&offset.topic)) } { (name) } }
+                                td.number { (LagSum::of(std::slice::from_ref(*offset))) }
+                                td.number { (record(offset).and_then(|(_, timestamp)| age_ms(timestamp)).map_or("–".to_owned(), duration)) }
+                                td {
+                                    @if let Some(member) = owners.get(name.as_str()) { (member.client_id) " " small { (member.host) } }
+                                    @else { span.hint { "unassigned" } }
+                                }
+                                td.number { (offset.committed.map_or("none".to_owned(), signed)) }
+                                td.number { (optional(offset.end)) }
+                                td.links {
+                                    @let next = record(offset).map(|(offset, _)| offset).or(next_offset(offset));
+                                    @if let Some(next) = next.filter(|_| is_behind && may_read(requester, offset)) {
+                                        a href={ "/console/topics/" (in_path(&offset.topic)) "/records/" (offset.partition) "/" (next) } {
+                                            "Next record" span.unseen { " of " (name) }
+                                        }
+                                    }
+                                    @if may_reset && is_behind && offset.committed.is_some() {
+                                        @let after = next.unwrap_or(0).saturating_add(1);
+                                        a href={ (target) "&to=offset&value=" (after) "#reset" } { "Skip it" span.unseen { " in " (name) } }
+                                    }
+                                    @if may_reset { a href={ (target) "&to=earliest#reset" } { "Reset" span.unseen { " " (name) } } }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+            (window.links(&sort.query(), rows.len()))
+            p.hint {
+                "Time lag is the age of the oldest unread record. It needs Read on the topic, and is measured in the "
+                (OLDEST_MAX) " partitions with the largest lag."
+            }
+        }
+    }
+}
+
+fn members(group: &GroupDescription) -> Markup {
+    let unread =
+        group.offsets.iter().map(|offset| (format!("{}-{}", offset.topic, offset.partition), offset));
+    let offsets: HashMap<String, &GroupOffset> = unread.collect();
+    html! {
+        @if !group.members.is_empty() {
+            h2 { "Members" }
+            div.scroll {
+                table.sortable.unbroken {
+                    thead { tr { th { "Client id" } th.number { "Lag" } th { "Host" } th { "Partitions" } th { "Instance id" } th { "Member id" } } }
+                    tbody {
+                        @for member in &group.members {
+                            @let own: Vec<GroupOffset> = member.partitions.iter().filter_map(|name| offsets.get(name).copied().cloned()).collect();
+                            @let lag = LagSum::of(&own);
+                            tr {
+                                th scope="row" { (member.client_id) }
+                                td.number data-sort=(lag.records.unwrap_or(-1)) { @if own.is_empty() { "–" } @else { (lag) } }
+                                td { (member.host) }
+                                td data-sort=(member.partitions.len()) { (names(&member.partitions, 0)) }
+                                td { (member.instance_id.as_deref().unwrap_or("–")) }
+                                td { small { (member.id) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn delete_form(group: &str) -> Markup {
+    let form = html! {
+        form.fields method="post" action={ (path_of(group)) "/delete" } data-command="chronik group delete {group}" {
+            input type="hidden" name="group" value=(group);
+            button.danger { "Delete " (group) }
+        }
+    };
+    let consequence = "The group's committed offsets are deleted. Consumers that rejoin start according to auto.offset.reset.";
+    confirm("Delete the group", consequence, form)
+}
+
+pub(super) async fn delete(
+    State(console): State<SharedConsole>,
+    requester: Requester,
+    Path(group): Path<String>,
+) -> Result<Response, PageError> {
+    let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
+    let response = client_of(&requester).send(To::Group(&group), &request).await?;
+    for result in &response.results {
+        ClientError::check(result.error_code, result.error_message.as_deref(), || format!("group {group}"))?;
+    }
+    console.surveys.clear();
+    Ok(go_to(PATH))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_causes_of_lag_are_named() {
+        let causes = |state: &str, committed: [Option<i64>; 3], start| {
+            let offset = |(partition, committed)| GroupOffset {
+                topic: "orders".to_owned(),
+                partition,
+                committed,
+                start: Some(start),
+                end: Some(1_000),
+                lag: None,
+                client_id: None,
+            };
+            let offsets = (0..).zip(committed).map(offset).collect();
+            let (group, protocol) = Default::default();
+            causes(&GroupDescription {
+                group,
+                state: state.to_owned(),
+                protocol,
+                members: Vec::new(),
+                offsets,
+            })
+            .join("\n")
+        };
+        assert_eq!(causes("Empty", [Some(1_000); 3], 0), "");
+        let stuck = causes("Empty", [Some(1_000), Some(10), Some(990)], 50);
+        for cause in ["no members", "Most of the lag is in orders-1", "40 records were deleted"] {
+            assert!(stuck.contains(cause), "{stuck}");
+        }
+        let new = causes("PreparingRebalance", [None, None, Some(0)], 0);
+        assert!(
+            new.contains("rebalancing") && new.contains("never committed an offset in 2 partitions"),
+            "{new}"
+        );
+        assert!(!new.contains("Most of") && !new.contains("deleted"), "{new}");
+    }
+}
