@@ -95,7 +95,8 @@ pub fn routes(
     history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
 ) -> Routes {
-    let routes = Routes::new("console", "Web console")
+    // Browsers are redirected from `/` to the first page.
+    let routes = overview::add(Routes::new("console", "Web console"))
         .add(page("/console/{*path}", "console_nothing").public(), nothing);
     let sections = [
         access::add,
@@ -104,7 +105,6 @@ pub fn routes(
         groups::add,
         new_schema::add,
         nodes::add,
-        overview::add,
         quotas::add,
         reassignments::add,
         records::add,
