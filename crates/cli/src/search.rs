@@ -36,8 +36,9 @@ Examples:
 
 /// Records per request.
 const PAGE: u64 = 500;
-/// The setting that limits the response size, as named in a response's problems. Earlier releases use the
-/// second name.
+/// The code of the problem that the response size limit causes.
+const TOO_LARGE: &str = "response_too_large";
+/// Earlier releases send no codes, and name one of these settings in that problem.
 const RESPONSE_BYTES_SETTING: [&str; 2] = ["search.response.max.bytes", "search.answer.max.bytes"];
 /// The polling interval for new records.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
@@ -147,7 +148,7 @@ fn step(text: &str) -> Result<String, String> {
 /// A search response.
 #[derive(Deserialize)]
 struct SearchPage {
-    /// Kept as text, because a [`Value`] loses precision on long numbers.
+    /// Kept as text, and printed as they came.
     #[serde(default)]
     hits: Vec<Box<RawValue>>,
     #[serde(flatten)]
@@ -308,11 +309,16 @@ async fn follow(args: &SearchArgs, reported: &mut BTreeSet<String>) -> anyhow::R
 /// Prints each problem once. A size-limited response is not a problem if the next one continues it.
 fn print_problems(response: &SearchPage, reported: &mut BTreeSet<String>) {
     let goes_on = response.rest.get("next").is_some_and(|next| !next.is_null());
-    for problem in response.rest.get("problems").and_then(Value::as_array).into_iter().flatten() {
+    let codes = response.rest.get("problem_codes");
+    for (index, problem) in
+        response.rest.get("problems").and_then(Value::as_array).into_iter().flatten().enumerate()
+    {
         let problem = problem.as_str().unwrap_or_default();
-        if !(goes_on && RESPONSE_BYTES_SETTING.iter().any(|name| problem.contains(name)))
-            && reported.insert(problem.to_owned())
-        {
+        let is_too_large = match codes.and_then(|codes| codes.get(index)) {
+            Some(code) => code == TOO_LARGE,
+            None => RESPONSE_BYTES_SETTING.iter().any(|name| problem.contains(name)),
+        };
+        if !(goes_on && is_too_large) && reported.insert(problem.to_owned()) {
             output::error(problem);
         }
     }

@@ -63,7 +63,7 @@ pub use exact::{Exact, has_too_many_values};
 use extract::SEE;
 pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
-pub use limiter::{InProgress, ReadQuota};
+pub use limiter::{InProgress, ReadPermit, ReadQuota};
 use middleware::OperationPolicy;
 pub use middleware::{HttpOptions, URL_BYTES_MAX};
 pub use node::NodeStatus;

@@ -12,6 +12,8 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use chronik_access::{Operation, ResourceKind};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::access::AccessRequirement;
@@ -34,7 +36,43 @@ pub trait ReadQuota {
 /// Counts a request as in progress while it exists. A response that outlives its handler keeps it.
 #[derive(Clone, Default)]
 pub struct InProgress {
-    _slot: Option<Arc<Slot>>,
+    slot: Option<Arc<Slot>>,
+}
+
+/// Counts as one of a principal's concurrent reads while it exists.
+pub struct ReadPermit {
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl InProgress {
+    /// Applies the checks of [`Operation::reads`](crate::Operation::reads) within a handler that requires only
+    /// authentication. The handler charges what it reads with [`ReadQuota::charge_read`].
+    ///
+    /// # Errors
+    /// 403 if the principal may not read the topic, which is audited; 429 if it is far over its quota.
+    pub async fn begin_read(&self, requester: &Requester, topic: &str) -> Result<ReadPermit, ApiError> {
+        if !requester.rights.may(Operation::Read, ResourceKind::Topic, topic) {
+            let principal = requester.principal.to_string();
+            let message = format!("{principal:?} is not authorized: this requires Read on Topic {topic:?}");
+            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
+                .hint("an administrator can grant the permission with `chronik acl allow`"));
+        }
+        self.wait_to_read(requester).await.map_err(|seconds| quota_exceeded(requester, seconds))
+    }
+
+    /// Waits for a permit and for the quota. The error is the number of seconds after which to retry.
+    async fn wait_to_read(&self, requester: &Requester) -> Result<ReadPermit, u64> {
+        let permit = match self.slot.as_ref().and_then(|slot| slot.reads()) {
+            Some(reads) => reads.acquire_owned().await.ok(),
+            None => None,
+        };
+        let owed = requester.rights.charge_read(0);
+        if owed > requester.rights.read_time_limit() / 3 {
+            return Err(owed.as_secs().saturating_add(1));
+        }
+        throttle(owed).await;
+        Ok(ReadPermit { _permit: permit })
+    }
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for InProgress {
@@ -68,22 +106,20 @@ pub(crate) async fn serve(
                 .into_response();
         }
     };
-    request.extensions_mut().insert(InProgress { _slot: Some(slot.clone()) });
+    let in_progress = InProgress { slot: Some(slot) };
+    request.extensions_mut().insert(in_progress.clone());
     if need == AccessRequirement::Entry {
         return next.run(request).await;
     }
     // Throttling ends well before the time limit, which would discard a response that was already charged.
-    let time_limit = requester.rights.read_time_limit();
-    let respond_by = Instant::now() + time_limit * 2 / 3;
-    let _permit = match slot.reads() {
-        Some(reads) => reads.acquire_owned().await.ok(),
-        None => None,
+    let respond_by = Instant::now() + requester.rights.read_time_limit() * 2 / 3;
+    let _permit = match in_progress.wait_to_read(&requester).await {
+        Ok(permit) => permit,
+        Err(seconds) => {
+            return ([(header::RETRY_AFTER, seconds.to_string())], quota_exceeded(&requester, seconds))
+                .into_response();
+        }
     };
-    let owed = requester.rights.charge_read(0);
-    if owed > time_limit / 3 {
-        return quota_exceeded(&requester, owed);
-    }
-    throttle(owed).await;
     let response = next.run(request).await;
     if response.status().is_success() {
         let owed = requester.rights.charge_read(response.body().size_hint().lower());
@@ -99,10 +135,75 @@ async fn throttle(time: Duration) {
     }
 }
 
-fn quota_exceeded(requester: &Requester, owed: Duration) -> Response {
-    let seconds = owed.as_secs().saturating_add(1);
+fn quota_exceeded(requester: &Requester, seconds: u64) -> ApiError {
     let message = format!("{} has exceeded its consumer_byte_rate quota", requester.principal);
-    let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "quota_exceeded", message)
-        .hint(format!("retry in {seconds} s, or raise the quota"));
-    ([(header::RETRY_AFTER, seconds.to_string())], error).into_response()
+    ApiError::new(StatusCode::TOO_MANY_REQUESTS, "quota_exceeded", message)
+        .hint(format!("retry in {seconds} s, or raise the quota"))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Bytes;
+    use chronik_access::Principal;
+    use chronik_base::{BoxFuture, KafkaApi, NodeId};
+
+    use super::*;
+    use crate::requester::Rights;
+
+    /// May read only `orders`, and is throttled for this long.
+    struct OrdersReader(Duration);
+
+    impl KafkaApi for OrdersReader {
+        fn send_request(&self, _: Option<NodeId>, _: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
+            Box::pin(std::future::ready(Err("no broker".to_owned())))
+        }
+    }
+
+    impl ReadQuota for OrdersReader {
+        fn charge_read(&self, _: u64) -> Duration {
+            self.0
+        }
+        fn read_bytes_max(&self) -> usize {
+            usize::MAX
+        }
+        fn read_time_limit(&self) -> Duration {
+            Duration::from_secs(30)
+        }
+    }
+
+    impl Rights for OrdersReader {
+        fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+            (operation, kind, name) == (Operation::Read, ResourceKind::Topic, "orders")
+        }
+        fn sees(&self, _: Operation, _: ResourceKind, _: &str) -> bool {
+            true
+        }
+        fn has_expired(&self) -> bool {
+            false
+        }
+        fn request_slot(&self) -> Result<Slot, NoSlot> {
+            Err(NoSlot::Total(0))
+        }
+        fn consumer_slot(&self) -> Result<Slot, NoSlot> {
+            Err(NoSlot::Total(0))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_read_within_a_handler_needs_the_acl_and_the_quota() {
+        for (topic, throttled, status) in
+            [("orders", 0, None), ("salaries", 0, Some(403)), ("orders", 11, Some(429))]
+        {
+            let requester = Requester {
+                principal: Arc::new(Principal::user("alice")),
+                rights: Arc::new(OrdersReader(Duration::from_secs(throttled))),
+                is_over_tls: false,
+                is_authentication_enabled: true,
+                may_write: false,
+                authentication_info: None,
+            };
+            let permit = InProgress::default().begin_read(&requester, topic).await;
+            assert_eq!(permit.err().map(|error| error.status().as_u16()), status, "{topic}");
+        }
+    }
 }

@@ -15,7 +15,8 @@ use crate::host::TopicInfo;
 use crate::model::{
     KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort, TermBucket, Terms, TimeBucket,
 };
-use crate::page::{HitPage, timed_out};
+use crate::page::HitPage;
+use crate::problem::Problem;
 use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse};
 use crate::render;
 use crate::shard::{HitOrder, Rank, RawHit, ReadStart, RecordsRequest, ShardError, ShardRequest};
@@ -40,6 +41,12 @@ const RECORDS_BYTES: usize = 4 << 20;
 /// Returns a 400 error with this code.
 pub(crate) fn bad(code: &str, message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, code, message)
+}
+
+/// Parses a query in the search syntax. An error has its position and a remedy.
+pub(crate) fn parse_query(text: &str) -> Result<Ast, ApiError> {
+    parse(text)
+        .map_err(|error| bad("bad_query", error.to_string()).position(error.position as u64).hint(error.hint))
 }
 
 impl Search {
@@ -79,12 +86,7 @@ impl Search {
         let began = Instant::now();
         let topic = self.find_searched(topic)?;
         let now_ms = now_ms();
-        let query = parse(&request.q).map_err(|error| {
-            bad("bad_query", error.to_string()).position(error.position as u64).hint(
-                "see docs/guides/search.md for the query language; use \"quotes\" to escape special \
-                 characters",
-            )
-        })?;
+        let query = parse_query(&request.q)?;
         let order = match request.sort {
             Sort::Newest => HitOrder::Newest,
             Sort::Oldest => HitOrder::Oldest,
@@ -137,7 +139,11 @@ impl Search {
             .into_iter()
             .map(|hit| render::hit(hit, wanted.as_ref().map(|wanted| (wanted, &marks))))
             .collect();
-        response.problems = gathered.problems;
+        (response.problem_codes, response.problems) = gathered
+            .problems
+            .into_iter()
+            .map(|problem| (problem.kind.code().to_owned(), problem.message))
+            .unzip();
         response.index = gathered.index;
         response.took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         Ok(response)
@@ -203,12 +209,13 @@ impl Search {
             }
             let spent = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             if spent >= timeout_ms {
-                found.add_problem(timed_out(timeout_ms));
+                found.add_problem(Problem::timed_out(timeout_ms));
                 break;
             }
             shard_request.timeout_ms = timeout_ms - spent;
         }
         let Gathered { index, problems, .. } = found;
+        let problems: Vec<String> = problems.into_iter().map(|problem| problem.message).collect();
         let newest = latest.into_iter().max_by_key(|record| (record.timestamp, record.offset));
         let Some(record) = newest else {
             let message = format!("no record of topic {:?} has the key {key:?}", topic.name);

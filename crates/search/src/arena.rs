@@ -11,7 +11,7 @@ use tantivy::schema::Field;
 use tantivy::schema::document::{Document, ReferenceValue, ReferenceValueLeaf, Value};
 
 /// A node of a document. Its children follow it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum ArenaNode {
     /// The next node is the value of this field.
     Field(Field),
@@ -31,29 +31,25 @@ pub(crate) enum ArenaNode {
     Object(usize),
 }
 
-/// Nodes in preorder.
+/// An object whose values are arrays of scalars. A name may occur more than once.
 #[derive(Default)]
-pub(crate) struct Tree(Vec<ArenaNode>);
+pub(crate) struct ArenaObject {
+    nodes: Vec<ArenaNode>,
+    /// The index of the last name.
+    last: usize,
+}
 
-impl Tree {
-    /// Adds a node that may have children. Returns its index for [`Self::close`].
-    pub(crate) fn open(&mut self, node: ArenaNode) -> usize {
-        self.0.push(node);
-        self.0.len() - 1
-    }
-
-    /// Closes the node at `node_index`, and removes it if it has no children.
-    pub(crate) fn close(&mut self, node_index: usize) {
-        let following = self.0.len().saturating_sub(node_index + 1);
-        if following == 0 {
-            self.0.truncate(node_index);
-        } else if let Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) = self.0.get_mut(node_index) {
-            *nodes = following;
+impl ArenaObject {
+    /// Adds a scalar. Consecutive ones of the same name share an entry.
+    pub(crate) fn push(&mut self, name: ArenaNode, value: ArenaNode) {
+        match self.nodes.get_mut(self.last..) {
+            Some([last, ArenaNode::Array(count), ..]) if *last == name => *count += 1,
+            _ => {
+                self.last = self.nodes.len();
+                self.nodes.extend([name, ArenaNode::Array(1)]);
+            }
         }
-    }
-
-    pub(crate) fn push(&mut self, node: ArenaNode) {
-        self.0.push(node);
+        self.nodes.push(value);
     }
 }
 
@@ -98,10 +94,15 @@ pub(crate) struct DocumentArena {
 impl DocumentArena {
     /// Stores a string and returns its node.
     pub(crate) fn text(&mut self, text: &str) -> ArenaNode {
+        self.write(|texts| texts.push_str(text))
+    }
+
+    /// Stores the string that `append` appends, and returns its node.
+    pub(crate) fn write(&mut self, append: impl FnOnce(&mut String)) -> ArenaNode {
         let start = self.texts.len();
-        self.texts.push_str(text);
+        append(&mut self.texts);
         // No record is this long.
-        ArenaNode::Text { start, len: u32::try_from(text.len()).unwrap_or(0) }
+        ArenaNode::Text { start, len: u32::try_from(self.texts.len() - start).unwrap_or(0) }
     }
 
     /// Adds the value of a field to the current document.
@@ -109,11 +110,11 @@ impl DocumentArena {
         self.nodes.extend([ArenaNode::Field(field), value]);
     }
 
-    /// Adds a multi-node value, and empties `tree`.
-    pub(crate) fn add_tree(&mut self, field: Field, tree: &mut Tree) {
-        if !tree.0.is_empty() {
-            self.nodes.push(ArenaNode::Field(field));
-            self.nodes.append(&mut tree.0);
+    /// Adds an object unless it is empty, and empties it.
+    pub(crate) fn add_object(&mut self, field: Field, object: &mut ArenaObject) {
+        if !object.nodes.is_empty() {
+            self.add(field, ArenaNode::Object(object.nodes.len()));
+            self.nodes.append(&mut object.nodes);
         }
     }
 
@@ -262,29 +263,14 @@ mod tests {
     const FIRST: Field = Field::from_field_id(0);
     const SECOND: Field = Field::from_field_id(1);
 
-    /// `{"list": [7, "x", {"deep": true}], "none": {}, "last": 1.5}`
+    /// `{"list": [7, "x"], "last": [1.5]}`
     fn add_object(arena: &mut DocumentArena) {
-        let mut tree = Tree::default();
-        let whole = tree.open(ArenaNode::Object(0));
-        let list = tree.open(arena.text("list"));
-        let array = tree.open(ArenaNode::Array(0));
-        tree.push(ArenaNode::I64(7));
-        tree.push(arena.text("x"));
-        let inner = tree.open(ArenaNode::Object(0));
-        let deep = tree.open(arena.text("deep"));
-        tree.push(ArenaNode::Bool(true));
-        for node_index in [deep, inner, array, list] {
-            tree.close(node_index);
-        }
-        let none = tree.open(arena.text("none"));
-        let empty = tree.open(ArenaNode::Object(0));
-        tree.close(empty);
-        tree.close(none);
-        let last = tree.open(arena.text("last"));
-        tree.push(ArenaNode::F64(1.5));
-        tree.close(last);
-        tree.close(whole);
-        arena.add_tree(FIRST, &mut tree);
+        let mut object = ArenaObject::default();
+        let list = arena.text("list");
+        object.push(list, ArenaNode::I64(7));
+        object.push(list, arena.text("x"));
+        object.push(arena.text("last"), ArenaNode::F64(1.5));
+        arena.add_object(FIRST, &mut object);
     }
 
     fn values(document: &ArenaDocument) -> Vec<(Field, OwnedValue)> {
@@ -303,6 +289,7 @@ mod tests {
         arena.add(SECOND, after);
         arena.end();
         // A document without any fields, and one after it.
+        arena.add_object(FIRST, &mut ArenaObject::default());
         arena.end();
         arena.add(SECOND, ArenaNode::U64(9));
         arena.end();
@@ -310,29 +297,14 @@ mod tests {
         let [first, second, third] = documents.as_slice() else { panic!("{} documents", documents.len()) };
 
         let name = |name: &str| name.to_owned();
-        let deep = OwnedValue::Object(vec![(name("deep"), OwnedValue::Bool(true))]);
-        let list = OwnedValue::Array(vec![OwnedValue::I64(7), OwnedValue::Str(name("x")), deep]);
-        let whole = OwnedValue::Object(vec![(name("list"), list), (name("last"), OwnedValue::F64(1.5))]);
+        let list = OwnedValue::Array(vec![OwnedValue::I64(7), OwnedValue::Str(name("x"))]);
+        let last = OwnedValue::Array(vec![OwnedValue::F64(1.5)]);
+        let whole = OwnedValue::Object(vec![(name("list"), list), (name("last"), last)]);
         assert_eq!(values(first), [(FIRST, whole), (SECOND, OwnedValue::Str(name("after")))]);
         assert_eq!(values(second), []);
         assert_eq!(values(third), [(SECOND, OwnedValue::U64(9))]);
         assert!(pending.bytes() > 0);
         drop(documents);
         assert_eq!(pending.bytes(), 0);
-    }
-
-    #[test]
-    fn empty_containers_are_omitted() {
-        let mut arena = DocumentArena::default();
-        let mut tree = Tree::default();
-        let whole = tree.open(ArenaNode::Object(0));
-        let name = tree.open(arena.text("name"));
-        let array = tree.open(ArenaNode::Array(0));
-        tree.close(array);
-        tree.close(name);
-        tree.close(whole);
-        arena.add_tree(FIRST, &mut tree);
-        arena.end();
-        assert!(arena.documents(&PendingIndexBytes::default()).all(|document| values(&document).is_empty()));
     }
 }

@@ -69,8 +69,7 @@ impl Collector for TopHitsCollector {
 impl SegmentTopHits {
     /// Returns the sort value of a hit with this timestamp.
     fn by_time(&self, time: Option<DateTime>) -> i64 {
-        let time = time.map_or(-1, DateTime::into_timestamp_millis);
-        if self.order == HitOrder::Newest { time.saturating_neg() } else { time }
+        self.order.signed(time.map_or(-1, DateTime::into_timestamp_millis))
     }
 
     /// Keeps a hit if it is among the top ones.
@@ -82,9 +81,8 @@ impl SegmentTopHits {
             return;
         }
         let partition = self.partitions.first(doc).and_then(|index| i32::try_from(index).ok()).unwrap_or(-1);
-        let offset = self.offsets.first(doc).unwrap_or(-1);
-        let offset = if self.order == HitOrder::Oldest { offset } else { offset.saturating_neg() };
-        let rank = Rank { by, partition, offset };
+        let offset = self.order.signed(self.offsets.first(doc).unwrap_or(-1));
+        let rank = Rank { by, partition: self.order.signed_partition(partition), offset };
         if self.after.is_some_and(|after| rank <= after) {
             return;
         }
@@ -107,16 +105,16 @@ impl SegmentCollector for SegmentTopHits {
             return;
         }
         let by = match self.order {
-            HitOrder::Newest | HitOrder::Oldest => self.by_time(self.timestamps.first(doc)),
             HitOrder::Score => rank_of_score(score),
             HitOrder::Offset => self.offsets.first(doc).unwrap_or(-1).saturating_neg(),
+            _ => self.by_time(self.timestamps.first(doc)),
         };
         self.consider(doc, by);
     }
 
     /// Looks up timestamps in bulk, which is cheaper than one by one.
     fn collect_block(&mut self, docs: &[DocId]) {
-        let by_time = self.limit > 0 && matches!(self.order, HitOrder::Newest | HitOrder::Oldest);
+        let by_time = self.limit > 0 && !matches!(self.order, HitOrder::Score | HitOrder::Offset);
         let mut times = [None; COLLECT_BLOCK_BUFFER_LEN];
         let Some(times) = times.get_mut(..docs.len()).filter(|_| by_time) else {
             // Scored documents do not arrive in blocks.
@@ -148,10 +146,7 @@ pub(crate) fn score_of_rank(by: i64) -> f32 {
 impl Rank {
     /// Returns the offset of the hit.
     pub(crate) fn offset_in(&self, order: HitOrder) -> i64 {
-        match order {
-            HitOrder::Oldest => self.offset,
-            HitOrder::Newest | HitOrder::Score | HitOrder::Offset => self.offset.saturating_neg(),
-        }
+        order.signed(self.offset)
     }
 }
 
@@ -180,6 +175,8 @@ fn letter(order: HitOrder) -> &'static str {
         HitOrder::Oldest => "o",
         HitOrder::Score => "s",
         HitOrder::Offset => "f",
+        HitOrder::FirstPosition => "p",
+        HitOrder::LastPosition => "q",
     }
 }
 

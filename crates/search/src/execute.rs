@@ -7,20 +7,22 @@ use std::time::{Duration, Instant};
 
 use chronik_base::TopicId;
 use chronik_records::Batches;
-use tantivy::aggregation::agg_req::Aggregations;
+use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 use tantivy::aggregation::{AggContextParams, AggregationLimitsGuard, DistributedAggregationCollector};
 use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, TermSetQuery};
 use tantivy::{DateTime, TantivyError, Term};
 
 use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
+use crate::document::{PATHS_MAX, Paths, kinds};
 use crate::engine::Engine;
-use crate::fields::tokenizers;
+use crate::fields::{EXACT, HEADERS_ROOT, tokenizers};
 use crate::hits::HitReader;
 use crate::host::{HostError, SearchHost};
-use crate::page::{aggregation_problem, timed_out};
+use crate::page::aggregation_problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::prune::{OffsetQuery, OffsetSelection};
-use crate::query::{Compiler, QueryDeadline, TimeLimitedQuery};
+use crate::query::{Ast, Compiler, QueryDeadline, TimeLimitedQuery};
 use crate::shard::{
     HitOrder, Indexed, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRecordsResponse,
     ShardRequest, ShardResponse,
@@ -51,7 +53,7 @@ impl Engine {
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
         let deadline = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
         let mut response = ShardResponse::default();
-        let query = self.query(&id, &snapshot, request)?;
+        let query = self.query(&id, &snapshot, request, &mut response)?;
         let limited = TimeLimitedQuery { query: Arc::from(query), deadline: deadline.clone() };
         // A panic in the index must not crash the node.
         let searched =
@@ -62,10 +64,19 @@ impl Engine {
         response.count = found.count;
         if deadline.has_timed_out() {
             self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
-            response.problems.push(timed_out(request.timeout_ms));
+            response.problems.push(Problem::timed_out(request.timeout_ms));
+        }
+        if let Some(problem) = response.problems.first().filter(|_| request.order.is_by_position()) {
+            // The hits do not cover any range of offsets.
+            return Err(ShardError::NotReady(match problem.kind {
+                ProblemKind::TimedOut => {
+                    format!("the query timed out after {} ms (search.timeout.ms)", request.timeout_ms)
+                }
+                _ => problem.message.clone(),
+            }));
         }
         if let Some(problem) = known.problem {
-            response.problems.push(format!("indexing is stalled: {problem}"));
+            response.problems.push(ProblemKind::IndexBehind.with(format!("indexing is stalled: {problem}")));
         }
         for partition in &request.partitions {
             // Partitions that this node lacks are searched on another node.
@@ -75,12 +86,22 @@ impl Engine {
             let (to, high_watermark) = (state.next.max(bounds.log_start), bounds.high_watermark);
             response.indexed.push(Indexed { partition: *partition, to, high_watermark });
             if state.skipped > bounds.log_start {
-                response.problems.push(format!(
+                response.problems.push(ProblemKind::RecordsSkipped.with(format!(
                     "partition {partition} has unreadable records below offset {}, which are not \
                      searched; see the node's log for the cause (max.decompressed.bytes limits the \
                      decompressed size of a batch)",
                     state.skipped
-                ));
+                )));
+            }
+            let deferred = snapshot.state.noted.get(partition).and_then(|noted| noted.span());
+            if let Some((first, last)) = deferred.filter(|(_, last)| *last >= bounds.log_start)
+                && request.order.is_by_position()
+                && request.query != Ast::All
+            {
+                response.problems.push(ProblemKind::RecordsSkipped.with(format!(
+                    "some records from offset {first} to {last} of partition {partition} name a schema that \
+                     the index could not get, so their fields were not searched"
+                )));
             }
         }
         let until = (began + Duration::from_millis(request.timeout_ms)).max(Instant::now() + READING_MIN);
@@ -94,10 +115,23 @@ impl Engine {
         id: &TopicId,
         snapshot: &IndexSnapshot,
         request: &ShardRequest,
+        response: &mut ShardResponse,
     ) -> Result<Box<dyn Query>, ShardError> {
         let fields = &self.fields;
         let compiler = Compiler { fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
         let query = compiler.compile(&request.query).map_err(|error| ShardError::Query(error.to_string()))?;
+        // Such a field matches as words of the value, which is approximate, and has no ranges.
+        let is_unserved = |clause: &Ast, target: &_| {
+            (request.order.is_by_position() || matches!(clause, Ast::Range(..)))
+                && compiler.is_beyond_limit(target)
+        };
+        if let Some(path) = request.query.find(&is_unserved).and_then(|target| target.path()) {
+            response.problems.push(ProblemKind::FieldNotIndexed.with(format!(
+                "{} is not among the {PATHS_MAX} fields that the index holds by name; list the fields to search in \
+                 the topic setting search.schema, followed by *:none",
+                field_name(&path)
+            )));
+        }
         let mut parts: Vec<(Occur, Box<dyn Query>)> = Vec::new();
         let mut filter = |query: Box<dyn Query>| {
             parts.push((Occur::Must, Box::new(ConstScoreQuery::new(query, 0.0)) as Box<dyn Query>));
@@ -150,6 +184,7 @@ impl Engine {
         };
         let wanted: Aggregations =
             serde_json::from_str(text).map_err(|error| ShardError::Query(error.to_string()))?;
+        add_rounded(&wanted, &snapshot.state.paths, &mut response.problems);
         let context = AggContextParams::new(self.aggregation_limits(), tokenizers());
         let collector = DistributedAggregationCollector::from_aggs(wanted, context);
         match snapshot.searcher.search(query, &(first(), collector)) {
@@ -187,7 +222,7 @@ impl Engine {
         let is_full = request.limit > 0 && found.hits.len() >= request.limit;
         response.upto = found.hits.last().copied().filter(|_| is_full);
         for rank in found.hits {
-            let (partition, offset) = (rank.partition, rank.offset_in(order));
+            let (partition, offset) = (order.signed_partition(rank.partition), rank.offset_in(order));
             let record = if request.with_records {
                 let Some(record) = reader.next(&rank, offset) else { continue };
                 record
@@ -201,14 +236,37 @@ impl Engine {
             {
                 response.upto = Some(last.rank);
                 if is_over {
-                    response.problems.push(timed_out(request.timeout_ms));
+                    response.problems.push(Problem::timed_out(request.timeout_ms));
                 }
                 break;
             }
             let score = (order == HitOrder::Score).then(|| score_of_rank(rank.by));
             response.hits.push(RawHit { rank, score, record });
         }
-        response.problems.extend(reader.problems);
+        response
+            .problems
+            .extend(reader.problems.into_iter().map(|message| ProblemKind::RecordsSkipped.with(message)));
+    }
+}
+
+/// Reports the counts by value that see rounded numbers.
+fn add_rounded(wanted: &Aggregations, paths: &Paths, problems: &mut Vec<Problem>) {
+    for one in wanted.values() {
+        if let AggregationVariants::Terms(terms) = &one.agg
+            && let Some(path) = terms.field.strip_prefix(EXACT).and_then(|path| path.strip_prefix('.'))
+            && paths.get(path).is_some_and(|bits| kinds::is_rounded(*bits))
+        {
+            problems.push(Problem::numbers_rounded(&field_name(path)));
+        }
+        add_rounded(&one.sub_aggregation, paths, problems);
+    }
+}
+
+/// Returns the name by which a query refers to a path.
+fn field_name(path: &str) -> String {
+    match path.split_once('.') {
+        Some((HEADERS_ROOT, name)) => format!("headers.{name}"),
+        other => other.map_or(path, |(_, name)| name).to_owned(),
     }
 }
 

@@ -6,19 +6,38 @@
 //! | `offset`, `timestamp` | columns |
 //! | `key` | the key as a keyword |
 //! | `value` | the words of a value that is not a JSON object, with their positions |
-//! | `exact` | numbers, booleans, dates and short strings: as terms, and as columns |
+//! | `parts` | the words of the key, and of keywords such as `order-4711`, for queries that name no field |
+//! | `exact` | numbers, booleans, dates and keywords, as columns |
+//! | `keywords` | short strings, as terms |
+//! | `typed` | numbers with all their digits, booleans and times, as terms that start with one of the [`tags`] |
 //! | `text` | the words of longer strings, with their positions |
 //!
-//! `exact` and `text` hold the fields of JSON values and headers. Nothing is stored: a hit is a partition and an
-//! offset, and the record is read from the log.
+//! The last four hold the fields of JSON values and headers. Nothing is stored: a hit is a partition and an offset, and
+//! the record is read from the log.
+
+use std::borrow::Cow;
 
 use tantivy::schema::{
     DateOptions, DateTimePrecision, Field, IndexRecordOption, JsonObjectOptions, NumericOptions, Schema,
     TextFieldIndexing, TextOptions,
 };
 use tantivy::tokenizer::{
-    LowerCaser, RawTokenizer, RemoveLongFilter, SimpleTokenizer, TextAnalyzer, TokenStream, TokenizerManager,
+    LowerCaser, RawTokenizer, RemoveLongFilter, TextAnalyzer, Token, TokenStream, Tokenizer, TokenizerManager,
 };
+
+/// The first characters of the terms in `typed`.
+pub(crate) mod tags {
+    /// A number, in numeric order.
+    pub(crate) const NUMBER: char = 'n';
+    /// The nanoseconds of a time that is not in a date column, in numeric order.
+    pub(crate) const TIME: char = 't';
+    pub(crate) const BOOL: char = 'b';
+    /// A number or a time as it was written, for prefixes.
+    pub(crate) const SPELLING: char = 's';
+}
+
+/// The position of a text's first word. It exceeds the maximum slop, so no phrase spans two values of a field.
+const FIRST_POSITION: u32 = 101;
 
 /// The tokenizer that splits at non-alphanumeric characters and lowercases.
 const WORDS: &str = "chronik_words";
@@ -31,9 +50,9 @@ pub(crate) const WORD_BYTES_MAX: usize = 255;
 /// The indexed prefix of a long key.
 pub(crate) const KEY_BYTES_MAX: usize = 512;
 
-/// The root of the JSON value's fields in `exact` and `text`.
+/// The root of the JSON value's fields.
 pub(crate) const VALUE_ROOT: &str = "v";
-/// The root of the headers in `exact` and `text`.
+/// The root of the headers.
 pub(crate) const HEADERS_ROOT: &str = "h";
 
 /// The column names.
@@ -51,7 +70,10 @@ pub(crate) struct IndexFields {
     pub(crate) timestamp: Field,
     pub(crate) key: Field,
     pub(crate) value: Field,
+    pub(crate) parts: Field,
     pub(crate) exact: Field,
+    pub(crate) keywords: Field,
+    pub(crate) typed: Field,
     pub(crate) text: Field,
 }
 
@@ -69,20 +91,25 @@ impl IndexFields {
         let partition = builder.add_u64_field(PARTITION, NumericOptions::default().set_indexed().set_fast());
         let offset = builder.add_i64_field(OFFSET, NumericOptions::default().set_fast());
         let timestamp = builder.add_date_field(TIMESTAMP, date);
-        let key = builder.add_text_field("key", TextOptions::default().set_indexing_options(raw));
+        let key = builder.add_text_field("key", TextOptions::default().set_indexing_options(raw.clone()));
         let value =
             builder.add_text_field("value", TextOptions::default().set_indexing_options(words.clone()));
+        let parts =
+            builder.add_text_field("parts", TextOptions::default().set_indexing_options(words.clone()));
         let json = JsonObjectOptions::default().set_expand_dots_enabled();
-        let exact = builder.add_json_field(EXACT, json.clone().set_indexing_options(one_word).set_fast(RAW));
+        let exact = builder.add_json_field(EXACT, json.clone().set_fast(RAW));
+        let keywords = builder.add_json_field("keywords", json.clone().set_indexing_options(one_word));
+        let typed = builder.add_json_field("typed", json.clone().set_indexing_options(raw));
         let text = builder.add_json_field("text", json.set_indexing_options(words));
-        Self { schema: builder.build(), partition, offset, timestamp, key, value, exact, text }
+        let schema = builder.build();
+        Self { schema, partition, offset, timestamp, key, value, parts, exact, keywords, typed, text }
     }
 }
 
 /// Returns the tokenizers, by name.
 pub(crate) fn tokenizers() -> TokenizerManager {
     let manager = TokenizerManager::default();
-    manager.register(WORDS, words_analyzer());
+    manager.register(WORDS, WordTokenizer::default());
     manager.register(
         ONE_WORD,
         TextAnalyzer::builder(RawTokenizer::default())
@@ -93,29 +120,93 @@ pub(crate) fn tokenizers() -> TokenizerManager {
     manager
 }
 
-/// Returns the analyzer for full text.
-pub(crate) fn words_analyzer() -> TextAnalyzer {
-    TextAnalyzer::builder(SimpleTokenizer::default())
-        .filter(RemoveLongFilter::limit(WORD_BYTES_MAX + 1))
-        .filter(LowerCaser)
-        .build()
+/// Splits a text at non-alphanumeric characters. Returns the position, byte offset and text of each indexed word.
+pub(crate) fn split_words(text: &str) -> WordSplitter<'_> {
+    WordSplitter { text, at: 0, position: FIRST_POSITION }
 }
 
-/// Returns the words of a text, with their byte ranges.
-pub(crate) fn words(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
-    let mut analyzer = words_analyzer();
-    let mut stream = analyzer.token_stream(text);
-    let mut words = Vec::new();
-    while let Some(token) = stream.next() {
-        words.push((token.text.clone(), token.offset_from..token.offset_to));
+/// See [`split_words`].
+pub(crate) struct WordSplitter<'a> {
+    text: &'a str,
+    at: usize,
+    position: u32,
+}
+
+impl<'a> Iterator for WordSplitter<'a> {
+    type Item = (u32, usize, &'a str);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let start = self.at + self.text.get(self.at..)?.find(char::is_alphanumeric)?;
+            let word = self.text.get(start..)?.split(|letter: char| !letter.is_alphanumeric()).next()?;
+            let position = self.position;
+            (self.at, self.position) = (start + word.len(), position.saturating_add(1));
+            if word.len() <= WORD_BYTES_MAX {
+                return Some((position, start, word));
+            }
+        }
     }
-    words
+}
+
+/// Passes the words of [`split_words`] to the index, in lowercase.
+#[derive(Clone, Default)]
+struct WordTokenizer(Token);
+
+struct WordTokens<'a> {
+    words: WordSplitter<'a>,
+    token: &'a mut Token,
+}
+
+impl Tokenizer for WordTokenizer {
+    type TokenStream<'a> = WordTokens<'a>;
+
+    fn token_stream<'a>(&'a mut self, text: &'a str) -> WordTokens<'a> {
+        self.0.reset();
+        WordTokens { words: split_words(text), token: &mut self.0 }
+    }
+}
+
+impl TokenStream for WordTokens<'_> {
+    fn advance(&mut self) -> bool {
+        let Some((position, start, word)) = self.words.next() else { return false };
+        self.token.position = position as usize;
+        (self.token.offset_from, self.token.offset_to) = (start, start + word.len());
+        self.token.text.clear();
+        self.token.text.push_str(&lowercase(word));
+        true
+    }
+
+    fn token(&self) -> &Token {
+        self.token
+    }
+
+    fn token_mut(&mut self) -> &mut Token {
+        self.token
+    }
+}
+
+/// Lowercases a text as the index does: character by character.
+pub(crate) fn lowercase(text: &str) -> Cow<'_, str> {
+    if !text.is_ascii() {
+        Cow::Owned(text.chars().flat_map(char::to_lowercase).collect())
+    } else if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(text.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(text)
+    }
+}
+
+/// Returns the words of a text in lowercase, with their byte ranges.
+pub(crate) fn words(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
+    split_words(text)
+        .map(|(_, start, word)| (lowercase(word).into_owned(), start..start + word.len()))
+        .collect()
 }
 
 /// Returns every lowercase form of a text that the index may contain. The index lowercases character by character, so
 /// an uppercase Greek word gets a different final letter than its lowercase spelling.
 pub(crate) fn lower_cases(text: &str) -> Vec<String> {
-    let as_indexed: String = text.chars().flat_map(char::to_lowercase).collect();
+    let as_indexed = lowercase(text).into_owned();
     let mut forms = vec![as_indexed.replace('ς', "σ"), text.to_lowercase(), as_indexed];
     forms.sort_unstable();
     forms.dedup();
@@ -124,13 +215,13 @@ pub(crate) fn lower_cases(text: &str) -> Vec<String> {
 
 /// Converts a key to a term. A non-UTF-8 key is hex-encoded, with a leading zero. Keys with the same indexed prefix
 /// share a term, so an exact lookup must compare the records.
-pub(crate) fn key_term(key: &[u8]) -> String {
+pub(crate) fn key_term(key: &[u8]) -> Cow<'_, str> {
     let part = key.get(..KEY_BYTES_MAX).unwrap_or(key);
     match std::str::from_utf8(part) {
-        Ok(text) => text.to_owned(),
+        Ok(text) => Cow::Borrowed(text),
         // The truncation may split a character.
         Err(error) if part.len() < key.len() && error.error_len().is_none() => {
-            String::from_utf8_lossy(part.get(..error.valid_up_to()).unwrap_or_default()).into_owned()
+            String::from_utf8_lossy(part.get(..error.valid_up_to()).unwrap_or_default())
         }
         Err(_) => {
             let mut term = String::with_capacity(1 + part.len() * 2);
@@ -140,7 +231,7 @@ pub(crate) fn key_term(key: &[u8]) -> String {
                     term.push(char::from_digit(u32::from(digit), 16).unwrap_or('0'));
                 }
             }
-            term
+            Cow::Owned(term)
         }
     }
 }

@@ -13,13 +13,16 @@ use tokio::task::JoinSet;
 use crate::document::Paths;
 use crate::engine::{Engine, SearchOptions};
 use crate::execute::{RESPONSE_BYTES_MAX, read_records};
+use crate::fields::EXACT;
 use crate::host::{SearchHost, TopicInfo};
 use crate::model::PartitionIndex;
-use crate::page::aggregations_omitted;
+use crate::problem::{Problem, ProblemKind};
+use crate::query::QueryTarget;
 use crate::shard::{
-    Rank, RawHit, RecordsRequest, SearchPeerRequest, SearchPeerResponse, ShardError, ShardRecordsResponse,
-    ShardRequest, ShardResponse,
+    Rank, RawHit, RecordsRequest, ResponseTrailer, SearchPeerRequest, SearchPeerResponse, ShardError,
+    ShardRecordsResponse, ShardRequest, ShardResponse,
 };
+use crate::state::FORMAT;
 
 /// The protocol version, which is the first byte of messages between nodes.
 const VERSION: u8 = 1;
@@ -49,7 +52,9 @@ pub(crate) struct Gathered {
     /// The intermediate aggregation results of all nodes.
     pub(crate) aggregations: Option<IntermediateAggregationResults>,
     pub(crate) index: Vec<PartitionIndex>,
-    pub(crate) problems: Vec<String>,
+    /// The partitions that no node searched, each with the reason.
+    pub(crate) unsearched: BTreeMap<i32, String>,
+    pub(crate) problems: Vec<Problem>,
 }
 
 impl Search {
@@ -90,7 +95,9 @@ impl Search {
                 }
                 SearchPeerRequest::Fields(topic) => SearchPeerResponse::Fields(search.fields_here(&topic)),
             };
-            encode(&response)
+            let SearchPeerResponse::Search(Ok(found)) = &response else { return encode(&response) };
+            let codes = found.problems.iter().map(|problem| problem.kind.code().to_owned()).collect();
+            encode(&(&response, ResponseTrailer { format: FORMAT, codes }))
         })
     }
 
@@ -147,7 +154,9 @@ impl Search {
                 None => {
                     let why = failed.range((*partition, NodeId::MIN)..=(*partition, NodeId::MAX)).next_back();
                     let why = why.map_or("no replica is reachable", |(_, why)| why.as_str());
-                    gathered.add_problem(format!("partition {partition} was not searched: {why}"));
+                    let message = format!("partition {partition} was not searched: {why}");
+                    gathered.add_problem(ProblemKind::NotSearched.with(message));
+                    gathered.unsearched.insert(*partition, why.to_owned());
                     false
                 }
             });
@@ -166,11 +175,11 @@ impl Search {
                         for indexed in &response.indexed {
                             left.remove(&indexed.partition);
                             if !topic.nodes_in_sync(indexed.partition).contains(&node) {
-                                gathered.add_problem(format!(
+                                gathered.add_problem(ProblemKind::IndexBehind.with(format!(
                                     "partition {} was searched on node {node}, whose replica is out of \
                                      sync: the latest records may be missing",
                                     indexed.partition
-                                ));
+                                )));
                             }
                         }
                         gathered.merge(node, response);
@@ -220,10 +229,29 @@ impl Search {
             return self.search_here(request).await;
         }
         let timeout = Duration::from_millis(request.timeout_ms) + ROUND_TRIP_ALLOWANCE;
-        match self.call(node, &SearchPeerRequest::Search(request), timeout).await? {
-            SearchPeerResponse::Search(response) => response,
-            _ => Err(ShardError::Failed("unexpected response type".to_owned())),
+        // Every format finds the same records by their key and attributes.
+        let depends_on_format =
+            request.query.find(&|_, target| !target.is_attribute() && *target != QueryTarget::Key);
+        let depends_on_format = depends_on_format.is_some()
+            || request.aggregations.as_ref().is_some_and(|wanted| wanted.contains(&format!("\"{EXACT}.")));
+        let (response, trailer) = self.exchange(node, &SearchPeerRequest::Search(request), timeout).await?;
+        let SearchPeerResponse::Search(response) = response else {
+            return Err(ShardError::Failed("unexpected response type".to_owned()));
+        };
+        let mut response = response?;
+        for (index, problem) in response.problems.iter_mut().enumerate() {
+            problem.kind = match trailer.as_ref().and_then(|trailer| trailer.codes.get(index)) {
+                Some(code) => ProblemKind::of_code(code),
+                None => ProblemKind::of_earlier_version(&problem.message),
+            };
         }
+        if depends_on_format && trailer.is_none_or(|trailer| trailer.format < FORMAT) {
+            response.problems.push(ProblemKind::EarlierVersion.with(format!(
+                "node {node} runs an earlier version, whose index compares decimals as text and finds fewer \
+                 words; finish the rolling upgrade"
+            )));
+        }
+        Ok(response)
     }
 
     /// Reads records from a replica, preferably the leader.
@@ -317,11 +345,22 @@ impl Search {
         request: &SearchPeerRequest,
         timeout: Duration,
     ) -> Result<SearchPeerResponse, ShardError> {
+        Ok(self.exchange(node, request, timeout).await?.0)
+    }
+
+    async fn exchange(
+        &self,
+        node: NodeId,
+        request: &SearchPeerRequest,
+        timeout: Duration,
+    ) -> Result<(SearchPeerResponse, Option<ResponseTrailer>), ShardError> {
         let payload = encode(request).map_err(ShardError::Failed)?;
         let response = self.host.call(node, payload, timeout).await.map_err(ShardError::NotReady)?;
         match response.split_first() {
             Some((&VERSION, rest)) => {
-                postcard::from_bytes(rest).map_err(|error| ShardError::Failed(error.to_string()))
+                let (response, rest) =
+                    postcard::take_from_bytes(rest).map_err(|error| ShardError::Failed(error.to_string()))?;
+                Ok((response, postcard::from_bytes(rest).ok()))
             }
             _ => Err(ShardError::Failed("unsupported search response version".to_owned())),
         }
@@ -334,7 +373,7 @@ fn encode(message: &impl serde::Serialize) -> Result<Bytes, String> {
 
 impl Gathered {
     /// Adds a problem, unless it is already listed.
-    pub(crate) fn add_problem(&mut self, problem: String) {
+    pub(crate) fn add_problem(&mut self, problem: Problem) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }
@@ -357,7 +396,7 @@ impl Gathered {
         let Some(bytes) = response.aggregations else { return };
         let part = postcard::from_bytes(&bytes).map_err(|error| error.to_string());
         if let Err(problem) = part.and_then(|part| self.add_aggregations(part)) {
-            self.add_problem(aggregations_omitted(&format!(
+            self.add_problem(Problem::aggregations_omitted(&format!(
                 "cannot decode the results of node {node}: {problem}"
             )));
         }

@@ -17,7 +17,7 @@ use crate::document::DocumentBuilder;
 use crate::fields::IndexFields;
 use crate::host::{Bounds, HostError, SearchHost, TopicInfo};
 use crate::prune::{OffsetQuery, OffsetSelection, OffsetSet};
-use crate::schemas::{TopicSchemaCache, ValueInterpretation};
+use crate::schemas::TopicSchemaCache;
 use crate::shared::SharedIndexState;
 use crate::state::PartitionIndexState;
 use crate::topic_index::{IndexError, TopicIndex, remove};
@@ -361,16 +361,16 @@ impl Indexer {
             for record in &records {
                 let Ok(record) = record else { break };
                 if record.offset >= from {
-                    let meaning = open.schemas.read(&*self.host, &open.info.id, &record);
-                    if let ValueInterpretation::Later(schema) = meaning
-                        && noted.add(schema, record.offset)
-                    {
-                        tracing::info!(
-                            topic = %open.info.name, partition, %schema, offset = record.offset,
-                            "schema not found; values will be indexed by field once it is available"
-                        );
+                    let decoded = open.schemas.read(&*self.host, &open.info.id, &record);
+                    for (part, schema) in &decoded.awaited {
+                        if noted.add(*part, *schema, record.offset) {
+                            tracing::info!(
+                                topic = %open.info.name, partition, %schema, offset = record.offset,
+                                "schema not found; values will be indexed by field once it is available"
+                            );
+                        }
                     }
-                    documents.add(partition, &record, &meaning);
+                    documents.add(partition, &record, decoded.parts());
                     count += 1;
                 }
                 self.submit_if_full(writer, &mut documents)?;

@@ -7,12 +7,16 @@
 //!   version is rebuilt.
 //! - A query (`query/`) is sent to one replica of each partition (`gather.rs`), which runs it on its index
 //!   (`execute.rs`). The records of the hits are read from the log, because the index stores none.
+//! - [`RecordMatcher`] evaluates a query on single records, and [`Search::locate`] finds positions in the index. The
+//!   console combines the two. Both read records through `content.rs`, and clauses through `query/condition.rs`.
 //! - `http.rs` has the routes, and `metrics.rs` the metrics.
 
 mod api;
 mod arena;
 mod blob;
 mod collect;
+mod content;
+mod decimal;
 mod directory;
 mod document;
 mod engine;
@@ -24,10 +28,14 @@ mod hits;
 mod host;
 pub mod http;
 mod indexer;
+mod json;
+mod locate;
+mod matcher;
 pub mod metrics;
 pub mod model;
 mod page;
 mod probe;
+mod problem;
 mod prune;
 mod query;
 mod reindex;
@@ -40,9 +48,14 @@ mod state;
 mod tests;
 mod time;
 mod topic_index;
+mod typed;
 
+pub use content::TypedParts;
 pub use engine::SearchOptions;
 pub use gather::Search;
 pub use host::{Bounds, CommittedBatches, HostError, SearchHost, TopicInfo};
+pub use locate::{Coverage, LocateRequest, Located, RecordPosition};
+pub use matcher::RecordMatcher;
 #[doc(hidden)]
 pub use probe::Probe;
+pub use typed::searchable_value;

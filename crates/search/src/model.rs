@@ -152,6 +152,10 @@ pub struct SearchResponse {
     pub partial: bool,
     /// Problems that occurred during the search.
     pub problems: Vec<String>,
+    /// The code of each problem: `timed_out`, `response_too_large`, `aggregations_omitted`, `not_searched`,
+    /// `index_behind`, `records_skipped`, `field_not_indexed`, `numbers_rounded`, `earlier_version` or `other`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problem_codes: Vec<String>,
     /// The offsets up to which each partition was searched.
     pub index: Vec<PartitionIndex>,
     /// Counts by time, if requested.

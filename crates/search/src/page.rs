@@ -12,6 +12,7 @@ use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResult
 
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
+use crate::problem::{Problem, ProblemKind};
 use crate::shard::{ShardError, ShardRequest};
 
 /// Histogram gaps are filled with empty buckets up to this many intervals from zero. Beyond that, floats are too coarse
@@ -51,7 +52,7 @@ impl Search {
             }
             let left = timeout.saturating_sub(began.elapsed());
             if left.is_zero() {
-                found.add_problem(timed_out(request.timeout_ms));
+                found.add_problem(Problem::timed_out(request.timeout_ms));
                 break;
             }
             let more = ShardRequest {
@@ -70,12 +71,12 @@ impl Search {
         found.hold(request.limit, bytes_max);
         is_truncated |= found.hits.len() < before;
         if is_truncated {
-            found.add_problem(format!(
+            found.add_problem(ProblemKind::ResponseTooLarge.with(format!(
                 "returned {} of {} hits: the records of one response are limited to {bytes_max} bytes \
                  (search.response.max.bytes)",
                 found.hits.len(),
                 request.limit
-            ));
+            )));
         }
         Ok(HitPage { found, is_truncated })
     }
@@ -88,8 +89,10 @@ impl Search {
         &self,
         wanted: &str,
         merged: Option<IntermediateAggregationResults>,
-    ) -> Result<Result<serde_json::Value, String>, ShardError> {
-        let Some(engine) = &self.engine else { return Ok(Err("this node keeps no indexes".to_owned())) };
+    ) -> Result<Result<serde_json::Value, Problem>, ShardError> {
+        let Some(engine) = &self.engine else {
+            return Ok(Err(Problem::aggregations_omitted("this node keeps no indexes")));
+        };
         let mut wanted: Aggregations =
             serde_json::from_str(wanted).map_err(|error| ShardError::Query(error.to_string()))?;
         limit_gaps(&mut wanted);
@@ -114,46 +117,17 @@ fn limit_gaps(wanted: &mut Aggregations) {
     }
 }
 
-// Nodes match on these prefixes in problems from other nodes, so they must not change between versions.
-/// The prefix of the problem for a query that timed out.
-const TIMED_OUT: &str = "the query was cut off after";
-/// The prefix of the problem for aggregations that exceed a limit.
-const AGGREGATIONS_OMITTED: &str = "aggregations were left out";
-
-/// Returns the problem for a query that timed out.
-pub(crate) fn timed_out(timeout_ms: u64) -> String {
-    format!(
-        "{TIMED_OUT} {timeout_ms} ms (search.timeout.ms): counts and hits cover only the records searched \
-         until then"
-    )
-}
-
-/// Returns whether a problem reports a timeout.
-pub(crate) fn is_timeout(problem: &str) -> bool {
-    problem.starts_with(TIMED_OUT)
-}
-
-/// Returns the problem for incomplete aggregations.
-pub(crate) fn aggregations_omitted(why: &str) -> String {
-    format!("{AGGREGATIONS_OMITTED}: {why}")
-}
-
-/// Returns whether a problem reports incomplete aggregations.
-pub(crate) fn is_aggregations_omitted(problem: &str) -> bool {
-    problem.starts_with(AGGREGATIONS_OMITTED)
-}
-
 /// Returns the problem for aggregations that exceed a limit.
 ///
 /// # Errors
 /// The error has another cause.
-pub(crate) fn aggregation_problem(error: TantivyError) -> Result<String, ShardError> {
+pub(crate) fn aggregation_problem(error: TantivyError) -> Result<Problem, ShardError> {
     match error {
         TantivyError::AggregationError(error @ AggregationError::MemoryExceeded { .. }) => {
-            Ok(aggregations_omitted(&format!("{error} (search.memory)")))
+            Ok(Problem::aggregations_omitted(&format!("{error} (search.memory)")))
         }
         TantivyError::AggregationError(error @ AggregationError::BucketLimitExceeded { .. }) => {
-            Ok(aggregations_omitted(&error.to_string()))
+            Ok(Problem::aggregations_omitted(&error.to_string()))
         }
         TantivyError::AggregationError(AggregationError::InternalError(error)) => {
             Err(ShardError::Failed(error))

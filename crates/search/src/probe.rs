@@ -9,12 +9,12 @@ use tantivy::{Index, Searcher};
 
 use crate::arena::PendingIndexBytes;
 use crate::collect::TopHitsCollector;
+use crate::content::TypedParts;
 use crate::document::{DocumentBuilder, Paths};
 use crate::es::Body;
 use crate::execute::BUCKETS_MAX;
 use crate::fields::{IndexFields, tokenizers};
 use crate::query::{Ast, Compiler, HighlightOptions, HighlightTerms, parse};
-use crate::schemas::ValueInterpretation;
 use crate::shard::HitOrder;
 
 /// The memory limit for one query's aggregations, in bytes.
@@ -53,7 +53,7 @@ impl Probe {
             let mut writer = index.writer_with_num_threads(1, 15 << 20)?;
             let mut documents = DocumentBuilder::new(&fields, &schema, &mut paths);
             for record in records.iter().flatten() {
-                documents.add(0, &record, &ValueInterpretation::Plain);
+                documents.add(0, &record, TypedParts::default());
             }
             for document in documents.take(&PendingIndexBytes::default()) {
                 writer.add_document(document)?;

@@ -18,7 +18,8 @@ impl Indexer {
         let partitions: Vec<i32> = open.index.state.noted.keys().copied().collect();
         for partition in partitions {
             let Some(noted) = open.index.state.noted.get(&partition) else { continue };
-            let found = noted.first(|schema| open.schemas.get(&*self.host, &topic, schema).is_some());
+            let found = noted
+                .first(|schema| open.schemas.get(&*self.host, &topic, RecordPart::Value, schema).is_some());
             let Some((schema, first, last)) = found else { continue };
             let done = self.read_window(open, partition, schema, (first, last))?;
             let Some(done) = done else { continue };
@@ -66,7 +67,9 @@ impl Indexer {
                 }
                 let Ok(records) = batch.records(max_decompressed) else { continue };
                 for record in records.iter().flatten() {
-                    let is_of_schema = record.schema_of(RecordPart::Value) == Some(noted);
+                    let is_of_schema = [RecordPart::Value, RecordPart::Key]
+                        .iter()
+                        .any(|part| record.schema_of(*part) == Some(noted));
                     if is_of_schema && (from..until).contains(&record.offset) {
                         visit(&record)?;
                     }
@@ -86,8 +89,8 @@ impl Indexer {
         let writer = open.index.writer(self.writer_bytes())?;
         let (schemas, topic) = (&mut open.schemas, open.info.id);
         each(&mut |record| {
-            let meaning = schemas.read(&*self.host, &topic, record);
-            documents.add(partition, record, &meaning);
+            let decoded = schemas.read(&*self.host, &topic, record);
+            documents.add(partition, record, decoded.parts());
             self.submit_if_full(writer, &mut documents)
         })?;
         self.submit(writer, &mut documents)?;

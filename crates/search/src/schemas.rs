@@ -1,4 +1,4 @@
-//! Schema-encoded values, and their handling while the schema is unavailable.
+//! Schema-encoded keys and values, and their handling while the schema is unavailable.
 //!
 //! Indexing never waits for a schema. A record whose schema is missing is indexed at once with its raw value, and its
 //! offset is recorded in the index. Once the schema is available, the records from the first to the last recorded
@@ -14,7 +14,9 @@ use chronik_schemas::{ParsedSchema, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::content::TypedParts;
 use crate::host::SearchHost;
+use crate::typed::searchable_value;
 
 /// The maximum number of cached schemas per topic.
 const KEPT_MAX: usize = 32;
@@ -23,24 +25,33 @@ const KEPT_MAX: usize = 32;
 const MISSING_MAX: usize = 32;
 /// The maximum number of missing schemas that are tracked per partition.
 const NOTED_MAX: usize = 64;
+/// The schemas of keys are tracked only below this number, which leaves room for those of values.
+const NOTED_FOR_KEYS_MAX: usize = 8;
 /// The initial retry interval for missing schemas. It doubles while none is found.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// How a record's value is interpreted.
-pub(crate) enum ValueInterpretation {
-    /// As raw bytes.
-    Plain,
-    /// As decoded with its schema.
-    Schema(Value),
-    /// As raw bytes, until this schema is available.
-    Later(SchemaName),
+/// A record's key and value, decoded with their schemas. A part that is `None` is indexed as raw bytes.
+#[derive(Default)]
+pub(crate) struct DecodedRecord {
+    key: Option<Value>,
+    value: Option<Value>,
+    /// The schemas for which the record is to be reindexed, once they are available.
+    pub(crate) awaited: Vec<(RecordPart, SchemaName)>,
 }
 
-/// A cache of the schemas of a topic's values.
+impl DecodedRecord {
+    pub(crate) fn parts(&self) -> TypedParts<'_> {
+        TypedParts { key: self.key.as_ref(), value: self.value.as_ref() }
+    }
+}
+
+/// A cache of the schemas of a topic's keys and values.
 pub(crate) struct TopicSchemaCache {
     known: HashMap<SchemaName, Arc<ParsedSchema>>,
     missing: HashSet<SchemaName>,
+    /// Kept apart, so that binary keys cannot use up the lookups for values.
+    missing_of_keys: HashSet<SchemaName>,
     /// Whether the registry is unresponsive.
     is_unresponsive: bool,
     look_at: Instant,
@@ -53,6 +64,7 @@ impl Default for TopicSchemaCache {
         Self {
             known,
             missing,
+            missing_of_keys: HashSet::new(),
             is_unresponsive: false,
             look_at: Instant::now() + RETRY_INTERVAL,
             wait: RETRY_INTERVAL,
@@ -61,35 +73,43 @@ impl Default for TopicSchemaCache {
 }
 
 impl TopicSchemaCache {
-    /// Interprets the value of a record.
+    /// Decodes the key and the value of a record for indexing.
     pub(crate) fn read(
         &mut self,
         host: &dyn SearchHost,
         topic: &TopicId,
         record: &Record<'_>,
-    ) -> ValueInterpretation {
-        let Some(written) = record.written_by(RecordPart::Value) else { return ValueInterpretation::Plain };
-        match self.get(host, topic, written.schema) {
-            // Bytes that fail to decode only looked schema-encoded.
-            Some(schema) => {
-                schema.decode(&written.bytes).map_or(ValueInterpretation::Plain, ValueInterpretation::Schema)
+    ) -> DecodedRecord {
+        let mut decoded = DecodedRecord::default();
+        for (part, json) in [(RecordPart::Value, &mut decoded.value), (RecordPart::Key, &mut decoded.key)] {
+            let Some(written) = record.written_by(part) else { continue };
+            if let Some(schema) = self.get(host, topic, part, written.schema) {
+                // Bytes that fail to decode only looked schema-encoded.
+                *json = searchable_value(schema, &written.bytes);
+            } else if part == RecordPart::Value || self.is_unresponsive {
+                // Many binary keys look schema-encoded, so a key waits only for an unresponsive registry.
+                decoded.awaited.push((part, written.schema));
             }
-            None => ValueInterpretation::Later(written.schema),
         }
+        decoded
     }
 
-    /// Returns a record's value as JSON, if it is schema-encoded.
+    /// Returns a record's value as readable JSON, if it is schema-encoded.
     pub(crate) fn json(
         &mut self,
         host: &dyn SearchHost,
         topic: &TopicId,
         record: &Record<'_>,
     ) -> Option<Vec<u8>> {
-        let ValueInterpretation::Schema(value) = self.read(host, topic, record) else { return None };
         let written = record.written_by(RecordPart::Value)?;
-        // JSON Schema payloads are already text, and a `Value` would lose the precision of long numbers.
-        let is_text = self.known.get(&written.schema).is_some_and(|schema| schema.kind() == SchemaType::Json);
-        Some(if is_text { written.bytes.into_owned() } else { value.to_string().into_bytes() })
+        let schema = self.get(host, topic, RecordPart::Value, written.schema)?;
+        let value = schema.decode(&written.bytes).ok()?;
+        // JSON Schema payloads are already text.
+        Some(if schema.kind() == SchemaType::Json {
+            written.bytes.into_owned()
+        } else {
+            value.to_string().into_bytes()
+        })
     }
 
     /// Returns a schema. A missing schema is not looked up again before the next retry.
@@ -97,10 +117,12 @@ impl TopicSchemaCache {
         &mut self,
         host: &dyn SearchHost,
         topic: &TopicId,
+        part: RecordPart,
         name: SchemaName,
     ) -> Option<&ParsedSchema> {
         if !self.known.contains_key(&name) {
-            if self.is_unresponsive || self.missing.len() >= MISSING_MAX || self.missing.contains(&name) {
+            let missing = if part == RecordPart::Key { &mut self.missing_of_keys } else { &mut self.missing };
+            if self.is_unresponsive || missing.len() >= MISSING_MAX || missing.contains(&name) {
                 return None;
             }
             match host.schema(topic, name) {
@@ -112,7 +134,7 @@ impl TopicSchemaCache {
                     self.wait = RETRY_INTERVAL;
                 }
                 Ok(None) => {
-                    self.missing.insert(name);
+                    missing.insert(name);
                 }
                 Err(problem) => {
                     tracing::debug!(schema = %name, error = %problem, "schema lookup failed");
@@ -128,6 +150,7 @@ impl TopicSchemaCache {
         let now = Instant::now();
         if now >= self.look_at {
             self.missing.clear();
+            self.missing_of_keys.clear();
             self.is_unresponsive = false;
             self.look_at = now + self.wait;
             self.wait = (self.wait * 2).min(RETRY_INTERVAL_MAX);
@@ -168,12 +191,12 @@ impl TryFrom<StoredNotes> for DeferredRecords {
 
 impl DeferredRecords {
     /// Adds a record. Returns true if it is the first of its schema.
-    pub(crate) fn add(&mut self, schema: SchemaName, offset: i64) -> bool {
+    pub(crate) fn add(&mut self, part: RecordPart, schema: SchemaName, offset: i64) -> bool {
         if let Some((first, last)) = self.0.get_mut(&schema) {
             (*first, *last) = ((*first).min(offset), (*last).max(offset));
             return false;
         }
-        let has_room = self.0.len() < NOTED_MAX;
+        let has_room = self.0.len() < if part == RecordPart::Key { NOTED_FOR_KEYS_MAX } else { NOTED_MAX };
         if has_room {
             self.0.insert(schema, (offset, offset));
         }
@@ -199,6 +222,11 @@ impl DeferredRecords {
         }
     }
 
+    /// Returns the lowest and the highest offset.
+    pub(crate) fn span(&self) -> Option<(i64, i64)> {
+        self.0.values().copied().reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -212,7 +240,14 @@ mod tests {
     fn records_are_deferred_until_they_are_reindexed() {
         let mut noted = DeferredRecords::default();
         let (seven, nine) = (SchemaName::Id(7), SchemaName::Id(9));
-        assert_eq!([noted.add(seven, 10), noted.add(seven, 14), noted.add(nine, 12)], [true, false, true]);
+        assert_eq!(
+            [
+                noted.add(RecordPart::Value, seven, 10),
+                noted.add(RecordPart::Value, seven, 14),
+                noted.add(RecordPart::Value, nine, 12)
+            ],
+            [true, false, true]
+        );
         assert_eq!(noted.first(|schema| schema == seven), Some((seven, 10, 14)));
         assert_eq!(noted.first(|_| false), None);
         noted.done(seven, 14);
@@ -221,7 +256,7 @@ mod tests {
         noted.done(nine, 13);
         assert!(noted.is_empty());
         for id in 1..1_000 {
-            noted.add(SchemaName::Id(id), 1);
+            noted.add(RecordPart::Value, SchemaName::Id(id), 1);
         }
         assert_eq!(noted.0.len(), NOTED_MAX);
     }
@@ -229,11 +264,11 @@ mod tests {
     #[test]
     fn deferred_records_keep_their_stored_format_for_ids() {
         let mut noted = DeferredRecords::default();
-        noted.add(SchemaName::Id(7), 10);
+        noted.add(RecordPart::Value, SchemaName::Id(7), 10);
         let stored = serde_json::to_string(&noted).unwrap();
         assert_eq!(stored, r#"{"7":[10,10]}"#);
         let guid: [u8; 16] = std::array::from_fn(|at| at as u8);
-        noted.add(SchemaName::Guid(guid.into()), 11);
+        noted.add(RecordPart::Value, SchemaName::Guid(guid.into()), 11);
         let stored = serde_json::to_string(&noted).unwrap();
         assert_eq!(stored, r#"{"00010203-0405-0607-0809-0a0b0c0d0e0f":[11,11],"7":[10,10]}"#);
         assert_eq!(serde_json::from_str::<DeferredRecords>(&stored).unwrap(), noted);

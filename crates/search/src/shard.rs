@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
+use crate::problem::Problem;
 use crate::query::Ast;
 
 /// The sort order of hits.
@@ -19,6 +20,32 @@ pub(crate) enum HitOrder {
     Score,
     /// The highest offset first.
     Offset,
+    /// By timestamp, partition and offset, from nodes that search a partition fully or not at all. Earlier versions
+    /// reject this order and the next.
+    FirstPosition,
+    /// The exact reverse of that.
+    LastPosition,
+}
+
+impl HitOrder {
+    /// Returns whether the requester scans what the index cannot search, and so needs exact coverage.
+    pub(crate) fn is_by_position(self) -> bool {
+        matches!(self, HitOrder::FirstPosition | HitOrder::LastPosition)
+    }
+
+    fn is_ascending(self) -> bool {
+        matches!(self, HitOrder::Oldest | HitOrder::FirstPosition)
+    }
+
+    /// Converts a timestamp or an offset to its value in a rank, or back.
+    pub(crate) fn signed(self, value: i64) -> i64 {
+        if self.is_ascending() { value } else { value.saturating_neg() }
+    }
+
+    /// Converts a partition to its value in a rank, or back.
+    pub(crate) fn signed_partition(self, partition: i32) -> i32 {
+        if self == HitOrder::LastPosition { partition.saturating_neg() } else { partition }
+    }
 }
 
 /// A hit's sort key; lower ranks come first.
@@ -26,7 +53,7 @@ pub(crate) enum HitOrder {
 pub(crate) struct Rank {
     /// The primary sort value.
     pub(crate) by: i64,
-    /// The first tiebreaker.
+    /// The first tiebreaker, negated in [`HitOrder::LastPosition`].
     pub(crate) partition: i32,
     /// The second tiebreaker, negated if the highest offset comes first.
     pub(crate) offset: i64,
@@ -118,9 +145,18 @@ pub(crate) struct ShardResponse {
     pub(crate) aggregations: Option<Vec<u8>>,
     pub(crate) indexed: Vec<Indexed>,
     /// Why the results are incomplete.
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<Problem>,
     /// If there are more hits, the rank up to which these are complete.
     pub(crate) upto: Option<Rank>,
+}
+
+/// Follows a [`ShardResponse`] between nodes. Earlier versions ignore these bytes, and send none.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ResponseTrailer {
+    /// The format version of the index that was searched.
+    pub(crate) format: u32,
+    /// The code of each problem.
+    pub(crate) codes: Vec<String>,
 }
 
 /// A request for records of one partition.

@@ -9,7 +9,7 @@ use crate::schemas::DeferredRecords;
 
 /// The index format version. Indexes of another version are rebuilt. Increment it with every change to the fields or
 /// their content.
-pub(crate) const FORMAT: u32 = 3;
+pub(crate) const FORMAT: u32 = 4;
 
 /// The payload of a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,12 +9,16 @@
 //! ```
 //! A partial date is a span: a day runs from its first to its last millisecond.
 
+use std::ops::Range;
+
+use tantivy::time::format_description::well_known::Rfc3339;
 use tantivy::time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time as Clock, UtcOffset};
 
 /// The accepted time formats, for error messages.
 pub(crate) const EXPECTED: &str = "a time such as 2026-11-25T12:00:00Z, a day such as 2026-11-25, milliseconds since 1970, now, now-15m, or now/d";
 
 const DAY_MS: i64 = 86_400_000;
+pub(crate) const NANOS_PER_MILLI: i128 = 1_000_000;
 
 /// A span of time: one millisecond, or the day that was named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +96,57 @@ pub(crate) fn in_range(millis: i64) -> Option<i64> {
 }
 
 const MILLIS_MAX: i64 = i64::MAX / 1_000_000 - DAY_MS;
+
+/// Limits a record's timestamp to what 64 bits of nanoseconds can hold.
+pub(crate) fn clamp(millis: i64) -> i64 {
+    millis.clamp(i64::MIN / 1_000_000, i64::MAX / 1_000_000)
+}
+
+/// Parses an RFC 3339 timestamp, to nanoseconds since the Unix epoch.
+pub(crate) fn rfc3339_nanos(text: &str) -> Option<i128> {
+    let bytes = text.as_bytes();
+    let looks_like = (20..=35).contains(&bytes.len())
+        && bytes.get(4) == Some(&b'-')
+        && bytes.get(10).is_some_and(|byte| matches!(byte, b'T' | b't' | b' '));
+    looks_like
+        .then(|| OffsetDateTime::parse(text, &Rfc3339).ok())
+        .flatten()
+        .map(OffsetDateTime::unix_timestamp_nanos)
+}
+
+/// Parses `2026-11-25`, or `2026-11-25T12:30:15` with an optional fraction, as UTC.
+pub(crate) fn local_nanos(text: &str) -> Option<i128> {
+    match text.as_bytes() {
+        [_, _, _, _, b'-', _, _, b'-', _, _] => rfc3339_nanos(&format!("{text}T00:00:00Z")),
+        [_, _, _, _, b'-', _, _, b'-', _, _, b'T', clock @ ..] if clock.len() <= 18 => {
+            rfc3339_nanos(&format!("{text}Z"))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the nanoseconds that a full or partial ISO 8601 date covers, in any year.
+pub(crate) fn iso_nanos(text: &str) -> Option<Range<i128>> {
+    let (parts, zone, fraction) = iso_parts(text, Zone::default())?;
+    let span = parts.span(zone)?.nanos();
+    // Digits beyond the milliseconds narrow the span.
+    let Some(finer) = fraction.get(3..).filter(|finer| !finer.is_empty()) else { return Some(span) };
+    let unit = NANOS_PER_MILLI / 10_i128.pow(u32::try_from(finer.len()).ok()?);
+    let start = span.start + finer.parse::<i128>().ok()? * unit;
+    Some(start..start + unit)
+}
+
+/// Returns the nanoseconds that a bound of a range on a field covers: as [`parse_date`], but in any year.
+pub(crate) fn field_nanos(text: &str, now_ms: i64) -> Option<Range<i128>> {
+    let millis = || text.parse().ok().map(|millis| Time { start_ms: millis, end_ms: millis });
+    iso_nanos(text).or_else(|| millis().or_else(|| parse_date(text, now_ms)).map(Time::nanos))
+}
+
+impl Time {
+    fn nanos(self) -> Range<i128> {
+        i128::from(self.start_ms) * NANOS_PER_MILLI..(i128::from(self.end_ms) + 1) * NANOS_PER_MILLI
+    }
+}
 
 /// Parses milliseconds since the Unix epoch.
 pub(crate) fn whole_number(text: &str) -> Option<Time> {
@@ -213,6 +268,12 @@ fn midnight(date: Date) -> Option<i64> {
 
 /// Parses a full or partial ISO 8601 date. A date without an offset is in `zone`.
 pub(crate) fn iso(text: &str, zone: Zone) -> Option<Time> {
+    let (parts, zone, _) = iso_parts(text, zone)?;
+    parts.time(zone)
+}
+
+/// Returns the components of an ISO 8601 date, its zone, and the digits of its fractional second.
+fn iso_parts(text: &str, zone: Zone) -> Option<(DateParts, Zone, &str)> {
     let (date, clock) = match text.find(['T', 't', ' ']) {
         Some(at) => (text.get(..at)?, Some(text.get(at + 1..)?)),
         None => (text, None),
@@ -225,7 +286,7 @@ pub(crate) fn iso(text: &str, zone: Zone) -> Option<Time> {
     let mut parts = DateParts { year: digits(year)?, ..DateParts::default() };
     parts.month = if let Some(month) = month { Some(digits(month)?) } else { None };
     parts.day = if let Some(day) = day { Some(digits(day)?) } else { None };
-    let mut zone = zone;
+    let (mut zone, mut decimals) = (zone, "");
     if let Some(clock) = clock.filter(|clock| !clock.is_empty()) {
         parts.day?;
         let end = clock.find(['Z', 'z', '+', '-']).unwrap_or(clock.len());
@@ -246,10 +307,11 @@ pub(crate) fn iso(text: &str, zone: Zone) -> Option<Time> {
             parts.second = Some(digits(second)?);
             if let Some(fraction) = fraction {
                 parts.milli = Some(millis(fraction)?);
+                decimals = fraction;
             }
         }
     }
-    parts.time(zone)
+    Some((parts, zone, decimals))
 }
 
 fn digits(text: &str) -> Option<u32> {
@@ -276,8 +338,12 @@ pub(crate) struct DateParts {
 }
 
 impl DateParts {
-    /// Returns the span that the components denote.
+    /// Returns the span that the components denote, if a record's timestamp can be in it.
     pub(crate) fn time(self, zone: Zone) -> Option<Time> {
+        self.span(zone).filter(|time| in_range(time.start_ms).and(in_range(time.end_ms)).is_some())
+    }
+
+    fn span(self, zone: Zone) -> Option<Time> {
         let small = |part: Option<u32>, least: u32| u8::try_from(part.unwrap_or(least)).ok();
         let month = Month::try_from(small(self.month, 1)?).ok()?;
         let date =
@@ -300,8 +366,9 @@ impl DateParts {
             (.., None) => DateMathUnit::Fixed(1_000),
             _ => DateMathUnit::Fixed(1),
         };
-        let end_ms = unit.add(start_ms, 1, zone)?.checked_sub(1)?;
-        Some(Time { start_ms: in_range(start_ms)?, end_ms: in_range(end_ms)? })
+        // The calendar ends with the year 9999.
+        let end_ms = unit.add(start_ms, 1, zone).map_or(i64::MAX, |next| next - 1);
+        Some(Time { start_ms, end_ms })
     }
 }
 

@@ -61,8 +61,8 @@ const EXEMPT_IN_FILE: &[(&str, &str)] = &[
     // The last stage of a Produce request, a released name in OTLP traces and the slow request log.
     ("crates/broker/src/replicas/stages.rs", "\"answer\""),
     ("crates/broker/src/requests.rs", "answer 0.1 ms"),
-    // Nodes match on this text, also across versions.
-    ("crates/search/src/page.rs", "\"aggregations were left out\""),
+    // Earlier versions match on this text.
+    ("crates/search/src/problem.rs", "\"aggregations were left out\""),
     // A flag alias of chronik-bench, and a field of its result files.
     ("tools/load-generator/src/args.rs", "\"patience\""),
     // Fields of the chaos test's JSON report.

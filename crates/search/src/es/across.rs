@@ -9,7 +9,7 @@ use super::response::EsRejection;
 use crate::collect::{parse_rank, rank_text};
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
-use crate::page::timed_out;
+use crate::problem::Problem;
 use crate::shard::{HitOrder, Rank, RawHit, ShardRequest};
 
 /// The combined result of all topics.
@@ -21,7 +21,7 @@ pub(crate) struct MultiTopicResult {
     pub(crate) aggregations: Option<IntermediateAggregationResults>,
     /// The total number of partitions, and the number that were searched.
     pub(crate) partitions: (usize, usize),
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<Problem>,
     /// Whether the byte limit reduced the hits below the requested number.
     pub(crate) is_truncated: bool,
 }
@@ -83,7 +83,7 @@ impl Search {
             all.partitions.0 += topic.replicas.len();
             let left = timeout.saturating_sub(began.elapsed());
             if left.is_zero() && index > 0 {
-                counts.add_problem(timed_out(request.timeout_ms));
+                counts.add_problem(Problem::timed_out(request.timeout_ms));
                 continue;
             }
             let one = ShardRequest {

@@ -236,7 +236,7 @@ fn one(
         "extended_stats" if !is_time => {
             missing(options, &mut request)?;
             if let Some(sigma) = options.take("sigma") {
-                request.insert("sigma".to_owned(), sigma.clone());
+                request.insert("sigma".to_owned(), in_64_bits(sigma, &options.at("sigma"))?);
             }
             AggregationKind::Numbers
         }
@@ -244,7 +244,7 @@ fn one(
             missing(options, &mut request)?;
             options.without_effect(&["tdigest"]);
             if let Some(percents) = options.take("percents") {
-                request.insert("percents".to_owned(), percents.clone());
+                request.insert("percents".to_owned(), in_64_bits(percents, &options.at("percents"))?);
             }
             request.insert("keyed".to_owned(), json!(options.flag("keyed")?.unwrap_or(true)));
             AggregationKind::Percentiles
@@ -260,12 +260,28 @@ fn one(
     Ok((request, kind))
 }
 
+/// Rewrites the numbers of an option as 64-bit integers and floats. The index rejects other spellings, such as `1.50`.
+fn in_64_bits(value: &Value, path: &str) -> Result<Value, EsError> {
+    match value {
+        Value::Array(items) => items.iter().map(|item| in_64_bits(item, path)).collect(),
+        Value::Number(number) if !number.is_i64() && !number.is_u64() => {
+            number.as_f64().map(Value::from).ok_or_else(|| {
+                EsError::new(
+                    path,
+                    format!("invalid value {}: expected a number that a 64-bit float can hold", short(value)),
+                )
+            })
+        }
+        other => Ok(other.clone()),
+    }
+}
+
 /// Parses `missing`, the value that is used for records without the field.
 fn missing(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<(), EsError> {
     let at = options.at("missing");
     if let Some(value) = options.take("missing") {
         scalar(value, &at)?;
-        request.insert("missing".to_owned(), value.clone());
+        request.insert("missing".to_owned(), in_64_bits(value, &at)?);
     }
     Ok(())
 }
@@ -294,7 +310,7 @@ fn terms(
         match options.take(name) {
             None => {}
             Some(list @ Value::Array(_)) => {
-                request.insert(name.to_owned(), list.clone());
+                request.insert(name.to_owned(), in_64_bits(list, &at)?);
             }
             Some(_) => {
                 return Err(EsError::new(&at, "expected an array of values: patterns are not supported"));

@@ -20,7 +20,7 @@ use crate::document::Paths;
 use crate::gather::{Search, now_ms};
 use crate::host::TopicInfo;
 use crate::model::Record;
-use crate::page::{is_aggregations_omitted, is_timeout};
+use crate::problem::ProblemKind;
 use crate::query::{Ast, HighlightTerms};
 use crate::render;
 use crate::shard::{HitOrder, RawHit, ShardError, ShardRequest};
@@ -89,6 +89,7 @@ const RENDERED_FACTOR_MAX: usize = 4;
 pub(crate) fn response_bytes(value: &Value) -> usize {
     8 + match value {
         Value::String(text) => text.len(),
+        Value::Number(number) => number.as_str().len().saturating_sub(8),
         Value::Array(items) => items.iter().map(response_bytes).sum(),
         Value::Object(entries) => {
             entries.iter().map(|(name, value)| name.len() + response_bytes(value)).sum()
@@ -125,13 +126,15 @@ impl Search {
                 self.options.max_response_bytes
             )));
         }
-        if let Some(problem) = found.problems.iter().find(|problem| is_aggregations_omitted(problem)) {
-            return Err(EsRejection::of_limit(problem.clone()));
+        if let Some(problem) =
+            found.problems.iter().find(|problem| problem.kind == ProblemKind::AggregationsOmitted)
+        {
+            return Err(EsRejection::of_limit(problem.message.clone()));
         }
         if shape.whole
             && let Some(problem) = found.problems.first()
         {
-            return Err(EsRejection::of_search(ShardError::NotReady(problem.clone())));
+            return Err(EsRejection::of_search(ShardError::NotReady(problem.message.clone())));
         }
         let mut counted = self.counted(&body.aggregations.all, found.aggregations.clone(), shape)?;
         for filtered in &body.aggregations.filtered {
@@ -160,7 +163,7 @@ impl Search {
         }
         let mut response = json!({
             "took": u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
-            "timed_out": found.problems.iter().any(|problem| is_timeout(problem)),
+            "timed_out": found.problems.iter().any(|problem| problem.kind == ProblemKind::TimedOut),
             "_shards": shards(&found),
             "hits": hits,
         });
@@ -270,7 +273,7 @@ impl Search {
         let terms = Value::Object(level.request.clone()).to_string();
         match self.finish(&terms, merged).map_err(EsRejection::of_search)? {
             Ok(found) => Ok(results::finish(&level.plans, &found, shape.typed_keys)),
-            Err(problem) => Err(EsRejection::of_limit(problem)),
+            Err(problem) => Err(EsRejection::of_limit(problem.message)),
         }
     }
 
@@ -295,7 +298,8 @@ impl Search {
             let found = self.across(topics, &one, None).await?;
             if let Some(problem) = found.problems.first() {
                 return Err(EsRejection::of_limit(format!(
-                    "the result of filter {name:?} is incomplete: {problem}"
+                    "the result of filter {name:?} is incomplete: {}",
+                    problem.message
                 )));
             }
             let mut bucket = Map::from_iter([("doc_count".to_owned(), json!(found.count))]);
@@ -335,7 +339,7 @@ fn after(body: &Body) -> Result<Option<MultiTopicCursor>, EsError> {
 }
 
 fn total(total: Total, found: &MultiTopicResult, shape: ResponseOptions) -> Option<Value> {
-    let is_truncated = found.problems.iter().any(|problem| is_timeout(problem));
+    let is_truncated = found.problems.iter().any(|problem| problem.kind == ProblemKind::TimedOut);
     let (value, relation) = match total {
         Total::None => return shape.total_as_number.then(|| json!(-1)),
         Total::UpTo(most) if found.count > most as u64 => (most as u64, "gte"),
@@ -349,8 +353,10 @@ fn shards(found: &MultiTopicResult) -> Value {
     let mut shards =
         json!({"total": all, "successful": searched, "skipped": 0, "failed": all.saturating_sub(searched)});
     if let Some(entries) = shards.as_object_mut().filter(|_| !found.problems.is_empty()) {
-        let failures =
-            found.problems.iter().map(|problem| json!({"reason": {"type": "partial", "reason": problem}}));
+        let failures = found
+            .problems
+            .iter()
+            .map(|problem| json!({"reason": {"type": "partial", "reason": problem.message}}));
         entries.insert("failures".to_owned(), failures.collect());
     }
     shards

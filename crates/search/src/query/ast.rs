@@ -133,6 +133,26 @@ impl Ast {
         }
     }
 
+    /// Returns the target of the first clause that `is_wanted` accepts.
+    pub(crate) fn find(&self, is_wanted: &dyn Fn(&Ast, &QueryTarget) -> bool) -> Option<&QueryTarget> {
+        match self {
+            Ast::All | Ast::Nothing => None,
+            Ast::Bool(clauses) => clauses
+                .must
+                .iter()
+                .chain(&clauses.should)
+                .chain(&clauses.must_not)
+                .find_map(|ast| ast.find(is_wanted)),
+            Ast::Boost(ast, _) | Ast::Constant(ast, _) => ast.find(is_wanted),
+            Ast::Word(target, _)
+            | Ast::Phrase(target, ..)
+            | Ast::Prefix(target, _)
+            | Ast::Fuzzy(target, ..)
+            | Ast::Range(target, ..)
+            | Ast::Exists(target) => is_wanted(self, target).then_some(target),
+        }
+    }
+
     /// Transforms the subqueries.
     fn map(self, change: &dyn Fn(Ast) -> Ast) -> Ast {
         let all = |list: Vec<Ast>| list.into_iter().map(change).collect();

@@ -36,6 +36,24 @@ pub struct ParseError {
     pub expected: String,
     /// The actual input.
     pub found: String,
+    /// How to correct the query.
+    pub hint: &'static str,
+}
+
+/// The remedies for syntax errors.
+const AS_TEXT: &str = r#"to search for text with special characters, put it in double quotes, as in "a (b)""#;
+const VALUE: &str = r#"write a value after each colon and operator, as in status:shipped AND price:>50; put text with special characters in double quotes"#;
+const RANGE: &str =
+    "write a range as price:[10 TO 20], price:{10 TO *} or price:>10, or put the text in double quotes";
+const PARENTHESES: &str = r#"close each "(" with ")", or put the text in double quotes"#;
+const QUOTES: &str = r#"close the phrase with ", or write \" for a literal double quote"#;
+const PREFIX: &str = r"write a prefix as ship* or status:ship*, or \* for a literal asterisk";
+const SHORTER: &str = "split the query into smaller ones";
+
+impl ParseError {
+    fn hint(self, hint: &'static str) -> Self {
+        Self { hint, ..self }
+    }
 }
 
 /// Lucene's rules, where they differ from ours.
@@ -67,6 +85,7 @@ fn read(text: &str, lucene: Option<Lucene>) -> Result<Ast, ParseError> {
             position: 0,
             expected: format!("a query of at most {QUERY_BYTES_MAX} bytes"),
             found: format!("{} bytes", text.len()),
+            hint: SHORTER,
         });
     }
     let mut parser = QueryStringParser { chars: text.chars().collect(), at: 0, clauses: 0, lucene };
@@ -154,7 +173,7 @@ impl QueryStringParser {
             Some(found) => format!("{found:?}"),
             None => "the end".to_owned(),
         };
-        ParseError { position, expected: expected.to_owned(), found }
+        ParseError { position, expected: expected.to_owned(), found, hint: AS_TEXT }
     }
 
     /// Parses by Lucene's rules. Each operator applies to its two adjacent clauses, without precedence: in `a OR b AND
@@ -273,7 +292,7 @@ impl QueryStringParser {
 
     fn primary(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         if depth >= DEPTH_MAX {
-            return Err(self.expected(&format!("at most {DEPTH_MAX} levels of parentheses")));
+            return Err(self.expected(&format!("at most {DEPTH_MAX} levels of parentheses")).hint(SHORTER));
         }
         if self.peek() == Some('(') {
             return self.parenthesised(target, depth);
@@ -288,7 +307,7 @@ impl QueryStringParser {
                     return self.value(&QueryTarget::Any, depth);
                 }
                 if word.prefix {
-                    return Err(self.expected_at(start, "a full field name before \":\""));
+                    return Err(self.expected_at(start, "a full field name before \":\"").hint(PREFIX));
                 }
                 self.at += 1;
                 self.skip_space();
@@ -315,7 +334,7 @@ impl QueryStringParser {
         self.skip_space();
         let ast = self.either(target, depth + 1)?;
         if !self.eat(')') {
-            return Err(self.expected("\")\""));
+            return Err(self.expected("\")\"").hint(PARENTHESES));
         }
         Ok(ast)
     }
@@ -323,7 +342,9 @@ impl QueryStringParser {
     fn value(&mut self, target: &QueryTarget, _depth: usize) -> Result<Ast, ParseError> {
         self.clauses += 1;
         if self.clauses > CLAUSES_MAX {
-            return Err(self.expected(&format!("at most {CLAUSES_MAX} words, phrases and ranges")));
+            return Err(self
+                .expected(&format!("at most {CLAUSES_MAX} words, phrases and ranges"))
+                .hint(SHORTER));
         }
         match self.peek() {
             Some('/') if self.lucene.is_some() => Err(self.expected(
@@ -340,14 +361,16 @@ impl QueryStringParser {
         let start = self.at;
         let word = self.word(*target == QueryTarget::Any)?;
         let Some(word) = word else {
-            return Err(self.expected("a word, a \"phrase\", a range, or \"(\""));
+            return Err(self.expected("a word, a \"phrase\", a range, or \"(\"").hint(VALUE));
         };
         let operator = matches!(word.text.as_str(), "AND" | "OR" | "NOT" | "TO");
         if operator && !word.escaped && !word.prefix {
-            return Err(self.expected_at(
-                start,
-                &format!("a word, a \"phrase\", a range, or \"(\" instead of {}", word.text),
-            ));
+            return Err(self
+                .expected_at(
+                    start,
+                    &format!("a word, a \"phrase\", a range, or \"(\" instead of {}", word.text),
+                )
+                .hint(VALUE));
         }
         if word.prefix {
             return Ok(match (word.text.is_empty(), target) {
@@ -393,7 +416,7 @@ impl QueryStringParser {
         let mut text = String::new();
         loop {
             match self.peek() {
-                None => return Err(self.expected("\" at the end of the phrase")),
+                None => return Err(self.expected("\" at the end of the phrase").hint(QUOTES)),
                 Some('"') => {
                     self.at += 1;
                     return Ok(text);
@@ -412,19 +435,19 @@ impl QueryStringParser {
 
     fn range(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
         if *target == QueryTarget::Any {
-            return Err(self.expected("FIELD: before a range"));
+            return Err(self.expected("FIELD: before a range").hint(RANGE));
         }
         let inclusive = self.peek() == Some('[');
         self.at += 1;
         let from = self.bound()?;
         if !self.eat_operator("TO", "TO") {
-            return Err(self.expected("TO"));
+            return Err(self.expected("TO").hint(RANGE));
         }
         let to = self.bound()?;
         let to_inclusive = match self.peek() {
             Some(']') => true,
             Some('}') => false,
-            _ => return Err(self.expected("\"]\" or \"}\"")),
+            _ => return Err(self.expected("\"]\" or \"}\"").hint(RANGE)),
         };
         self.at += 1;
         let bound = |text: Option<String>, inclusive| match (text, inclusive) {
@@ -454,7 +477,7 @@ impl QueryStringParser {
                 self.at += 1;
             }
             match text.as_str() {
-                "" => return Err(self.expected("a value or *")),
+                "" => return Err(self.expected("a value or *").hint(RANGE)),
                 "*" if !escaped => None,
                 _ => Some(text),
             }
@@ -465,7 +488,7 @@ impl QueryStringParser {
 
     fn comparison(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
         if *target == QueryTarget::Any {
-            return Err(self.expected("FIELD: before a comparison"));
+            return Err(self.expected("FIELD: before a comparison").hint(RANGE));
         }
         let greater = self.eat('>');
         if !greater {
@@ -478,7 +501,7 @@ impl QueryStringParser {
         } else {
             let start = self.at;
             let word = self.word(false)?.filter(|word| !word.prefix && !word.text.is_empty());
-            word.ok_or_else(|| self.expected_at(start, "a value"))?.text
+            word.ok_or_else(|| self.expected_at(start, "a value").hint(RANGE))?.text
         };
         let bound = if inclusive { Bound::Included(value) } else { Bound::Excluded(value) };
         let (from, to) = if greater { (bound, Bound::Unbounded) } else { (Bound::Unbounded, bound) };
@@ -508,7 +531,8 @@ impl QueryStringParser {
                         .is_none_or(|next| next.is_whitespace() || matches!(next, ')' | ':' | '^'));
                     if !ends {
                         return Err(self
-                            .expected("the end of the word (\"*\" is allowed only at the end of a prefix)"));
+                            .expected("the end of the word (\"*\" is allowed only at the end of a prefix)")
+                            .hint(PREFIX));
                     }
                     word.prefix = true;
                     break;
@@ -627,6 +651,11 @@ mod tests {
             let error = parse(query).unwrap_err();
             assert_eq!(error.position, position, "{query}: {error}");
             assert!(error.expected.contains(expected), "{query}: {error}");
+        }
+        for (query, hint) in
+            [("level:", VALUE), ("(a", PARENTHESES), ("\"a", QUOTES), ("n:[1 5]", RANGE), ("*a", PREFIX)]
+        {
+            assert_eq!(parse(query).unwrap_err().hint, hint, "{query}");
         }
         assert!(parse(&"(".repeat(10_000)).unwrap_err().expected.contains("levels"));
         assert!(parse(&"a ".repeat(5_000)).unwrap_err().expected.contains("words"));

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fields::{HEADERS_ROOT, VALUE_ROOT};
+
 /// The part of a record that a clause searches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum QueryTarget {
@@ -24,6 +26,20 @@ pub enum QueryTarget {
 }
 
 impl QueryTarget {
+    /// Returns the path of a JSON field or a header, from its root.
+    pub(crate) fn path(&self) -> Option<String> {
+        match self {
+            QueryTarget::Json(name) => Some(format!("{VALUE_ROOT}.{name}")),
+            QueryTarget::Header(name) => Some(format!("{HEADERS_ROOT}.{name}")),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is the timestamp, the partition or the offset.
+    pub(crate) fn is_attribute(&self) -> bool {
+        matches!(self, QueryTarget::Timestamp | QueryTarget::Partition | QueryTarget::Offset)
+    }
+
     /// Resolves a name. Record fields and JSON fields are both used by name; JSON fields may have the prefix `value.`.
     pub(crate) fn of(name: &str) -> QueryTarget {
         match name {

@@ -4,7 +4,7 @@ use super::*;
 use crate::shard::ReadStart;
 
 /// Two nodes: partition 0 is on the first, 1 on the second, 2 on both.
-fn two_nodes() -> (Node, Node) {
+pub(super) fn two_nodes() -> (Node, Node) {
     let replicas = vec![vec![1], vec![2], vec![2, 1]];
     let (first, second) = (Fake::of_node(1, replicas.clone(), ""), Fake::of_node(2, replicas, ""));
     for index in 0..30_i64 {

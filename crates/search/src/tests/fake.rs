@@ -11,6 +11,7 @@ use chronik_records::{BatchBuilder, BatchOptions, Compression};
 use chronik_schemas::ParsedSchema;
 use parking_lot::Mutex;
 
+use crate::shard::{SearchPeerRequest, SearchPeerResponse};
 use crate::{Bounds, CommittedBatches, HostError, Search, SearchHost, TopicInfo};
 
 #[derive(Default)]
@@ -44,6 +45,8 @@ pub(crate) struct Fake {
     /// How long a read takes, in milliseconds.
     pub(crate) slow_ms: AtomicU64,
     has_dropped: AtomicBool,
+    /// Whether the other nodes respond as versions without [`ResponseTrailer`](crate::shard::ResponseTrailer) do.
+    pub(crate) has_earlier_peers: AtomicBool,
     /// The registry's schemas; `None` while it is unavailable.
     pub(crate) schemas: Mutex<Option<BTreeMap<SchemaName, Arc<ParsedSchema>>>>,
 }
@@ -73,6 +76,7 @@ impl Fake {
             version: AtomicU64::new(1),
             slow_ms: AtomicU64::new(0),
             has_dropped: AtomicBool::new(false),
+            has_earlier_peers: AtomicBool::new(false),
             schemas: Mutex::new(Some(BTreeMap::new())),
         })
     }
@@ -137,6 +141,17 @@ impl Fake {
         timestamp: i64,
         headers: &[(&[u8], Option<&[u8]>)],
     ) -> i64 {
+        self.add_raw(partition, key.map(str::as_bytes), value.map(str::as_bytes), timestamp, headers)
+    }
+
+    pub(crate) fn add_raw(
+        &self,
+        partition: i32,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        timestamp: i64,
+        headers: &[(&[u8], Option<&[u8]>)],
+    ) -> i64 {
         let mut logs = self.logs.lock();
         let log = &mut logs[partition as usize];
         let offset = log.end;
@@ -146,7 +161,7 @@ impl Fake {
             ..BatchOptions::default()
         };
         let mut builder = BatchBuilder::new(options);
-        builder.append(timestamp, key.map(str::as_bytes), value.map(str::as_bytes), headers).unwrap();
+        builder.append(timestamp, key, value, headers).unwrap();
         log.batches.push((offset, builder.finish().unwrap()));
         log.end += 1;
         offset
@@ -159,18 +174,8 @@ impl Fake {
 
     /// Adds a record with an arbitrary value and headers.
     pub(crate) fn add_bytes_with(&self, key: &str, value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> i64 {
-        let mut logs = self.logs.lock();
-        let log = &mut logs[0];
-        let options = BatchOptions {
-            base_offset: log.end,
-            partition_leader_epoch: log.epoch(),
-            ..BatchOptions::default()
-        };
-        let mut builder = BatchBuilder::new(options);
-        builder.append(log.end, Some(key.as_bytes()), Some(value), headers).unwrap();
-        log.batches.push((log.end, builder.finish().unwrap()));
-        log.end += 1;
-        log.end - 1
+        let timestamp = self.logs.lock()[0].end;
+        self.add_raw(0, Some(key.as_bytes()), Some(value), timestamp, headers)
     }
 
     /// Adds several records as one batch, 1 ms apart, starting at `timestamp`.
@@ -328,6 +333,16 @@ impl SearchHost for Fake {
 
     fn call(&self, node: NodeId, payload: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
         match self.others.lock().get(&node).and_then(Weak::upgrade) {
+            Some(other) if self.has_earlier_peers.load(Ordering::SeqCst) => Box::pin(async move {
+                if let Ok(SearchPeerRequest::Search(request)) = postcard::from_bytes(&payload[1..])
+                    && request.order.is_by_position()
+                {
+                    return Err("unknown variant".to_owned());
+                }
+                let response = other.handle_peer_call(&payload).await?;
+                let (_, trailer) = postcard::take_from_bytes::<SearchPeerResponse>(&response[1..]).unwrap();
+                Ok(response.slice(..response.len() - trailer.len()))
+            }),
             Some(other) => other.handle_peer_call(&payload),
             None => Box::pin(std::future::ready(Err(format!("node {node} is unreachable")))),
         }

@@ -5,9 +5,12 @@ mod es;
 mod fake;
 mod indexing;
 mod limits;
+mod locate;
+mod matcher;
 mod model;
 mod queries;
 mod schemas;
+mod values;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

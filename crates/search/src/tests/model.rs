@@ -17,15 +17,15 @@ const BEGIN: i64 = 1_797_552_000_000;
 const WORDS: [&str; 12] =
     ["disk", "full", "fall", "net", "reset", "by", "peer", "A", "connection", "connected", "Zürich", "x9"];
 
-struct Random(u64);
+pub(super) struct Random(pub(super) u64);
 
 impl Random {
-    fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 33) % end as u64) as usize
     }
 
-    fn one<T: Copy>(&mut self, of: &[T]) -> T {
+    pub(super) fn one<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.below(of.len())]
     }
 
@@ -137,7 +137,8 @@ fn tokens(text: &str) -> Vec<String> {
 
 /// A scalar value, indexed as docs/guides/search.md describes.
 enum Leaf {
-    Number(f64),
+    /// The value, and its text.
+    Number(f64, String),
     Bool(bool),
     Date(i64),
     /// As a keyword, and as full text.
@@ -155,7 +156,7 @@ fn leaves(value: &Value, path: &str, found: &mut Vec<(String, Leaf)>) {
             }
             return;
         }
-        Value::Number(number) => Leaf::Number(number.as_f64().unwrap()),
+        Value::Number(number) => Leaf::Number(number.as_f64().unwrap(), number.to_string()),
         Value::Bool(value) => Leaf::Bool(*value),
         Value::String(text)
             if text.len() >= 20 && text.ends_with('Z') && text.as_bytes()[0].is_ascii_digit() =>
@@ -270,7 +271,7 @@ impl Doc {
             Ast::Word(target, text) | Ast::Phrase(target, text, _) => {
                 let phrase = tokens(text);
                 let leaf = |leaf: &Leaf| match leaf {
-                    Leaf::Number(number) => text.parse() == Ok(*number),
+                    Leaf::Number(number, _) => text.parse() == Ok(*number),
                     Leaf::Bool(value) => text.parse() == Ok(*value),
                     Leaf::Date(at) => {
                         text.contains('-') && time::iso(text, time::Zone(0)).is_some() && {
@@ -293,6 +294,7 @@ impl Doc {
                         one.as_ref().is_some_and(|one| one.starts_with(&lower))
                             || words.as_deref().is_some_and(begins)
                     }
+                    Leaf::Number(_, digits) => digits.starts_with(&lower),
                     _ => false,
                 };
                 self.any(target, |key| key.starts_with(text), begins, leaf)
@@ -316,7 +318,7 @@ impl Doc {
             Ast::Range(target, from, to) => {
                 let number = |text: &str| text.parse::<f64>().ok();
                 let leaf = |leaf: &Leaf| match leaf {
-                    Leaf::Number(value) => read(from, number)
+                    Leaf::Number(value, _) => read(from, number)
                         .zip(read(to, number))
                         .is_some_and(|(from, to)| within(*value, from, to)),
                     Leaf::Date(at) => in_time(*at, from, to),
@@ -349,7 +351,7 @@ impl Doc {
     }
 }
 
-fn seeds() -> std::ops::Range<u64> {
+pub(super) fn seeds() -> std::ops::Range<u64> {
     let alone = std::env::var("CHRONIK_SEARCH_SEED").ok().and_then(|seed| seed.parse::<u64>().ok());
     alone.map_or(SEEDS, |seed| seed..seed + 1)
 }

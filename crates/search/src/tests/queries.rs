@@ -175,7 +175,7 @@ async fn a_query_that_times_out_reports_it() {
         ..node.search.plain(&topic.id, crate::query::parse("a:x").unwrap())
     };
     let response = tokio::task::spawn_blocking(move || engine.search(&request)).await.unwrap().unwrap();
-    assert!(response.problems[0].contains("cut off"), "{:?}", response.problems);
+    assert_eq!(response.problems[0].kind, crate::problem::ProblemKind::TimedOut);
     assert!(response.count < 5000);
 }
 
