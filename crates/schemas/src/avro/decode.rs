@@ -63,7 +63,7 @@ impl<'a> AvroDecoder<'a> {
             AvroKind::Float => {
                 let number = f32::from_le_bytes(self.array()?);
                 // Use the shortest digits that round-trip as a `float`: 0.1, not 0.10000000149011612.
-                float(number.to_string().parse().unwrap_or(f64::NAN))
+                float(Value::from(number).as_f64().unwrap_or(number.into()))
             }
             AvroKind::Double => float(f64::from_le_bytes(self.array()?)),
             AvroKind::Bytes => {

@@ -146,6 +146,12 @@ fn a_union_uses_the_branch_that_keeps_the_value() {
     kept(r#"["long","double"]"#, "1.0", r#"{"double":1.0}"#);
     kept(r#"["long","double"]"#, "-0", r#"{"double":-0.0}"#);
     kept(r#"["double","long"]"#, "9007199254740993.0", r#"{"long":9007199254740993}"#);
+    // A float or a double that is sent again as it was displayed stays one.
+    for (of, value) in
+        [("float", "33616162000000.0"), ("float", "3790300.2"), ("double", "562949953421312.2")]
+    {
+        kept(&format!(r#"["{of}",{}]"#, decimal(20, 2)), value, value);
+    }
     kept(r#"["float","double"]"#, "0.1", r#"{"float":0.1}"#);
     for value in ["1e300", "1e-300", "0.123456789", "16777217.0"] {
         kept(r#"["float","double"]"#, value, &format!(r#"{{"double":{value}}}"#));

@@ -1,7 +1,8 @@
 //! Converts numbers from their decimal text, so that no digit is lost on the way to their Avro type.
 
-use std::fmt::LowerExp;
 use std::str::FromStr;
+
+use serde_json::Value;
 
 /// Larger exponents are clamped to this one, which is still beyond the range of every type.
 const MAX_EXPONENT: i64 = 1 << 40;
@@ -62,10 +63,10 @@ impl NumberLiteral {
 /// How well a `float` or a `double` holds a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FloatFit {
-    /// It is the same number, or a fraction that is displayed as the same number.
+    /// It is the same number, or is displayed as the same number.
     Exact,
-    /// It is the nearest to a fraction or to an approximation such as 6.02214076e23. An integer that is only displayed
-    /// as the same number also counts: JavaScript writes large doubles that way.
+    /// It is the nearest to a fraction or to an approximation such as 6.02214076e23. An integer without a point that is
+    /// only displayed as the same number also counts: JavaScript writes large doubles that way.
     Nearest,
     /// It is a different integer.
     OtherInteger,
@@ -74,11 +75,11 @@ pub(super) enum FloatFit {
 }
 
 /// Returns the nearest `f32` or `f64` to a JSON number.
-pub(super) fn nearest<F: FromStr + LowerExp + Into<f64> + Copy>(text: &str) -> Option<(F, FloatFit)> {
+pub(super) fn nearest<F: FromStr + Into<Value> + Into<f64> + Copy>(text: &str) -> Option<(F, FloatFit)> {
     let literal = NumberLiteral::parse(text)?;
     let float: F = text.parse().ok()?;
     let wide: f64 = float.into();
-    let is_displayed = || literal.has_magnitude_of(&format!("{float:e}"));
+    let is_displayed = || literal.has_magnitude_of(&Into::<Value>::into(float).to_string());
     let fit = if wide.is_infinite() || wide == 0.0 && !literal.digits.is_empty() {
         FloatFit::OutOfRange
     } else if literal.scale < 0 || !literal.is_integer() {
@@ -86,7 +87,7 @@ pub(super) fn nearest<F: FromStr + LowerExp + Into<f64> + Copy>(text: &str) -> O
     } else if literal.has_magnitude_of(&format!("{wide:.0}")) {
         FloatFit::Exact
     } else if is_displayed() {
-        FloatFit::Nearest
+        if text.contains(['.', 'e', 'E']) { FloatFit::Exact } else { FloatFit::Nearest }
     } else {
         FloatFit::OtherInteger
     };

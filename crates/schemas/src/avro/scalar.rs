@@ -1,6 +1,5 @@
 //! Converts JSON to the values of Avro's numbers, `bytes` and `fixed`. A value is kept or rejected.
 
-use std::fmt::LowerExp;
 use std::str::FromStr;
 
 use serde_json::{Map, Value};
@@ -41,7 +40,7 @@ pub(super) fn integer(one: &AvroType, logical: Option<Logical>, value: &Value) -
 }
 
 /// Converts a value to a `float` or a `double`. A field's default may be any number in range, as it may for readers.
-pub(super) fn float<F: FromStr + LowerExp + Into<f64> + From<f32> + Copy>(
+pub(super) fn float<F: FromStr + Into<Value> + Into<f64> + From<f32> + Copy>(
     one: &AvroType,
     value: &Value,
     is_default: bool,
