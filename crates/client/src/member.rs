@@ -18,6 +18,7 @@ use chronik_protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity}
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use chronik_protocol::messages::offset_fetch::OffsetFetchRequest;
 use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use chronik_protocol::{Decode, Reader, Str, encode_payload};
 use chronik_records::Record;
@@ -41,6 +42,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The last OffsetCommit version that identifies topics by name.
 const OFFSET_COMMIT_BY_NAME: i16 = 9;
+/// The last OffsetFetch version that names a single group.
+const OFFSET_FETCH_OF_ONE_GROUP: i16 = 7;
 
 /// A consumer group member.
 pub struct Consumer {
@@ -98,13 +101,20 @@ impl Consumer {
         self.positions.clear();
     }
 
-    /// Assigns these partitions manually, regardless of other members.
+    /// Assigns these partitions manually, regardless of other members. Those that were already assigned manually keep
+    /// their positions.
     ///
     /// # Errors
     /// Fails if the start offsets cannot be fetched.
     pub async fn assign(&mut self, partitions: Vec<TopicPartition>) -> Result<(), ClientError> {
-        self.leave().await;
-        self.positions = self.beginnings(&partitions).await?;
+        if self.is_subscribed {
+            self.leave().await;
+        }
+        let mut positions = self.beginnings(&partitions).await?;
+        for (partition, position) in &mut positions {
+            *position = self.positions.get(partition).copied().unwrap_or(*position);
+        }
+        self.positions = positions;
         Ok(())
     }
 
@@ -205,16 +215,20 @@ impl Consumer {
         Ok(())
     }
 
-    /// Commits offsets for the group.
+    /// Commits offsets for the group, each with its metadata.
     ///
     /// # Errors
     /// [`ClientError::Refused`], including when the group has rebalanced without this member.
-    pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), ClientError> {
+    pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, (i64, String)>) -> Result<(), ClientError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, partition_index), committed_offset) in offsets {
+        for ((topic, partition_index), (committed_offset, metadata)) in offsets {
             topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
                 partition_index: *partition_index,
                 committed_offset: *committed_offset,
+                committed_metadata: Some(Str::from(metadata)),
                 ..Default::default()
             });
         }
@@ -233,6 +247,27 @@ impl Consumer {
         let response = self.client.send_up_to(To::Group(&self.group), OFFSET_COMMIT_BY_NAME, make).await?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.into_iter().try_for_each(|partition| self.check(partition.error_code))
+    }
+
+    /// Fetches the group's committed offsets, each with its metadata.
+    ///
+    /// # Errors
+    /// Fails if the request fails or is rejected.
+    pub async fn committed(&self) -> Result<BTreeMap<TopicPartition, (i64, String)>, ClientError> {
+        let make =
+            |_| OffsetFetchRequest { group_id: Str::from(&self.group), topics: None, ..Default::default() };
+        let response =
+            self.client.send_up_to(To::Group(&self.group), OFFSET_FETCH_OF_ONE_GROUP, make).await?;
+        self.check(response.error_code)?;
+        let mut committed = BTreeMap::new();
+        for topic in &response.topics {
+            for one in topic.partitions.iter().filter(|one| one.committed_offset >= 0) {
+                let metadata = one.metadata.as_deref().unwrap_or_default().to_owned();
+                committed
+                    .insert((topic.name.to_string(), one.partition_index), (one.committed_offset, metadata));
+            }
+        }
+        Ok(committed)
     }
 
     /// Leaves the group, so that its partitions are reassigned immediately instead of after the session timeout.

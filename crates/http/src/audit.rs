@@ -51,12 +51,23 @@ impl OperationPolicy {
         principal: Option<Arc<Principal>>,
         response: &Response,
     ) {
+        self.record_outcome(caller, principal, response.status(), response.extensions().get());
+    }
+
+    /// Like [`Self::record`], for a change that is not the outcome of a whole request.
+    pub(crate) fn record_outcome(
+        &self,
+        caller: Option<HttpPeer>,
+        principal: Option<Arc<Principal>>,
+        status: StatusCode,
+        detail: Option<&AuditDetail>,
+    ) {
         let Some(recorder) = self.options.recorder.as_ref().filter(|_| self.operation.writes) else { return };
-        let (status, what) = match response.extensions().get() {
+        let (status, what) = match detail {
             Some(AuditDetail::Nothing) => return,
-            Some(AuditDetail::This(what)) => (response.status(), what.clone()),
+            Some(AuditDetail::This(what)) => (status, what.clone()),
             Some(AuditDetail::SideEffect(what)) => (StatusCode::OK, what.clone()),
-            None => (response.status(), String::new()),
+            None => (status, String::new()),
         };
         recorder.record(HttpAuditEvent { caller, principal, path: self.operation.path, status, what });
     }

@@ -39,6 +39,7 @@ mod requester;
 mod routes;
 mod session;
 mod slots;
+mod streaming;
 #[cfg(test)]
 mod tests;
 
@@ -72,6 +73,7 @@ pub use requester::{Requester, Rights};
 pub use routes::Routes;
 pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
+pub use streaming::{StreamContext, StreamingConnection};
 
 /// The client id of HTTP requests, for quotas and logs.
 pub const CLIENT_ID: &str = "chronik-http";

@@ -20,6 +20,7 @@ use crate::error::ApiError;
 use crate::hosts::Hosts;
 use crate::operation::Operation;
 use crate::session::Credentials;
+use crate::streaming::{StreamContext, StreamingConnection};
 
 /// The maximum length of a path with its query: 16 KiB.
 pub const URL_BYTES_MAX: usize = 16 << 10;
@@ -39,6 +40,8 @@ pub struct HttpOptions {
     pub origins: Origins,
     /// The default timeout of operations (`http.request.timeout.ms`).
     pub time_limit: Duration,
+    /// How long a streaming request may be idle (`connections.max.idle.ms`).
+    pub idle_limit: Duration,
     /// The default body limit of operations, in bytes (`http.request.max.bytes`).
     pub body_bytes_max: usize,
 }
@@ -53,6 +56,7 @@ impl Default for HttpOptions {
             hosts: Hosts::default(),
             origins: Origins::default(),
             time_limit: Duration::from_secs(30),
+            idle_limit: Duration::from_secs(600),
             body_bytes_max: 64 << 10,
         }
     }
@@ -172,6 +176,16 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
         rule.record(caller, principal, &response);
         return response;
     }
+    if operation.streams_body
+        && let Some(connection) = request.extensions_mut().remove::<Arc<dyn StreamingConnection>>()
+    {
+        let HttpOptions { idle_limit, time_limit, .. } = *rule.options;
+        let (rule, caller, principal) = (rule.clone(), caller.clone(), principal.clone());
+        let record = Arc::new(move |detail: AuditDetail| {
+            rule.record_outcome(caller.clone(), principal.clone(), StatusCode::OK, Some(&detail));
+        });
+        request.extensions_mut().insert(StreamContext { connection, idle_limit, time_limit, record });
+    }
     if !operation.writes {
         return run_handler(&rule, request, next).await;
     }
@@ -193,7 +207,7 @@ async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Re
     let limit = rule.body_bytes_max();
     let length =
         request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    if length.is_some_and(|length: u64| length > limit as u64) {
+    if !operation.streams_body && length.is_some_and(|length: u64| length > limit as u64) {
         let message =
             format!("the body is {} bytes, which exceeds this route's limit of {limit}", length.unwrap_or(0));
         return ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", message)

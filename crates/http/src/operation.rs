@@ -69,6 +69,8 @@ pub struct Operation {
     pub(crate) numbers_errors: bool,
     pub(crate) need: AccessRequirement,
     pub(crate) body_bytes_max: Option<usize>,
+    /// The body has no limit, and may be read after the response has begun.
+    pub(crate) streams_body: bool,
     pub(crate) time_limit: Option<Duration>,
 }
 
@@ -105,6 +107,7 @@ impl Operation {
             numbers_errors: false,
             need: AccessRequirement::SeeCluster,
             body_bytes_max: None,
+            streams_body: false,
             time_limit: None,
         }
     }
@@ -283,6 +286,13 @@ impl Operation {
     pub fn body_limit(mut self, bytes: usize) -> Self {
         self.body_bytes_max = Some(bytes);
         self
+    }
+
+    /// Lifts the body limit, for a handler that processes the body as it arrives and bounds its own memory. It gets a
+    /// [`StreamContext`](crate::StreamContext).
+    #[must_use]
+    pub fn streams_body(self) -> Self {
+        Self { streams_body: true, ..self }
     }
 
     /// Overrides the timeout of [`HttpOptions::time_limit`](crate::HttpOptions). It includes receiving the request body, and

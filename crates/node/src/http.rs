@@ -15,7 +15,9 @@ use chronik_config::{
     HttpWrites, ListenerConfig as ListenerSettings, NodeConfig, Protocol, SecurityMode, SettingSource,
     Settings,
 };
-use chronik_http::{ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, Writes};
+use chronik_http::{
+    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, StreamingConnection, Writes,
+};
 use chronik_peer::ReadAhead;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -29,7 +31,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
-use crate::http_memory::{ChargedBody, HttpMemory};
+use crate::http_memory::{ChargedBody, ChargedConnection, HttpMemory};
 use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
 use crate::sessions::HttpSessions;
@@ -85,6 +87,7 @@ pub(crate) fn options(
         hosts: Hosts::new(named.chain(listens).chain(peers)),
         origins: Origins::new(config.http_cors_origins.iter().cloned()),
         time_limit: Duration::from_millis(config.http_request_timeout_ms),
+        idle_limit: Duration::from_millis(config.connections_max_idle_ms),
         body_bytes_max: config.http_request_max_bytes,
     }
 }
@@ -149,9 +152,12 @@ pub(crate) async fn serve(
     // A streaming response must not delay shutdown: its client reconnects.
     let is_endless = Arc::new(AtomicBool::new(false));
     let (began_endless, request_control, charged) = (is_endless.clone(), control.clone(), memory.clone());
+    let streaming: Arc<dyn StreamingConnection> =
+        Arc::new(ChargedConnection { memory: memory.clone(), control: control.clone() });
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(caller.clone());
         request.extensions_mut().insert(on_authenticated.clone());
+        request.extensions_mut().insert(streaming.clone());
         request_control.set_phase(Phase::HttpWaiting);
         let (registered, memory) = (registered.clone(), charged.clone());
         let request = request.map(|body| ChargedBody { body, memory: memory.clone() });
@@ -160,11 +166,8 @@ pub(crate) async fn serve(
         async move {
             // Other connections get their turn between pipelined requests.
             tokio::task::yield_now().await;
-            let response = work.await;
-            request_control.touch();
-            request_control.set_phase(Phase::Http);
-            let mut response = response?;
-            memory.responded(response.body().size_hint().lower());
+            let mut response = work.await?;
+            memory.responded(response.body().size_hint().lower(), &request_control);
             // After 401 the client may still authenticate, and get a slot with that.
             if began_without_slot && registered.lacks_slot() && response.status() != StatusCode::UNAUTHORIZED
             {
@@ -184,7 +187,8 @@ pub(crate) async fn serve(
     let mut connection = pin!(connection);
     let mut is_draining = false;
     std::future::poll_fn(|cx| {
-        // Draining wakes this task.
+        // Draining and the sweep wake this task.
+        control.set_waker(cx.waker());
         if !is_draining && control.is_draining() {
             is_draining = true;
             connection.as_mut().graceful_shutdown();

@@ -8,9 +8,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use chronik_broker::CloseReason;
+use chronik_http::StreamingConnection;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::control::{Control, Phase};
 use crate::memory::{Lease, LeaseUsage, MemoryPool, WaitsFor};
 use crate::owner::ConnectionOwner;
 
@@ -27,8 +29,22 @@ struct HttpMemoryState {
     is_body_arriving: bool,
     /// Bytes of the latest response that are not sent yet, where its length is known.
     response_bytes: usize,
+    /// Whether the request continues after its response has begun.
+    is_streaming: bool,
+    /// Bytes of a streaming response that its handler has queued.
+    queued_bytes: usize,
     is_socket_full: bool,
     moved_bytes: usize,
+}
+
+impl HttpMemoryState {
+    /// Releases the body. From now on the node's sweep limits the connection's idle time.
+    fn end_request(&mut self, control: &Control) {
+        (self.body_bytes, self.is_body_arriving, self.is_streaming) = (0, false, false);
+        self.lease.release();
+        control.touch();
+        control.set_phase(Phase::Http);
+    }
 }
 
 impl HttpMemory {
@@ -39,6 +55,8 @@ impl HttpMemory {
             body_bytes: 0,
             is_body_arriving: false,
             response_bytes: 0,
+            is_streaming: false,
+            queued_bytes: 0,
             is_socket_full: false,
             moved_bytes: 0,
         };
@@ -50,12 +68,13 @@ impl HttpMemory {
         self.state().lease = Lease::new(self.pool.account(owner));
     }
 
-    /// The current request has a response of `bytes` bytes, so its body is no longer held.
-    pub(crate) fn responded(&self, bytes: u64) {
+    /// The current request has a response of `bytes` bytes, which ends it unless it is streaming.
+    pub(crate) fn responded(&self, bytes: u64, control: &Control) {
         let mut state = self.state();
-        (state.body_bytes, state.is_body_arriving) = (0, false);
         state.response_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        state.lease.release();
+        if !state.is_streaming {
+            state.end_request(control);
+        }
     }
 
     /// Records that the socket accepted `bytes`; `None` means that it is full.
@@ -72,7 +91,7 @@ impl HttpMemory {
         let waits_for_client = state.is_body_arriving || state.is_socket_full;
         let usage = LeaseUsage {
             request_bytes: state.body_bytes,
-            response_bytes: if state.is_socket_full { state.response_bytes } else { 0 },
+            response_bytes: if state.is_socket_full { state.response_bytes + state.queued_bytes } else { 0 },
             moved_bytes: std::mem::take(&mut state.moved_bytes),
             waits_for: if waits_for_client { WaitsFor::Client } else { WaitsFor::Broker },
         };
@@ -81,6 +100,49 @@ impl HttpMemory {
 
     fn state(&self) -> MutexGuard<'_, HttpMemoryState> {
         self.state.lock()
+    }
+}
+
+/// A connection, as the handler of a streaming request sees it.
+pub(crate) struct ChargedConnection {
+    pub(crate) memory: Arc<HttpMemory>,
+    pub(crate) control: Arc<Control>,
+}
+
+impl StreamingConnection for ChargedConnection {
+    fn begin_stream(&self) {
+        self.memory.state().is_streaming = true;
+    }
+
+    fn end_stream(&self) {
+        self.memory.state().end_request(&self.control);
+    }
+
+    fn pause_body(&self) {
+        let mut state = self.memory.state();
+        state.is_body_arriving = false;
+        state.lease.leave_queue();
+    }
+
+    fn release_body(&self, kept: usize) {
+        let mut state = self.memory.state();
+        (state.body_bytes, state.is_body_arriving) = (kept, kept > 0);
+        state.lease.release();
+        // The connection's task charges what is kept, and may be asleep.
+        self.control.wake_at(Some(0));
+    }
+
+    fn set_unsent(&self, bytes: usize) {
+        self.memory.state().queued_bytes = bytes;
+        self.control.wake_at(Some(0));
+    }
+
+    fn is_response_memory_exhausted(&self) -> bool {
+        self.memory.pool.has_too_many_unsent()
+    }
+
+    fn is_draining(&self) -> bool {
+        self.control.is_draining()
     }
 }
 

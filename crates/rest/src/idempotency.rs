@@ -1,6 +1,7 @@
 //! Idempotent requests, which are executed once however often they are retried (`Idempotency-Key`).
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 
 use chronik_client::Client;
@@ -26,6 +27,8 @@ pub(crate) struct IdempotencyCache<T> {
     /// The producers of completed requests. They are reused, because a partition retains each producer's state for a
     /// day (`producer.id.expiration.ms`).
     idle: Mutex<Vec<IdempotentProducer>>,
+    /// Computes fingerprints, with a random key so that clients cannot construct a collision.
+    hasher: RandomState,
 }
 
 struct CachedResponses<T> {
@@ -61,6 +64,8 @@ impl<T> CachedResponses<T> {
 
 /// A request with an idempotency key.
 pub(crate) struct IdempotentRequest<T> {
+    /// The hash of the content of the first attempt.
+    fingerprint: u64,
     /// The cached response. Failures are not cached.
     pub(crate) response: OnceCell<T>,
     /// The idempotent producer for all attempts of the request, which prevents duplicates.
@@ -71,26 +76,51 @@ impl<T> Default for IdempotencyCache<T> {
     fn default() -> Self {
         let cache =
             Mutex::new(CachedResponses { by_key: HashMap::new(), by_principal: HashMap::new(), weight: 0 });
-        Self { cache, idle: Mutex::default() }
+        Self { cache, idle: Mutex::default(), hasher: RandomState::new() }
     }
 }
 
 impl<T> IdempotencyCache<T> {
     /// Returns the entry for this key, for a request that writes `records` records.
-    pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<IdempotentRequest<T>> {
+    ///
+    /// # Errors
+    /// 422 if the key was used with another `fingerprint`, even by a request that failed: it may have written some records.
+    pub(crate) fn request(
+        &self,
+        principal: &str,
+        key: String,
+        fingerprint: u64,
+        records: usize,
+    ) -> Result<Arc<IdempotentRequest<T>>, ApiError> {
         let mut cache = self.cache.lock();
-        if let Some(request) = cache.by_key.get(&key) {
-            return request.clone();
+        match cache.by_key.get(&key) {
+            Some(request) if request.fingerprint == fingerprint => return Ok(request.clone()),
+            Some(_) => {
+                let message = "the Idempotency-Key was already used for other records of this topic";
+                return Err(ApiError::new(
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    "idempotency_key_reused",
+                    message,
+                )
+                .hint("use a new key for these records, or retry with the original ones"));
+            }
+            None => {}
         }
         let weight = 1 + records / RECORDS_PER_ENTRY;
         while cache.weight + weight > ENTRIES_MAX && cache.evict().is_some() {}
-        let request = Arc::new(IdempotentRequest { response: OnceCell::new(), producer: OnceCell::new() });
+        let request =
+            Arc::new(IdempotentRequest { fingerprint, response: OnceCell::new(), producer: OnceCell::new() });
         let keys = cache.by_principal.entry(principal.to_owned()).or_default();
         keys.queue.push_back((key.clone(), weight));
         keys.weight += weight;
         cache.weight += weight;
         cache.by_key.insert(key, request.clone());
-        request
+        Ok(request)
+    }
+
+    /// Returns the fingerprint of a request's content.
+    pub(crate) fn fingerprint(&self, content: impl Hash) -> u64 {
+        self.hasher.hash_one(content)
     }
 
     /// Returns a producer for the first attempt of a request.
@@ -127,7 +157,7 @@ mod tests {
     #[test]
     fn the_principal_with_the_most_requests_loses_its_oldest() {
         let once: IdempotencyCache<u32> = IdempotencyCache::default();
-        let request = |principal, key: &str| once.request(principal, key.to_owned(), 1);
+        let request = |principal, key: &str| once.request(principal, key.to_owned(), 0, 1).unwrap();
         let (of_bob, first) = (request("bob", "other"), request("alice", "first"));
         assert!(Arc::ptr_eq(&first, &request("alice", "first")));
         (0..ENTRIES_MAX).for_each(|at| drop(request("alice", &at.to_string())));
@@ -139,7 +169,7 @@ mod tests {
     #[test]
     fn fewer_large_requests_are_remembered() {
         let once: IdempotencyCache<u32> = IdempotencyCache::default();
-        (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ENTRY)));
+        (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 0, 99 * RECORDS_PER_ENTRY)));
         assert_eq!(once.cache.lock().by_key.len(), 100);
     }
 }

@@ -6,6 +6,7 @@
 mod client;
 mod groups;
 mod idempotency;
+mod lenient;
 mod metadata;
 mod records;
 mod schemas;

@@ -1,6 +1,7 @@
 //! `/v1/topics/{topic}/records`: producing records, and tailing a topic.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use base64::Engine;
@@ -27,7 +28,7 @@ use crate::{SharedRestState, tail};
 const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// The records to produce.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema, Hash)]
 #[serde(deny_unknown_fields)]
 struct RecordsToWrite {
     #[serde(deserialize_with = "bounded_records")]
@@ -39,14 +40,14 @@ struct RecordsToWrite {
 }
 
 /// A schema id, or `latest`.
-#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Deserialize, JsonSchema, Hash)]
 #[serde(untagged, expecting = "expected a schema id, or `latest`")]
 enum SchemaToUse {
     Id(i32),
     Word(SchemaKeyword),
 }
 
-#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Deserialize, JsonSchema, Hash)]
 #[serde(rename_all = "snake_case")]
 enum SchemaKeyword {
     Latest,
@@ -78,6 +79,13 @@ struct RecordToWrite {
     timestamp: Option<i64>,
 }
 
+impl Hash for RecordToWrite {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { key, key_base64, value, value_base64, headers, partition, timestamp } = self;
+        (&key.value, key_base64, &value.value, value_base64, headers, partition, timestamp).hash(state);
+    }
+}
+
 /// The partition and offset of each record, in request order.
 #[derive(Clone, Serialize, JsonSchema)]
 pub(crate) struct RecordsWritten {
@@ -102,7 +110,8 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
                 )
                 .body_limit(BODY_BYTES_MAX)
                 .responds::<RecordsWritten>("All in-sync replicas have the records")
-                .refuses(404, "The topic does not exist"),
+                .refuses(404, "The topic does not exist")
+                .refuses(422, "The `Idempotency-Key` was already used for other records"),
             write_records,
         )
         .add(tail::operation(), tail::follow)
@@ -118,6 +127,8 @@ async fn write_records(
     authorize_topic(&requester, Right::Write, &topic)?;
     let principal = requester.principal.to_string();
     let key = key_of(&headers, &[&principal, &topic])?;
+    // The records as they were sent: a retry is the same request even if the latest schema has changed.
+    let key = key.map(|key| (key, shared.written.fingerprint(&body)));
     let mut schemas = SchemaResolver::new(&shared.registry, &requester, &topic);
     let key_schema = schema_of(&mut schemas, RecordPart::Key, body.key_schema).await?;
     let value_schema = schema_of(&mut schemas, RecordPart::Value, body.value_schema).await?;
@@ -131,7 +142,9 @@ async fn write_records(
         client.topic(&topic, true).await.map_err(refusal)?;
     }
     // A client that disconnects does not learn whether the records were written, and retries.
-    let request = key.map(|key| shared.written.request(&principal, key, records.len()));
+    let request =
+        key.map(|(key, fingerprint)| shared.written.request(&principal, key, fingerprint, records.len()));
+    let request = request.transpose()?;
     let work = async {
         let producer = match &request {
             Some(request) => {
@@ -140,7 +153,7 @@ async fn write_records(
             }
             None => None,
         };
-        let written = write(&client, &topic, records, producer).await?;
+        let written = write(&client, &topic, &records, producer).await?;
         let written =
             written.into_iter().map(|one| one.map(|(partition, offset)| RecordWritten { partition, offset }));
         let written = RecordsWritten { records: written.collect::<Result<_, ApiError>>()? };

@@ -132,11 +132,16 @@ impl<'a> SchemaResolver<'a> {
         name.map(|name| before + &name).ok_or(EncodingProblem::Nameless)
     }
 
+    /// Describes the schemas that were registered, if any.
+    pub(crate) fn into_audit_detail(self) -> Option<AuditDetail> {
+        (!self.registered.is_empty()).then(|| AuditDetail::SideEffect(self.registered.join(", ")))
+    }
+
     /// Attaches the registered schemas to the response, so that they are audited even if producing failed.
     pub(crate) fn respond(self, response: impl IntoResponse) -> Response {
         let mut response = response.into_response();
-        if !self.registered.is_empty() {
-            response.extensions_mut().insert(AuditDetail::SideEffect(self.registered.join(", ")));
+        if let Some(registered) = self.into_audit_detail() {
+            response.extensions_mut().insert(registered);
         }
         response
     }

@@ -162,7 +162,7 @@ pub(crate) type PartitionAndOffset = (i32, i64);
 pub(crate) async fn write(
     client: &Client,
     topic: &str,
-    records: Vec<NewRecord>,
+    records: &[NewRecord],
     producer: Option<IdempotentProducer>,
 ) -> Result<Vec<Result<PartitionAndOffset, ApiError>>, ApiError> {
     let known = client.topic(topic, true).await.map_err(refusal)?;
@@ -219,8 +219,6 @@ pub(crate) async fn write(
             (partition, ended)
         });
     }
-    let lost =
-        || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the write ended without a response");
     let mut written: Vec<Result<PartitionAndOffset, ApiError>> = (0..count).map(|_| Err(lost())).collect();
     while let Some(ended) = writes.join_next().await {
         let Ok((partition, parts)) = ended else { continue };
@@ -235,6 +233,47 @@ pub(crate) async fn write(
         }
     }
     Ok(written)
+}
+
+/// Produces records that succeed or fail individually, and returns the location or the error of each.
+///
+/// The broker rejects a whole batch for one record, such as one without a key for a compacted topic. The rejected records
+/// are therefore sent again in halves, and in order, until only the invalid ones remain.
+pub(crate) async fn write_each(
+    client: &Client,
+    topic: &str,
+    records: Vec<NewRecord>,
+) -> Vec<Result<PartitionAndOffset, ApiError>> {
+    let mut results = vec![Err(lost()); records.len()];
+    let mut pending = vec![records.into_iter().enumerate().collect::<Vec<_>>()];
+    while let Some(attempt) = pending.pop().filter(|attempt| !attempt.is_empty()) {
+        let (indexes, records): (Vec<usize>, Vec<NewRecord>) = attempt.into_iter().unzip();
+        let count = records.len();
+        let written =
+            write(client, topic, &records, None).await.unwrap_or_else(|error| vec![Err(error); count]);
+        let mut rejected = Vec::new();
+        for ((at, record), result) in indexes.into_iter().zip(records).zip(written) {
+            if count > 1 && result.as_ref().is_err_and(is_caused_by_a_record) {
+                rejected.push((at, record));
+            } else if let Some(place) = results.get_mut(at) {
+                *place = result;
+            }
+        }
+        let second_half = rejected.split_off(rejected.len() / 2);
+        pending.extend([second_half, rejected].into_iter().filter(|half| !half.is_empty()));
+    }
+    results
+}
+
+/// Returns whether an error means that nothing was written, and that other records of the batch may be valid.
+fn is_caused_by_a_record(error: &ApiError) -> bool {
+    let codes =
+        ["bad_record", "invalid_record", "invalid_timestamp", "message_too_large", "record_list_too_large"];
+    codes.contains(&error.body().code.as_str())
+}
+
+pub(crate) fn lost() -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the write ended without a response")
 }
 
 /// Returns an upper bound on a record's size in a batch, which is the same for every attempt.
@@ -253,7 +292,7 @@ pub(crate) fn bad(message: String) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, "bad_record", message)
 }
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -1,6 +1,8 @@
 //! Topics, records and groups over HTTP.
 
+mod consumers;
 mod limits;
+mod streaming;
 
 use std::io::{BufRead, BufReader, Write};
 use std::time::{Duration, Instant};
@@ -75,6 +77,38 @@ fn a_request_with_an_idempotency_key_writes_once() {
     };
     let (one, other) = ("Idempotency-Key: one\r\n", "Idempotency-Key: other\r\n");
     assert_eq!([write(one), write(one), write(other), write(one), write("")], [0, 0, 1, 0, 2]);
+}
+
+#[test]
+fn an_idempotency_key_is_rejected_for_other_records() {
+    let node = Node::start(&["--ephemeral"]);
+    let register = |schema: &str| {
+        assert_eq!(
+            send(&node, "POST", "/subjects/once-value/versions", "", &json!({ "schema": schema })).0,
+            200
+        );
+    };
+    let write =
+        |body: &Value| send(&node, "POST", "/v1/topics/once/records", "Idempotency-Key: one\r\n", body);
+    let latest = |records: Value| json!({ "value_schema": "latest", "records": records });
+    register("\"int\"");
+    let original = latest(json!([{ "value": 1 }]));
+    let written = write(&original);
+    assert_eq!(written.0, 200, "{written:?}");
+    for other in [
+        latest(json!([{ "value": 2 }])),
+        latest(json!([{ "value": 1 }, { "value": 1 }])),
+        latest(json!([{ "value": 1, "key": "k" }])),
+        latest(json!([{ "value": 1, "headers": { "h": null } }])),
+        latest(json!([{ "value": 1, "partition": 0 }])),
+        latest(json!([{ "value": 1, "timestamp": 5 }])),
+        json!({ "records": [{ "value": 1 }] }),
+    ] {
+        let (status, rejected) = write(&other);
+        assert_eq!((status, &rejected["code"]), (422, &json!("idempotency_key_reused")), "{other}");
+    }
+    register("\"long\"");
+    assert_eq!(write(&original), written, "a retry is recognised although its encoding has changed");
 }
 
 #[tokio::test]

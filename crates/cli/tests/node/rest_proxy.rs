@@ -45,6 +45,34 @@ fn records_are_written_and_topics_described() {
 }
 
 #[test]
+fn requests_are_as_lenient_as_confluents() {
+    let node = Node::start(&["--ephemeral", "--num-partitions", "2"]);
+    let avro = "application/vnd.kafka.avro.v2+json";
+    let body = json!({ "value_schema": "\"int\"", "records": [{ "value": 1, "partition": "1" }] });
+    assert_eq!(send(&node, "POST", "/topics/t/", avro, &body).1["offsets"][0]["partition"], 1);
+    let body =
+        json!({ "value_schema_id": "1", "records": [{ "value": 1, "partition": 1.0 }, { "value": 2 }] });
+    let (_, written) = send(&node, "POST", "/topics/t/partitions/0/", avro, &body);
+    assert_eq!([0, 1].map(|at| &written["offsets"][at]["partition"]), [1, 0], "{written}");
+    let body = json!({ "records": [{ "value": 1, "partition": 0.5 }] });
+    assert_eq!(send(&node, "POST", "/topics/t", JSON_RECORDS, &body).0, 400);
+    assert_eq!(send(&node, "POST", "/topics/empty", JSON_RECORDS, &json!({ "records": [] })).0, 422);
+    assert_eq!(send(&node, "GET", "/topics/", OTHER, &Value::Null).1, json!(["_schemas", "t"]));
+
+    let call = |method, path: &str, body: Value| send(&node, method, path, "application/json", &body);
+    let clusters = call("GET", "/kafka/v3/clusters/", Value::Null).1;
+    let topics = format!("/v3/clusters/{}/topics/", clusters["data"][0]["cluster_id"].as_str().unwrap());
+    let configs = json!([{ "name": "retention.ms", "value": 1_000_000 }]);
+    let new =
+        json!({ "topic_name": "u", "partitions_count": "3", "configs": configs, "validate_only": "false" });
+    assert_eq!(call("POST", &topics, new).1["partitions_count"], 3);
+    assert_eq!(call("GET", &format!("{topics}u/configs/retention.ms/"), Value::Null).1["value"], "1000000");
+    let record = json!({ "partition_id": "1", "headers": null, "value": { "schema_id": "1", "data": 3 } });
+    let (_, written) = call("POST", &format!("{topics}t/records/"), record);
+    assert_eq!((&written["offset"], &written["value"]["schema_id"]), (&json!(2), &json!(1)), "{written}");
+}
+
+#[test]
 fn two_consumers_share_a_topic() {
     let node = Node::start(&["--ephemeral", "--num-partitions", "4"]);
     let records: Vec<Value> = (0..8).map(|n| json!({ "value": n, "partition": n % 4 })).collect();
@@ -359,8 +387,7 @@ fn version_3_has_resources_with_links() {
     let responses =
         serde_json::Deserializer::from_str(&response.body).into_iter::<Value>().map(Result::unwrap);
     let codes: Vec<Value> = responses.map(|one| one["error_code"].clone()).collect();
-    assert_eq!((response.status, codes), (200, vec![json!(422), json!(400), json!(400), json!(200)]));
-    assert_eq!(call("POST", &path, json!({ "partition_id": 7 })).0, 400);
+    assert_eq!((response.status, codes), (200, vec![json!(400), json!(400), json!(400), json!(200)]));
     assert_eq!(call("DELETE", topic, Value::Null).0, 204);
     assert_eq!(get(topic).1["error_code"], 40403);
 }

@@ -49,13 +49,13 @@ fn each_record_of_a_batch_gets_a_result_with_its_id() {
     assert_eq!(old["timestamp"], "2020-01-01T00:00:00Z");
     let failures = written["failures"].as_array().unwrap();
     let failures: Vec<_> = failures.iter().map(|one| (&one["id"], &one["error_code"])).collect();
-    assert_eq!(failures, [(&json!("bad"), &json!(422)), (&json!("lost"), &json!(400))], "{written}");
+    assert_eq!(failures, [(&json!("bad"), &json!(400)), (&json!("lost"), &json!(400))], "{written}");
 
     // A topic error applies to every record.
-    let batch = r#"{"entries": [{"id": "a"}, {"id": "b", "value": {"type": "BINARY", "data": "?"}}]}"#;
+    let batch = r#"{"entries": [{"id": "a"}, {"id": "b", "value": {"schema_id": 9, "data": 1}}]}"#;
     let (status, written) = cluster.call("POST", "/topics/a%24b/records:batch", batch);
     let codes = [0, 1].map(|at| written["failures"][at]["error_code"].clone());
-    assert_eq!((status, codes), (207, [json!(400), json!(422)]), "{written}");
+    assert_eq!((status, codes), (207, [json!(400), json!(42_207)]), "{written}");
 }
 
 #[test]

@@ -125,15 +125,16 @@ fn version_3_writes_by_schemas_however_they_are_named() {
     let after_both = json!({ "subject_name_strategy": "TOPIC_RECORD_NAME", "schema_id": 1, "data": order });
     assert_eq!(write(after_both).1["error_code"], 42_207);
 
-    for (status, wrong) in [
+    for (code, wrong) in [
         (400, json!({ "type": "JSON", "schema_id": 1, "data": order })),
         (400, json!({ "type": "AVRO", "schema_id": 1, "data": order })),
         (400, json!({ "subject": "a", "subject_name_strategy": "TOPIC_NAME", "data": order })),
         (400, json!({ "subject_name_strategy": "RECORD_NAME", "data": order })),
-        (422, json!({ "data": { "to": 1 } })),
-        (422, json!({ "schema_version": 9, "data": order })),
+        (400, json!({ "data": { "to": 1 } })),
+        (42_207, json!({ "schema_version": 9, "data": order })),
     ] {
-        assert_eq!(write(wrong.clone()).0, status, "{wrong}");
+        let (status, report) = write(wrong.clone());
+        assert_eq!((status, &report["error_code"]), (200, &json!(code)), "{wrong}");
     }
     assert_eq!(read(&node, "orders", "avro").into_iter().filter(|(_, value)| *value == order).count(), 7);
 }

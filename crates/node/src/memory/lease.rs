@@ -198,7 +198,7 @@ impl Lease {
         let blocks_requests = || {
             pool.waiters.load(Ordering::Relaxed) > 0 && (has_reservation || !self.account.is_within_share())
         };
-        let exceeds_responses = || unsent_bytes > 0 && pool.unsent_bytes.load(Ordering::Relaxed) > pool.limit;
+        let exceeds_responses = || unsent_bytes > 0 && pool.has_too_many_unsent();
         let deadline_ms = since_ms + timeout_ms;
         if now_ms < deadline_ms || !(holds_requests && blocks_requests() || exceeds_responses()) {
             return Ok(Some(deadline_ms));

@@ -114,6 +114,11 @@ impl MemoryPool {
         self.request_bytes_max
     }
 
+    /// Whether the responses that wait for clients to read them exceed the pool's size.
+    pub(crate) fn has_too_many_unsent(&self) -> bool {
+        self.unsent_bytes.load(Ordering::Relaxed) > self.limit
+    }
+
     fn held(&self) -> usize {
         self.shared_bytes.load(Ordering::Relaxed) + self.reserved_bytes.load(Ordering::Relaxed)
     }

@@ -44,7 +44,7 @@ impl FromRef<V2State> for Arc<Registry> {
 pub(crate) fn routes(registry: Arc<Registry>) -> Routes {
     let routes = Routes::new("rest-proxy", "Confluent REST Proxy v2 compatible API");
     let routes = write::add(topics::add(routes));
-    consumers::add(routes).with_state(V2State { consumers: Arc::default(), registry })
+    consumers::add(routes).also_with_slash().with_state(V2State { consumers: Arc::default(), registry })
 }
 
 /// A response with a specific media type.

@@ -16,8 +16,9 @@ use super::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
 use super::topics::{NO_TOPIC, PARTITION, TOPIC, no_partition};
 use super::{MEDIA_TYPE, Typed, V2State, error};
 use crate::client::{client_of, refusal};
+use crate::lenient::Lenient;
 use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy};
-use crate::write::{NewRecord, RequestSize, bounded_records, write};
+use crate::write::{NewRecord, RequestSize, bounded_records, write_each};
 
 /// The maximum body size.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -26,15 +27,16 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 #[derive(Deserialize, JsonSchema)]
 struct V2ProduceRequest {
     #[serde(deserialize_with = "bounded_records")]
+    #[schemars(length(min = 1))]
     records: Vec<V2ProduceRecord>,
     /// The schema of all keys, which is registered if necessary.
     key_schema: Option<String>,
     /// The schema id of all keys.
-    key_schema_id: Option<i32>,
+    key_schema_id: Option<Lenient<i32>>,
     /// The schema of all values, which is registered if necessary.
     value_schema: Option<String>,
     /// The schema id of all values.
-    value_schema_id: Option<i32>,
+    value_schema_id: Option<Lenient<i32>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -45,7 +47,8 @@ struct V2ProduceRecord {
     #[serde(default)]
     #[schemars(with = "Value")]
     value: Exact,
-    partition: Option<i32>,
+    /// It overrides the partition in the path.
+    partition: Option<Lenient<i32>>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -80,7 +83,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
             .body_limit(BODY_BYTES_MAX)
             .responds_as::<V2ProduceResponse>(MEDIA_TYPE, "The partition and offset of each record")
             .refuses(404, NO_TOPIC)
-            .refuses(422, "Invalid key, value or schema")
+            .refuses(422, "No records, or an invalid key, value or schema")
     };
     routes.add(post("/topics/{topic}", "rest_write"), write_to_topic).add(
         post("/topics/{topic}/partitions/{partition}", "rest_write_to_partition")
@@ -129,6 +132,9 @@ async fn write_records(
     body: V2ProduceRequest,
 ) -> Result<Typed<V2ProduceResponse>, ApiError> {
     let format = format_of(headers)?;
+    if body.records.is_empty() {
+        return Err(error(422, 422, "records must not be empty: send a record"));
+    }
     let key_schema = schema_of(schemas, format, RecordPart::Key, body.key_schema_id, body.key_schema).await?;
     let value_schema =
         schema_of(schemas, format, RecordPart::Value, body.value_schema_id, body.value_schema).await?;
@@ -136,14 +142,18 @@ async fn write_records(
         Ok(NewRecord {
             key: format.bytes(RecordPart::Key, key_schema.as_deref(), &one.key)?,
             value: format.bytes(RecordPart::Value, value_schema.as_deref(), &one.value)?,
-            partition: partition.or(one.partition),
+            partition: one.partition.map(Lenient::get).or(partition),
             ..NewRecord::default()
         })
     };
     let records = RequestSize::collect(body.records.into_iter().map(record))?;
     let unwritten = |refused: ApiError| {
         let status = refused.status().as_u16();
-        let number = if status == 404 { 40_401 } else { u32::from(status) };
+        let number = match status {
+            403 => 40_301,
+            404 => 40_401,
+            _ => u32::from(status),
+        };
         error(status, number, refused.body().message.clone())
     };
     let client = client_of(requester);
@@ -151,7 +161,11 @@ async fn write_records(
     if records.iter().filter_map(|one| one.partition).any(|one| !known.partitions.contains_key(&one)) {
         return Err(no_partition());
     }
-    let written = write(&client, topic, records, None).await.map_err(unwritten)?;
+    let written = write_each(&client, topic, records).await;
+    let is_denied = |one: &Result<_, ApiError>| one.as_ref().is_err_and(|refused| refused.status() == 403);
+    if let Some(Err(denied)) = written.first().filter(|_| written.iter().all(is_denied)) {
+        return Err(unwritten(denied.clone()));
+    }
     let place = |one: Result<(i32, i64), ApiError>| match one {
         Ok((partition, offset)) => V2ProduceResult {
             partition: Some(partition),
@@ -196,13 +210,13 @@ async fn schema_of(
     schemas: &mut SchemaResolver<'_>,
     format: EmbeddedFormat,
     part: RecordPart,
-    id: Option<i32>,
+    id: Option<Lenient<i32>>,
     text: Option<String>,
 ) -> Result<Option<Arc<SubjectSchema>>, ApiError> {
     let EmbeddedFormat::BySchema(kind) = format else { return Ok(None) };
     let choice = match (id, text) {
         (None, None) => return Ok(None),
-        (Some(id), None) => SchemaChoice::Known(SchemaSelector::Id(id)),
+        (Some(Lenient(id)), None) => SchemaChoice::Known(SchemaSelector::Id(id)),
         (None, Some(text)) => SchemaChoice::Text(kind, text),
         (Some(_), Some(_)) => {
             let name = part.name();

@@ -7,22 +7,19 @@ use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Serialize};
 
+use super::data::Data;
 use super::records::{
-    BODY_BYTES_MAX, PreparedRecord, V3ProduceRequest, V3RecordMetadata, check_partitions, number_of,
-    write_all,
+    BODY_BYTES_MAX, V3ProduceRequest, V3RecordHeader, V3RecordMetadata, number_of, shortened, write_all,
 };
 use super::{CLUSTER, ClusterContext, V3State, error};
+use crate::lenient::Lenient;
 use crate::schemas::SchemaResolver;
 use crate::write::{RequestSize, bounded_records};
 
 /// The maximum length of a record id.
 const ID_BYTES_MAX: usize = 80;
-/// The maximum characters of an error that is repeated for every record.
-const REPEATED_CHARS_MAX: usize = 512;
 /// The REST Proxy's error code for an invalid batch.
 const WRONG_BATCH: u32 = 42_208;
 
@@ -34,27 +31,19 @@ struct ProduceBatchRequest {
 }
 
 /// A record with its id.
-#[derive(JsonSchema)]
+// The record's fields are repeated, because serde supports neither unknown-field checks nor exact numbers in a
+// flattened struct.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct ProduceBatchEntry {
     /// 1 to 80 letters, digits, `-` and `_`, unique within the batch.
     id: String,
-    #[schemars(flatten)]
-    record: V3ProduceRequest,
-}
-
-#[derive(Deserialize)]
-struct BatchEntryId {
-    id: String,
-}
-
-impl<'de> Deserialize<'de> for ProduceBatchEntry {
-    /// Parses the text twice, because a flattened field would lose the precision of long numbers.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Box::<RawValue>::deserialize(deserializer)?;
-        let BatchEntryId { id } = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
-        let record = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
-        Ok(Self { id, record })
-    }
+    partition_id: Option<Lenient<i32>>,
+    headers: Option<Vec<V3RecordHeader>>,
+    key: Option<Data>,
+    value: Option<Data>,
+    /// Such as `2026-01-31T12:00:00Z`; defaults to the current time.
+    timestamp: Option<String>,
 }
 
 /// The result for each record.
@@ -139,42 +128,23 @@ async fn write_batch(
 ) -> Result<BatchWritten, ApiError> {
     check(&entries)?;
     let (mut ids, mut read, mut size) = (Vec::new(), Vec::new(), RequestSize::default());
-    for ProduceBatchEntry { id, record } in entries {
+    for ProduceBatchEntry { id, partition_id, headers, key, value, timestamp } in entries {
         ids.push(id);
-        let record = record.into_new(schemas).await;
+        let record =
+            V3ProduceRequest { partition_id, headers, key, value, timestamp }.into_new(schemas).await;
         size.add(record.as_ref().map(|(record, ..)| record))?;
         read.push(record);
     }
-    let unread: Vec<Option<ApiError>> = read.iter().map(|one| one.as_ref().err().cloned()).collect();
-    // A topic-level error is reported for each valid record.
-    let places = write_if_any(cluster, topic, read).await.unwrap_or_else(|refused| {
-        // The message may quote the topic name, and is repeated for each record.
-        let message: String = refused.body().message.chars().take(REPEATED_CHARS_MAX).collect();
-        let refused = ApiError::new(refused.status(), &refused.body().code, message);
-        unread.into_iter().map(|own| Err(own.unwrap_or_else(|| refused.clone()))).collect()
-    });
+    let places = write_all(cluster, topic, read).await;
     let mut written = BatchWritten::default();
     for (id, place) in ids.into_iter().zip(places) {
         match place {
             Ok(place) => written.successes.push(ProduceBatchSuccess { id, place }),
             Err(refused) => {
-                let (error_code, message) = (number_of(&refused), refused.body().message.clone());
+                let (error_code, message) = (number_of(&refused), shortened(&refused.body().message));
                 written.failures.push(ProduceBatchFailure { id, error_code, message });
             }
         }
     }
     Ok(written)
-}
-
-/// Sends no request if no record is valid, because a metadata request may auto-create the topic.
-async fn write_if_any(
-    cluster: &ClusterContext,
-    topic: &str,
-    mut read: Vec<Result<PreparedRecord, ApiError>>,
-) -> Result<Vec<Result<V3RecordMetadata, ApiError>>, ApiError> {
-    if let Some(Err(refused)) = read.first().filter(|_| read.iter().all(Result::is_err)) {
-        return Err(refused.clone());
-    }
-    check_partitions(cluster, topic, &mut read).await?;
-    write_all(cluster, topic, read).await
 }

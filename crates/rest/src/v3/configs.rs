@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, refusal};
+use crate::lenient::Lenient;
 
 const NONE: &str = "The config or its resource does not exist";
 
@@ -79,7 +80,7 @@ const OF_ALL_BROKERS: ConfigRoutes = ConfigRoutes {
 
 #[derive(Deserialize, JsonSchema)]
 struct NewValue {
-    value: Option<String>,
+    value: Option<Lenient<String>>,
 }
 
 /// A batch of config changes.
@@ -88,13 +89,13 @@ struct AlterConfigBatch {
     data: Vec<AlterConfigEntry>,
     /// Only validates the changes.
     #[serde(default)]
-    validate_only: bool,
+    validate_only: Lenient<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct AlterConfigEntry {
     name: String,
-    value: Option<String>,
+    value: Option<Lenient<String>>,
     /// `SET`, or `DELETE` to reset to the default.
     operation: Option<String>,
 }
@@ -228,6 +229,7 @@ impl ConfigPath {
         self.check(cluster)?;
         let (mut set, mut unset) = (Vec::new(), Vec::new());
         for AlterConfigEntry { name, value, operation } in changes {
+            let value = value.map(Lenient::get);
             match operation.as_deref().map(str::to_uppercase).as_deref() {
                 None | Some("SET") => set.push((name, value.unwrap_or_default())),
                 Some("DELETE") => unset.push(name),
@@ -330,5 +332,5 @@ async fn alter(
     Path(config_path): Path<ConfigPath>,
     Json(AlterConfigBatch { data, validate_only }): Json<AlterConfigBatch>,
 ) -> Result<StatusCode, ApiError> {
-    config_path.alter(&cluster, data, validate_only).await
+    config_path.alter(&cluster, data, validate_only.0).await
 }

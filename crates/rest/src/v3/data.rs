@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error;
+use crate::lenient::Lenient;
 use crate::schemas::{
     EncodingProblem, RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode,
 };
@@ -30,8 +31,8 @@ pub(super) struct Data {
     subject: Option<String>,
     /// The subject name strategy: `TOPIC_NAME` (default), `RECORD_NAME` or `TOPIC_RECORD_NAME`.
     subject_name_strategy: Option<String>,
-    schema_id: Option<i32>,
-    schema_version: Option<i32>,
+    schema_id: Option<Lenient<i32>>,
+    schema_version: Option<Lenient<i32>>,
     /// The schema text, which is registered if necessary.
     schema: Option<String>,
     #[serde(default)]
@@ -74,8 +75,8 @@ impl Data {
     ) -> Result<EncodedField, ApiError> {
         match self.meaning(part)? {
             DataInterpretation::Written(requested) => {
-                let schema = schemas.find(requested).await.map_err(|problem| problem.numbered())?;
-                self.by_schema(&schema).map_err(|problem| problem.numbered())
+                let schema = schemas.find(requested).await.map_err(record_error)?;
+                self.by_schema(&schema).map_err(record_error)
             }
             DataInterpretation::Unspecified(latest) => self.guessed(latest, schemas).await,
             plain => self.plain(&plain),
@@ -101,7 +102,7 @@ impl Data {
             Some("PROTOBUF") => self.given(SchemaType::Protobuf)?,
             Some(other) => {
                 let known = "BINARY, STRING, JSON, AVRO, JSONSCHEMA or PROTOBUF";
-                return Err(error(422, 422, format!("unsupported type {other}: use {known}")));
+                return Err(error(400, 400, format!("unsupported type {other}: use {known}")));
             }
             None => SchemaChoice::Known(self.named()?),
         };
@@ -124,8 +125,8 @@ impl Data {
     /// Selects an existing schema.
     fn named(&self) -> Result<SchemaSelector, ApiError> {
         match (self.schema_id, self.schema_version, &self.schema) {
-            (Some(id), None, None) => Ok(SchemaSelector::Id(id)),
-            (None, Some(version), None) => Ok(SchemaSelector::Version(version)),
+            (Some(Lenient(id)), None, None) => Ok(SchemaSelector::Id(id)),
+            (None, Some(Lenient(version)), None) => Ok(SchemaSelector::Version(version)),
             (None, None, None) => Ok(SchemaSelector::Latest),
             _ => Err(error(400, 400, TYPES)),
         }
@@ -159,11 +160,11 @@ impl Data {
             (Value::String(text), DataInterpretation::Text) => Some(Bytes::from(text.clone())),
             (Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
-                let problem = |problem| error(422, 422, format!("{text:?} is not valid Base64: {problem}"));
+                let problem = |problem| error(400, 400, format!("{text:?} is not valid Base64: {problem}"));
                 Some(Bytes::from(bytes.map_err(problem)?))
             }
             (other, _) => {
-                return Err(error(422, 422, format!("{other} is not a string, which {name} requires")));
+                return Err(error(400, 400, format!("{other} is not a string, which {name} requires")));
             }
         };
         Ok(Encoded::of(bytes, name, None))
@@ -198,11 +199,19 @@ impl Data {
         match schemas.find(latest).await {
             Ok(schema) => match self.by_schema(&schema) {
                 Err(_) if bytes.is_some() => self.plain(&DataInterpretation::Binary),
-                written => written.map_err(|problem| problem.numbered()),
+                written => written.map_err(record_error),
             },
             Err(problem) if problem.is_missing() => self.plain(&DataInterpretation::Binary),
-            Err(problem) => Err(problem.numbered()),
+            Err(problem) => Err(record_error(problem)),
         }
+    }
+}
+
+/// Version 3 reports a value that does not conform to its schema as 400, like any other invalid record.
+fn record_error(problem: EncodingProblem) -> ApiError {
+    match problem {
+        EncodingProblem::Unfit(mismatch) => error(400, 400, mismatch.to_string()),
+        other => other.numbered(),
     }
 }
 

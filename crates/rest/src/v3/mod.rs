@@ -8,6 +8,9 @@ mod data;
 mod groups;
 mod reassignments;
 mod records;
+mod reports;
+mod splitter;
+mod stream;
 mod topics;
 
 use std::sync::Arc;
@@ -36,8 +39,8 @@ type V3State = Arc<Registry>;
 pub(crate) fn routes(registry: V3State) -> Routes {
     let routes = Routes::new("rest-proxy-v3", "Confluent REST Proxy v3 compatible API");
     let routes = reassignments::add(topics::add(clusters::add(routes)));
-    let routes = batch::add(records::add(configs::add(routes)));
-    acls::add(groups::add(routes)).also_below(PREFIX).with_state(registry)
+    let routes = batch::add(stream::add(configs::add(routes)));
+    acls::add(groups::add(routes)).also_below(PREFIX).also_with_slash().with_state(registry)
 }
 
 /// A resource with its own URL.

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, in_capitals, refusal};
+use crate::lenient::Lenient;
 
 pub(super) const TOPIC: &str = "The topic";
 pub(super) const NO_TOPIC: &str = "The topic or partition does not exist";
@@ -23,26 +24,26 @@ pub(super) const NO_TOPIC: &str = "The topic or partition does not exist";
 #[derive(Deserialize, JsonSchema)]
 struct V3CreateTopicRequest {
     topic_name: String,
-    partitions_count: Option<i32>,
-    replication_factor: Option<i16>,
+    partitions_count: Option<Lenient<i32>>,
+    replication_factor: Option<Lenient<i16>>,
     /// The replica assignment, by partition index. It overrides the partition count and the replication factor.
     replicas_assignments: Option<BTreeMap<i32, Vec<i32>>>,
     #[serde(default)]
     configs: Vec<ConfigToSet>,
     /// Only validates the request.
     #[serde(default)]
-    validate_only: bool,
+    validate_only: Lenient<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct ConfigToSet {
     name: String,
-    value: Option<String>,
+    value: Option<Lenient<String>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct PartitionsToHave {
-    partitions_count: i32,
+    partitions_count: Lenient<i32>,
 }
 
 pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
@@ -199,15 +200,15 @@ async fn create(
         replication_factor,
         replicas_assignments,
         configs,
-        validate_only,
+        validate_only: Lenient(validate_only),
     } = topic;
-    let configs = configs.into_iter().filter_map(|config| Some((config.name, config.value?))).collect();
+    let configs = configs.into_iter().filter_map(|config| Some((config.name, config.value?.0))).collect();
     let assignments = replicas_assignments.unwrap_or_default();
     let is_counted = assignments.is_empty();
     let new = NewTopic {
         name: name.clone(),
-        partitions: partitions_count.filter(|_| is_counted),
-        replicas: replication_factor.filter(|_| is_counted),
+        partitions: partitions_count.filter(|_| is_counted).map(Lenient::get),
+        replicas: replication_factor.filter(|_| is_counted).map(Lenient::get),
         assignments,
         configs,
     };
@@ -262,7 +263,7 @@ async fn alter(
     Path((_, name)): Path<(String, String)>,
     Json(wanted): Json<PartitionsToHave>,
 ) -> Result<Json<V3Resource>, ApiError> {
-    cluster.client.add_partitions(&name, wanted.partitions_count).await.map_err(refusal)?;
+    cluster.client.add_partitions(&name, wanted.partitions_count.0).await.map_err(refusal)?;
     Ok(Json(topic_of(&cluster, &find(&cluster, &name).await?)))
 }
 

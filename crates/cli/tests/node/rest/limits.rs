@@ -22,14 +22,14 @@ use crate::common::{HttpResponse, Node, data_dir, stderr, stdout};
 const JSON: &str = "Content-Type: application/json\r\n";
 
 /// A node that requires authentication, with the users `admin` and `alice`.
-struct Secured {
-    node: Node,
+pub(super) struct Secured {
+    pub(super) node: Node,
     password: String,
     _folder: TempDir,
 }
 
 impl Secured {
-    fn start(args: &[&str]) -> Self {
+    pub(super) fn start(args: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let password = folder.path().join("password").to_str().unwrap().to_owned();
         std::fs::write(&password, "secret").unwrap();
@@ -40,26 +40,26 @@ impl Secured {
         secured
     }
 
-    fn admin(&self, args: &[&str]) {
+    pub(super) fn admin(&self, args: &[&str]) {
         let ran =
             self.node.admin(&[args, &["--user", "admin", "--user-password-file", &self.password]].concat());
         assert!(ran.status.success(), "{args:?}: {}", stderr(&ran));
     }
 
-    fn allow(&self, operation: &str, resource: &str, name: &str) {
+    pub(super) fn allow(&self, operation: &str, resource: &str, name: &str) {
         self.admin(&["acl", "allow", "User:alice", operation, resource, name]);
     }
 
-    fn get(&self, user: &str, path: &str) -> HttpResponse {
+    pub(super) fn get(&self, user: &str, path: &str) -> HttpResponse {
         self.node.send("GET", path, &basic(user), "")
     }
 
-    fn post(&self, user: &str, path: &str, body: &Value) -> HttpResponse {
+    pub(super) fn post(&self, user: &str, path: &str, body: &Value) -> HttpResponse {
         self.node.send("POST", path, &(basic(user) + JSON), &body.to_string())
     }
 }
 
-fn basic(user: &str) -> String {
+pub(super) fn basic(user: &str) -> String {
     format!("Authorization: Basic {}\r\n", STANDARD.encode(format!("{user}:secret")))
 }
 
@@ -71,7 +71,7 @@ fn stream(node: &Node, path: &str, headers: &str) -> (String, Lines<BufReader<Tc
     (lines.next().unwrap().unwrap(), lines)
 }
 
-fn wait_until(mut is_done: impl FnMut() -> bool) {
+pub(super) fn wait_until(mut is_done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_done() {
         assert!(began.elapsed() < Duration::from_secs(60));
@@ -178,6 +178,10 @@ fn a_foreign_schema_is_used_only_for_principals_that_may_read_it() {
     let decoded = || {
         let partitions = json!({ "partitions": [{ "topic": "mine", "partition": 0 }] });
         assert_eq!(secured.post("alice", "/consumers/g/instances/c/assignments", &partitions).status, 204);
+        assert_eq!(
+            secured.post("alice", "/consumers/g/instances/c/positions/beginning", &partitions).status,
+            204
+        );
         [
             "/consumers/g/instances/c/records?timeout=20000",
             "/console/topics/mine/records",
@@ -217,6 +221,19 @@ fn an_index_with_foreign_fields_is_rebuilt_once_acls_are_enforced() {
 }
 
 #[test]
+fn a_version_2_write_without_permission_is_forbidden() {
+    let secured = Secured::start(&["--ephemeral"]);
+    secured.admin(&["topic", "create", "news"]);
+    let write = || {
+        let response = secured.post("alice", "/topics/news", &json!({ "records": [{ "value": 1 }] }));
+        (response.status, response.json()["error_code"].clone())
+    };
+    assert_eq!(write(), (403, json!(40_301)));
+    secured.allow("describe", "--topic", "news");
+    assert_eq!(write(), (403, json!(40_301)));
+}
+
+#[test]
 fn skipping_the_compatibility_check_needs_alter() {
     let secured = Secured::start(&["--ephemeral"]);
     secured.allow("write", "--topic", "orders");
@@ -242,9 +259,6 @@ fn requests_that_expand_in_memory_are_rejected() {
         rejects(path, records(100_000), 400, "exceeds the limit of 100000 records");
         rejects(path, records(1_000_000), 413, "exceeds the limit of 1000000 JSON values");
     }
-    let cluster = node.send("GET", "/v3/clusters", "", "").json()["data"][0]["cluster_id"].clone();
-    let path = format!("/v3/clusters/{}/topics/t/records", cluster.as_str().unwrap());
-    rejects(&path, "0 ".repeat(100_001), 413, "exceeds the limit of 100000 records");
     let references = vec![json!({ "name": "a", "subject": "a", "version": 1 }); 1_001];
     let schema = json!({ "schema": "\"int\"", "references": references });
     rejects("/subjects/t-value/versions", schema.to_string(), 422, "more than 1000 schemas");

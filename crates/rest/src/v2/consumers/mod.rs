@@ -10,17 +10,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_access::Principal;
-use chronik_client::Consumer;
+use chronik_client::{ClientError, Consumer, TopicPartition};
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Operation, Path, Requester, Routes, Slot};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::oneshot;
 
 use self::subscriptions::PatternSubscription;
 use super::format::EmbeddedFormat;
 use super::{V2State, error};
+use crate::lenient::Lenient;
 
 /// The consumers of this node, by group and name.
 pub(super) type Consumers = Arc<Mutex<InstancesByName>>;
@@ -45,15 +46,21 @@ struct InstanceState {
     pattern: Option<PatternSubscription>,
 }
 
-#[derive(Clone, Serialize, Deserialize, JsonSchema)]
-struct ConsumerPartition {
+#[derive(Deserialize, JsonSchema)]
+struct RequestedPartition {
     topic: String,
-    partition: i32,
+    partition: Lenient<i32>,
 }
 
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-struct ConsumerPartitions {
-    partitions: Vec<ConsumerPartition>,
+#[derive(Deserialize, JsonSchema)]
+struct RequestedPartitions {
+    partitions: Vec<RequestedPartition>,
+}
+
+impl RequestedPartitions {
+    fn into_vec(self) -> Vec<TopicPartition> {
+        self.partitions.into_iter().map(|one| (one.topic, one.partition.0)).collect()
+    }
 }
 
 type InstancePath = Path<(String, String)>;
@@ -87,8 +94,14 @@ fn find(
 impl InstanceState {
     /// Commits the current positions. If the group has rebalanced without this member, it rejoins.
     async fn commit(&mut self) {
-        let positions = self.consumer.positions().clone();
-        let _ = self.consumer.commit(&positions).await;
+        let _ = self.commit_positions().await;
         self.committed = Instant::now();
+    }
+
+    async fn commit_positions(&self) -> Result<(), ClientError> {
+        let positions = self.consumer.positions().iter();
+        let offsets =
+            positions.map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
+        self.consumer.commit(&offsets).await
     }
 }

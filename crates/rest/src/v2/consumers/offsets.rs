@@ -10,20 +10,47 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
-use super::{ConsumerPartitions, Consumers, Instance, InstancePath, find, of};
+use super::{Consumers, Instance, InstancePath, RequestedPartitions, find, of};
 use crate::client::{client_of, time};
+use crate::lenient::Lenient;
 use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
+struct RequestedOffset {
+    topic: String,
+    partition: Lenient<i32>,
+    offset: Lenient<i64>,
+    /// Stored with a committed offset.
+    metadata: Option<Lenient<String>>,
+}
+
+impl RequestedOffset {
+    /// Returns the offset, which must have a successor.
+    fn checked(&self) -> Result<i64, ApiError> {
+        let Self { topic, partition: Lenient(partition), offset: Lenient(offset), .. } = self;
+        if (0..i64::MAX).contains(offset) {
+            return Ok(*offset);
+        }
+        let message =
+            format!("the offset for {topic}-{partition} is {offset}: expected 0 to {}", i64::MAX - 1);
+        Err(error(422, 422, message))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct OffsetsToCommit {
+    offsets: Vec<RequestedOffset>,
+}
+
+#[derive(Serialize, JsonSchema)]
 struct Offset {
     topic: String,
     partition: i32,
     offset: i64,
-    #[serde(default)]
-    metadata: Option<String>,
+    metadata: String,
 }
 
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 struct ConsumerOffsets {
     offsets: Vec<Offset>,
 }
@@ -31,7 +58,7 @@ struct ConsumerOffsets {
 /// The positions to seek to.
 #[derive(Deserialize, JsonSchema)]
 struct Positions {
-    offsets: Option<Vec<Offset>>,
+    offsets: Option<Vec<RequestedOffset>>,
     /// Seeks to the first record at or after a time, or to the end if there is none.
     timestamps: Option<Vec<SeekTimestamp>>,
 }
@@ -39,7 +66,7 @@ struct Positions {
 #[derive(Deserialize, JsonSchema)]
 struct SeekTimestamp {
     topic: String,
-    partition: i32,
+    partition: Lenient<i32>,
     /// Such as `2026-01-31T12:00:00Z`.
     timestamp: String,
 }
@@ -49,14 +76,22 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let post = |path, id, about| of(Method::POST, path, id, about);
     routes
         .add(
-            post(offsets, "rest_consumer_commit", "Commits offsets; by default, for all consumed records")
-                .body_as::<ConsumerOffsets>(MEDIA_TYPE, "The last consumed offsets")
-                .responds_empty(200, "The offsets were committed"),
+            post(
+                offsets,
+                "rest_consumer_commit",
+                "Commits offsets; without a body, for all consumed records",
+            )
+            .body_as::<OffsetsToCommit>(MEDIA_TYPE, "The last consumed offsets")
+            .body_is_optional()
+            .refuses(422, "Invalid body or offset")
+            .responds_empty(200, "The offsets were committed"),
             commit,
         )
         .add(
             of(Method::GET, offsets, "rest_consumer_committed", "Returns the group's committed offsets")
-                .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions; all by default")
+                .body_as::<RequestedPartitions>(MEDIA_TYPE, "The partitions; without a body, all")
+                .body_is_optional()
+                .refuses(422, "Invalid body")
                 .responds_as::<ConsumerOffsets>(MEDIA_TYPE, "The offsets"),
             committed,
         )
@@ -67,7 +102,9 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "Seeks to the given positions",
             )
             .body_as::<Positions>(MEDIA_TYPE, "Where")
-            .responds_empty(204, "The positions were updated"),
+            .refuses(422, "Invalid offset or timestamp")
+            .responds_empty(204, "The positions were updated")
+            .refuses(409, "A partition is not assigned to the consumer"),
             seek,
         )
         .add(
@@ -76,8 +113,12 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_seek_to_beginning",
                 "Seeks to the earliest offsets",
             )
-            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .responds_empty(204, "The positions were updated"),
+            .body_as::<RequestedPartitions>(
+                MEDIA_TYPE,
+                "The partitions; an empty list means all that are assigned",
+            )
+            .responds_empty(204, "The positions were updated")
+            .refuses(409, "A partition is not assigned to the consumer"),
             seek_to_beginning,
         )
         .add(
@@ -86,16 +127,20 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_seek_to_end",
                 "Seeks to the end offsets",
             )
-            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .responds_empty(204, "The positions were updated"),
+            .body_as::<RequestedPartitions>(
+                MEDIA_TYPE,
+                "The partitions; an empty list means all that are assigned",
+            )
+            .responds_empty(204, "The positions were updated")
+            .refuses(409, "A partition is not assigned to the consumer"),
             seek_to_end,
         )
 }
 
 /// Parses an optional body.
-fn if_any<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+fn if_any<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<Option<T>, ApiError> {
     if body.trim_ascii().is_empty() {
-        return Ok(T::default());
+        return Ok(None);
     }
     serde_json::from_slice(body)
         .map_err(|problem| error(422, 422, format!("invalid request body: {problem}")))
@@ -109,12 +154,16 @@ async fn commit(
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     let reading = instance.consumer.lock().await;
-    let given = if_any::<ConsumerOffsets>(&body)?.offsets;
-    let offsets: BTreeMap<TopicPartition, i64> = if given.is_empty() {
-        reading.consumer.positions().clone()
-    } else {
-        given.into_iter().map(|one| ((one.topic, one.partition), one.offset.saturating_add(1))).collect()
+    let Some(given) = if_any::<OffsetsToCommit>(&body)? else {
+        reading.commit_positions().await.map_err(refusal)?;
+        return Ok(StatusCode::OK);
     };
+    let mut offsets = BTreeMap::new();
+    for one in given.offsets {
+        // The request has the last consumed offset, which is -1 for a client that restarts at offset 0.
+        let next = if one.offset.0 == -1 { 0 } else { one.checked()? + 1 };
+        offsets.insert((one.topic, one.partition.0), (next, one.metadata.unwrap_or_default().0));
+    }
     reading.consumer.commit(&offsets).await.map_err(refusal)?;
     Ok(StatusCode::OK)
 }
@@ -125,16 +174,15 @@ async fn committed(
     Path(key): InstancePath,
     body: Bytes,
 ) -> Result<Typed<ConsumerOffsets>, ApiError> {
-    let group = key.0.clone();
-    find(&consumers, &requester, key)?;
-    let requested = if_any::<ConsumerPartitions>(&body)?.partitions;
-    let committed = client_of(&requester).committed_offsets(&group).await.map_err(refusal)?;
-    let requested: HashSet<TopicPartition> =
-        requested.into_iter().map(|one| (one.topic, one.partition)).collect();
-    let is_wanted = |partition: &TopicPartition| requested.is_empty() || requested.contains(partition);
+    let instance = find(&consumers, &requester, key)?;
+    let requested = if_any::<RequestedPartitions>(&body)?;
+    let requested: Option<HashSet<TopicPartition>> =
+        requested.map(|requested| HashSet::from_iter(requested.into_vec()));
+    let committed = instance.consumer.lock().await.consumer.committed().await.map_err(refusal)?;
+    let is_wanted =
+        |partition: &TopicPartition| requested.as_ref().is_none_or(|requested| requested.contains(partition));
     let found = committed.into_iter().filter(|(partition, _)| is_wanted(partition));
-    let offset =
-        |((topic, partition), offset)| Offset { topic, partition, offset, metadata: Some(String::new()) };
+    let offset = |((topic, partition), (offset, metadata))| Offset { topic, partition, offset, metadata };
     Ok(Typed(MEDIA_TYPE, ConsumerOffsets { offsets: found.map(offset).collect() }))
 }
 
@@ -145,13 +193,15 @@ async fn seek(
     Json(requested): Json<Positions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
-    let offsets = requested.offsets.into_iter().flatten();
-    let mut places: Vec<(TopicPartition, i64)> =
-        offsets.map(|one| ((one.topic, one.partition), one.offset)).collect();
+    let mut places: Vec<(TopicPartition, i64)> = Vec::new();
+    for one in requested.offsets.into_iter().flatten() {
+        let offset = one.checked()?;
+        places.push(((one.topic, one.partition.0), offset));
+    }
     let client = client_of(&requester);
     // Each lookup costs a request to the leader. If a partition is repeated, the last entry wins.
     let moments = requested.timestamps.into_iter().flatten();
-    let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition), one.timestamp)).collect();
+    let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition.0), one.timestamp)).collect();
     for ((topic, partition), timestamp) in moments {
         // Negative timestamps have special meanings.
         let from = time(&timestamp)?.max(0);
@@ -168,7 +218,7 @@ async fn seek_to_beginning(
     State(consumers): State<Consumers>,
     requester: Requester,
     Path(key): InstancePath,
-    Json(places): Json<ConsumerPartitions>,
+    Json(places): Json<RequestedPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     seek_to(&instance, &requester, places, EARLIEST).await
@@ -178,7 +228,7 @@ async fn seek_to_end(
     State(consumers): State<Consumers>,
     requester: Requester,
     Path(key): InstancePath,
-    Json(places): Json<ConsumerPartitions>,
+    Json(places): Json<RequestedPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     seek_to(&instance, &requester, places, LATEST).await
@@ -187,11 +237,13 @@ async fn seek_to_end(
 async fn seek_to(
     instance: &Instance,
     requester: &Requester,
-    places: ConsumerPartitions,
+    places: RequestedPartitions,
     time: i64,
 ) -> Result<StatusCode, ApiError> {
-    let partitions: Vec<TopicPartition> =
-        places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
+    let mut partitions = places.into_vec();
+    if partitions.is_empty() {
+        partitions.extend(instance.consumer.lock().await.consumer.positions().keys().cloned());
+    }
     let offsets = client_of(requester).stable_offsets_at(&partitions, time).await.map_err(refusal)?;
     go_to(instance, offsets).await
 }

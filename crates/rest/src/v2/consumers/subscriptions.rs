@@ -10,7 +10,7 @@ use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use super::{ConsumerPartition, ConsumerPartitions, Consumers, InstancePath, InstanceState, find, of};
+use super::{Consumers, InstancePath, InstanceState, RequestedPartitions, find, of};
 use crate::client::client_of;
 use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
 
@@ -43,14 +43,34 @@ struct ConsumerSubscription {
     topics: Vec<String>,
 }
 
+#[derive(Serialize, JsonSchema)]
+struct ConsumerPartition {
+    topic: String,
+    partition: i32,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ConsumerPartitions {
+    partitions: Vec<ConsumerPartition>,
+}
+
+/// How a consumer gets its partitions. As in Kafka's consumer, it must unsubscribe to change that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SubscriptionType {
+    Topics,
+    Pattern,
+    Manual,
+}
+
 pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
     let subscription = "/consumers/{group}/instances/{instance}/subscription";
     let assignments = "/consumers/{group}/instances/{instance}/assignments";
     routes
         .add(
             of(Method::POST, subscription, "rest_consumer_subscribe", "Subscribes a consumer to topics")
-                .body_as::<NewSubscription>(MEDIA_TYPE, "The topics")
-                .responds_empty(204, "The consumer joins the group on its next fetch"),
+                .body_as::<NewSubscription>(MEDIA_TYPE, "The topics; an empty list unsubscribes")
+                .responds_empty(204, "The consumer joins the group on its next fetch")
+                .refuses(409, "The consumer has assigned partitions, or the other type of subscription"),
             subscribe,
         )
         .add(
@@ -70,8 +90,9 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_assign",
                 "Manually assigns partitions to a consumer",
             )
-            .body_as::<ConsumerPartitions>(MEDIA_TYPE, "The partitions")
-            .responds_empty(204, "The partitions were assigned"),
+            .body_as::<RequestedPartitions>(MEDIA_TYPE, "The partitions; an empty list unsubscribes")
+            .responds_empty(204, "The partitions were assigned")
+            .refuses(409, "The consumer has a subscription"),
             assign,
         )
         .add(
@@ -95,13 +116,15 @@ async fn subscribe(
     let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
     match (requested.topics, requested.topic_pattern) {
+        (Some(topics), _) if topics.is_empty() => reading.unsubscribe().await,
         (Some(topics), _) => {
-            reading.pattern = None;
+            reading.check_type(SubscriptionType::Topics)?;
             reading.consumer.subscribe(topics);
         }
         (None, Some(pattern)) => {
             let names = compile(&pattern)
                 .map_err(|problem| error(400, 400, format!("invalid topic_pattern: {problem}")))?;
+            reading.check_type(SubscriptionType::Pattern)?;
             reading.pattern = Some(PatternSubscription { names, looked: None });
             reading.refresh_pattern(&client_of(&requester), false).await.map_err(refusal)?;
         }
@@ -150,9 +173,7 @@ async fn unsubscribe(
     Path(key): InstancePath,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
-    let mut reading = instance.consumer.lock().await;
-    reading.pattern = None;
-    reading.consumer.leave().await;
+    instance.consumer.lock().await.unsubscribe().await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -160,13 +181,17 @@ async fn assign(
     State(consumers): State<Consumers>,
     requester: Requester,
     Path(key): InstancePath,
-    Json(places): Json<ConsumerPartitions>,
+    Json(places): Json<RequestedPartitions>,
 ) -> Result<StatusCode, ApiError> {
     let instance = find(&consumers, &requester, key)?;
-    let partitions = places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
+    let partitions = places.into_vec();
     let mut reading = instance.consumer.lock().await;
-    reading.pattern = None;
-    reading.consumer.assign(partitions).await.map_err(refusal)?;
+    if partitions.is_empty() {
+        reading.unsubscribe().await;
+    } else {
+        reading.check_type(SubscriptionType::Manual)?;
+        reading.consumer.assign(partitions).await.map_err(refusal)?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -188,6 +213,31 @@ async fn assigned(
 }
 
 impl InstanceState {
+    async fn unsubscribe(&mut self) {
+        self.pattern = None;
+        self.consumer.leave().await;
+    }
+
+    /// Rejects a subscription or an assignment if the consumer has one of another type.
+    fn check_type(&self, requested: SubscriptionType) -> Result<(), ApiError> {
+        let (current, description) = if self.pattern.is_some() {
+            (SubscriptionType::Pattern, "is subscribed to a topic_pattern")
+        } else if !self.consumer.subscription().is_empty() {
+            (SubscriptionType::Topics, "is subscribed to topics")
+        } else if !self.consumer.positions().is_empty() {
+            (SubscriptionType::Manual, "has manually assigned partitions")
+        } else {
+            return Ok(());
+        };
+        if current == requested {
+            return Ok(());
+        }
+        let message = format!(
+            "Illegal state: topics, partitions and pattern are mutually exclusive, and the consumer {description}"
+        );
+        Err(error(409, 40_903, message).hint("DELETE its subscription first"))
+    }
+
     /// Refreshes a pattern subscription, unless it was refreshed recently. With `commits`, commits the current
     /// positions first.
     pub(super) async fn refresh_pattern(
