@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_cluster, page, page_form};
 
 pub(crate) const PATH: &str = "/console/access";
 
@@ -44,7 +44,7 @@ async fn show(requester: Requester) -> Result<ConsolePage, PageError> {
         h2 { "Users" }
         @match &users {
             None => { p { "You are not authorized to view users." } }
-            Some(users) => { (users_of(users, may_alter)) }
+            Some(users) => { (users_of(users, requester.principal.name(), may_alter)) }
         }
         h2 { "ACLs" }
         @match &acls {
@@ -61,6 +61,12 @@ async fn show(requester: Requester) -> Result<ConsolePage, PageError> {
     Ok(ConsolePage::new(&requester, MenuSection::Access, "Access", body))
 }
 
+/// Returns whether `requester` is authorized for an operation that reads the cluster. Unlike a denied request, this leaves
+/// no entry in the audit log.
+pub(crate) fn sees_cluster(requester: &Requester, right: Right) -> bool {
+    requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
+}
+
 fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match response {
         Err(ClientError::Refused { .. }) => Ok(None),
@@ -68,24 +74,19 @@ fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, Cli
     }
 }
 
-fn users_of(users: &ScramUsers, may_alter: bool) -> Markup {
+fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
     html! {
         @if users.is_empty() { p { "No users have a password yet." } }
         @else {
             div.scroll {
-                table {
+                table.sortable {
                     thead { tr { th { "User" } th { "Mechanisms" } @if may_alter { td {} } } }
                     tbody {
                         @for (user, mechanisms) in users {
                             tr {
                                 th scope="row" { (user) }
                                 td { (mechanisms.keys().map(|one| one.name()).collect::<Vec<_>>().join(", ")) }
-                                @if may_alter {
-                                    td { form method="post" action="/console/access/users/delete" {
-                                        input type="hidden" name="name" value=(user);
-                                        button.quiet { "Delete" span.unseen { " " (user) } }
-                                    } }
-                                }
+                                @if may_alter { td.row-end { (user_deletion(user, user == own)) } }
                             }
                         }
                     }
@@ -105,30 +106,52 @@ fn users_of(users: &ScramUsers, may_alter: bool) -> Markup {
     }
 }
 
+fn user_deletion(user: &str, is_own: bool) -> Markup {
+    let consequence = match is_own {
+        true => "This is your own user: your session ends, and you cannot authenticate again.".to_owned(),
+        false => {
+            format!("{user} can no longer authenticate with a password. The user's ACLs and quotas remain.")
+        }
+    };
+    let form = html! {
+        form method="post" action="/console/access/users/delete" {
+            input type="hidden" name="name" value=(user);
+            button.danger { "Delete " (user) }
+        }
+    };
+    confirm("Delete", &consequence, form)
+}
+
 fn rules_of(acls: &[AclBinding], may_alter: bool) -> Markup {
     html! {
         @if acls.is_empty() { p { "There are no ACLs." } }
         @else {
             div.bar { label { "Filter " input type="search" data-filter="rules" placeholder="principal, operation or resource"; } }
-            div.scroll {
-                table #rules {
-                    thead { tr { th { "Principal" } th { "Permission" } th { "Operation" } th { "Resource" } th { "Host" } @if may_alter { td {} } } }
-                    tbody {
-                        @for acl in acls {
-                            tr data-name={ (acl.principal) " " (acl.operation) " " (acl.resource()) } {
-                                th scope="row" { (acl.principal) }
-                                td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
-                                td { (acl.operation) }
-                                td { (acl.resource()) }
-                                td { (acl.host) }
-                                @if may_alter { td { (removal_of(acl)) } }
-                            }
+            (acl_table(acls, may_alter))
+        }
+        @if may_alter { (new_rule()) }
+    }
+}
+
+pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
+    html! {
+        div.scroll {
+            table.sortable #rules {
+                thead { tr { th { "Principal" } th { "Permission" } th { "Operation" } th { "Resource" } th { "Host" } @if may_alter { td {} } } }
+                tbody {
+                    @for acl in acls {
+                        tr data-name={ (acl.principal) " " (acl.operation) " " (acl.resource()) } {
+                            th scope="row" { (acl.principal) }
+                            td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
+                            td { (acl.operation) }
+                            td { (acl.resource()) }
+                            td { (acl.host) }
+                            @if may_alter { td.row-end { (removal_of(acl)) } }
                         }
                     }
                 }
             }
         }
-        @if may_alter { (new_rule()) }
     }
 }
 
@@ -142,12 +165,22 @@ fn removal_of(acl: &AclBinding) -> Markup {
         ("resource", acl.pattern.name().to_owned()),
         ("host", acl.host.clone()),
     ];
-    html! {
+    let AclBinding { principal, operation, .. } = acl;
+    let consequence = match acl.permission {
+        Permission::Allow => {
+            format!("{principal} loses {operation} on {}, unless another ACL allows it.", acl.resource())
+        }
+        Permission::Deny => {
+            format!("{principal} gains {operation} on {} where another ACL allows it.", acl.resource())
+        }
+    };
+    let form = html! {
         form method="post" action="/console/access/rules/delete" {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-            button.quiet { "Remove" }
+            button.danger { "Remove the ACL" }
         }
-    }
+    };
+    confirm("Remove", &consequence, form)
 }
 
 fn new_rule() -> Markup {
@@ -222,7 +255,12 @@ async fn delete_acl(requester: Requester, form: Form) -> Result<Response, PageEr
         pattern: if is_prefixed { Pattern::Prefixed(name) } else { Pattern::Literal(name) },
         host: form.needed("host")?.to_owned(),
     };
-    first(client_of(&requester).delete_acls(&[acl.as_filter()]).await?.rejections)
+    let filter = acl.as_filter();
+    // A filter without a principal would match the same ACL of every principal.
+    if filter.principal.is_none() {
+        return Err(bad(format!("invalid principal {:?}: expected User:NAME", acl.principal)).into());
+    }
+    first(client_of(&requester).delete_acls(&[filter]).await?.rejections)
 }
 
 /// Redirects back to the page, or returns the first error.

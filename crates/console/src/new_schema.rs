@@ -11,8 +11,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::form::{Form, bad, go_to};
-use crate::groups::in_path;
-use crate::page::{ConsolePage, MenuSection, PageError, own_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, own_form, page, prose};
 use crate::schemas::{self, COMPARING};
 use crate::values::readable;
 use crate::{Console, SharedConsole};
@@ -22,8 +21,7 @@ pub(crate) const PATH: &str = "/console/new-schema";
 /// The maximum form size: the largest schema, URL-encoded.
 const FORM_BYTES_MAX: usize = 4 << 20;
 
-const TYPES: [(SchemaType, &str); 3] =
-    [(SchemaType::Avro, "Avro"), (SchemaType::Json, "JSON Schema"), (SchemaType::Protobuf, "Protobuf")];
+const TYPES: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf];
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
@@ -130,7 +128,7 @@ async fn register(State(console): State<SharedConsole>, requester: Requester, fo
         Ok(new) => match console.registry.register_for(&requester, &draft.subject, new).await {
             Ok((found, is_new)) => {
                 let SubjectSchema { subject, version, id, .. } = &found;
-                let mut response = go_to(&format!("{}/{}", schemas::PATH, in_path(subject)));
+                let mut response = go_to(&schemas::path_of(subject));
                 response.extensions_mut().insert(match is_new {
                     true => {
                         AuditDetail::This(format!("registered schema {id} as version {version} of {subject}"))
@@ -183,8 +181,8 @@ async fn render_outcome(
 fn refusal(words: &[String]) -> Markup {
     html! {
         @if let Some((first, reasons)) = words.split_first() {
-            div.failing role="alert" {
-                p { (first) }
+            div.error role="alert" {
+                p { (prose(first)) }
                 @if !reasons.is_empty() { ul { @for reason in reasons { li { (reason) } } } }
             }
         }
@@ -197,7 +195,7 @@ fn form_of(draft: &SchemaDraft, may_register: bool) -> Markup {
             label { "Subject (orders-value for the values of the topic orders, orders-key for its keys) "
                 input name="subject" value=(draft.subject) required autocomplete="off" autocapitalize="none"; }
             label { "Type " select name="type" {
-                @for (kind, name) in TYPES { option value=(kind.name()) selected[kind == draft.kind] { (name) } }
+                @for kind in TYPES { option value=(kind.name()) selected[kind == draft.kind] { (schemas::type_name(kind)) } }
             } }
             // Browsers drop the first line break of a text area.
             label { "Schema " textarea name="schema" rows="16" required spellcheck="false" { "\n" (draft.text) } }

@@ -4,13 +4,13 @@ use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
-use chronik_status::bytes;
 use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::access::PATH;
 use crate::form::{Form, bad, go_to};
-use crate::page::{PageError, page_form};
+use crate::page::{PageError, confirm, page_form};
+use crate::values::{setting, setting_from};
 
 /// The default entity, for clients without their own quota.
 const ALL: &str = "*";
@@ -44,7 +44,7 @@ pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Mark
         @if quotas.is_empty() { p { "No quotas are set." } }
         @else {
             div.scroll {
-                table #quotas {
+                table.sortable #quotas {
                     thead { tr { th { "Entity" } th { "Quota" } th.number { "Limit" } @if may_alter { td {} } } }
                     tbody {
                         @for (entity, quotas) in quotas {
@@ -52,8 +52,8 @@ pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Mark
                                 tr {
                                     th scope="row" { (in_words(entity)) }
                                     td { (words_of(*key)) }
-                                    td.number { (amount(*key, f64::from(*limit))) }
-                                    @if may_alter { td { (removal_of(entity, *key)) } }
+                                    td.number data-sort=(f64::from(*limit)) { (amount(*key, f64::from(*limit))) }
+                                    @if may_alter { td.row-end { (removal_of(entity, *key)) } }
                                 }
                             }
                         }
@@ -74,21 +74,29 @@ fn in_words(entity: &QuotaEntity) -> String {
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
+fn is_byte_rate(key: QuotaKey) -> bool {
+    matches!(key, QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate)
+}
+
+/// Formats a limit exactly.
 fn amount(key: QuotaKey, limit: f64) -> String {
-    match key {
-        QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => bytes(limit as u64),
-        _ => limit.to_string(),
-    }
+    if is_byte_rate(key) { setting(key.name(), &limit.to_string()) } else { limit.to_string() }
 }
 
 fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Markup {
-    html! {
+    let form = html! {
         form method="post" action="/console/access/quotas" {
             @for (kind, name) in entity { input type="hidden" name=(field_of(*kind).0) value=(name.as_deref().unwrap_or(ALL)); }
             input type="hidden" name="limit" value=(key.name());
-            button.quiet { "Remove" span.unseen { " the limit on " (words_of(key)) " of " (in_words(entity)) } }
+            button.danger { "Remove the quota" }
         }
-    }
+    };
+    let consequence = format!(
+        "{}: the limit on {} is removed. A less specific quota may apply instead.",
+        in_words(entity),
+        words_of(key)
+    );
+    confirm("Remove", &consequence, form)
 }
 
 fn new_quota() -> Markup {
@@ -105,7 +113,9 @@ fn new_quota() -> Markup {
                 label { "Quota " select name="limit" {
                     @for key in QuotaKey::ALL { option value=(key.name()) { (words_of(*key)) } }
                 } }
-                label { "Limit " input name="value" type="number" min="0" step="any" required; }
+                label { "Limit (a number, or a size such as 10 MiB) "
+                    input name="value" required pattern=".*\\S.*" autocomplete="off" data-command-accepts="[\\d.]*";
+                }
                 button { "Set quota" }
             }
         }
@@ -128,6 +138,12 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
 async fn set(requester: Requester, form: Form) -> Result<Response, PageError> {
     let name = form.needed("limit")?;
     let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
-    client_of(&requester).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;
+    let limit = match form.number("value") {
+        Err(error) if is_byte_rate(key) => {
+            Some(setting_from(name, form.needed("value")?)?.parse().map_err(|_| error)?)
+        }
+        limit => limit?,
+    };
+    client_of(&requester).set_quota(&entity_of(&form)?, key, limit).await?;
     Ok(go_to(PATH))
 }

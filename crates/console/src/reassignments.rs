@@ -3,6 +3,7 @@
 use chronik_access::Operation as Right;
 use chronik_base::NodeId;
 use chronik_client::Client;
+use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
 use chronik_http::axum::extract::RawQuery;
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
@@ -14,7 +15,9 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_cluster, page, page_form};
+use crate::page::{
+    self, ConsolePage, MenuSection, PageError, command, confirm, may_with_cluster, page, page_form,
+};
 use crate::paging::ListWindow;
 
 pub(crate) const PATH: &str = "/console/moves";
@@ -127,25 +130,54 @@ async fn show(requester: Requester, RawQuery(query): RawQuery) -> Result<Console
     let client = client_of(&requester);
     let form = Form::of_query(&query.unwrap_or_default());
     let may_alter = may_with_cluster(&requester, Right::Alter);
-    let plan = ReassignmentForm::of(&form)?;
+    let topic = form.text("topic").filter(|_| form.text("plan") == Some("topic"));
+    let (plan, invalid) = match ReassignmentForm::of(&form) {
+        Ok(plan) => (plan, None),
+        Err(error) if topic.is_some() => (None, Some(page::error(&error.body().message))),
+        Err(error) => return Err(error.into()),
+    };
     let preview = match &plan {
         Some(plan) => {
             let part = ListWindow { from: form.number("from")?.unwrap_or_default() };
             Some(match plan.moves(&client).await {
                 Ok(moves) => preview_of(plan, &moves, part, may_alter),
-                Err(failure) => html! { p.failing role="alert" { (failure.message()) } },
+                Err(failure) => page::error(failure.message()),
             })
         }
-        None => None,
+        None => invalid,
+    };
+    let choice = match topic {
+        Some(topic) => topic_form(topic, &client.metadata(Some(&[]), false).await?.brokers, &form),
+        None => html! {},
     };
     let title = plan.as_ref().map_or_else(|| "Reassignments".to_owned(), ReassignmentForm::title);
     let moving = ongoing(&client, None).await?;
     let body = html! {
         h1 { (title) }
+        (choice)
         @if let Some(preview) = preview { (preview) h2 { "In progress" } }
         div #moving data-refresh="5" { (moving_now(&moving, may_alter)) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Nodes, title, body))
+}
+
+/// Renders the form that plans the reassignment of a topic, filled in with `chosen`.
+pub(crate) fn topic_form(topic: &str, nodes: &[MetadataResponseBroker], chosen: &Form) -> Markup {
+    let is_chosen = |node: NodeId| chosen.all("onto").any(|one| one.parse() == Ok(node));
+    html! {
+        form.fields method="get" action=(PATH) {
+            input type="hidden" name="plan" value="topic";
+            input type="hidden" name="topic" value=(topic);
+            fieldset {
+                legend { "Target nodes for " (topic) " (as few replicas as possible are moved)" }
+                @for node in nodes {
+                    label.choice { input type="checkbox" name="onto" value=(node.node_id) checked[is_chosen(node.node_id)]; " Node " (node.node_id) }
+                }
+            }
+            label { "Replication factor " input name="replicas" type="number" min="1" max=(nodes.len()) value=[chosen.text("replicas")] placeholder="unchanged"; }
+            button.quiet { "Preview" }
+        }
+    }
 }
 
 fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alter: bool) -> Markup {
@@ -181,7 +213,14 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
         @if moving.is_empty() { p { "No reassignments are in progress." } }
         @else {
             p { (chronik_status::count(moving.len() as u64, "partition is being reassigned", "partitions are being reassigned")) ". Reads and writes continue during a reassignment." }
-            @if may_alter { form method="post" action="/console/moves/stop" { button.quiet { "Cancel reassignments" } } }
+            @if may_alter {
+                (confirm(
+                    "Cancel reassignments",
+                    "Every partition that is being reassigned returns to its previous replicas. The data copied so far is deleted.",
+                    html! { form method="post" action="/console/moves/stop" { button.danger { "Cancel all reassignments" } } },
+                ))
+            }
+            @if moving.len() > SHOWN_MAX { p.hint { "The table shows the first " (SHOWN_MAX) "." } }
             div.scroll {
                 table {
                     thead { tr { th { "Partition" } th { "Adding replicas" } th { "Removing replicas" } } }
@@ -231,6 +270,14 @@ async fn elect(requester: Requester) -> Result<Response, PageError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cancelling_needs_confirmation() {
+        let moving: Ongoing = [(("orders".to_owned(), 0), Default::default())].into();
+        let page = moving_now(&moving, true).0;
+        let (before, _) = page.split_once("/console/moves/stop").unwrap();
+        assert!(before.contains("<details class=\"confirm\">") && !before.contains("</details>"), "{page}");
+    }
 
     #[test]
     fn a_plan_is_the_same_in_a_form_and_an_address() {

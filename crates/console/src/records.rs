@@ -5,7 +5,6 @@ mod files;
 mod find;
 mod live;
 mod selection;
-mod write;
 
 use chronik_access::Operation as Right;
 use chronik_http::axum::extract::State;
@@ -17,7 +16,7 @@ use maud::{Markup, html};
 
 use self::find::{PageRecord, PageScan, RecordContent, RecordQuery};
 use self::selection::RecordSelection;
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_topic, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_topic, page};
 use crate::topic::tabs;
 use crate::values::{DisplayFormat, number, readable, signed, time_of};
 use crate::{Console, SharedConsole};
@@ -34,11 +33,6 @@ const SHOWN_BYTES_MAX: usize = 64 << 10;
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page("/console/topics/{topic}/records", "console_records").for_authenticated(), show)
-        .add(
-            page_form("/console/topics/{topic}/records", "console_write_record")
-                .body_limit(write::FORM_BYTES_MAX),
-            write::write,
-        )
         .add(
             page("/console/topics/{topic}/records/file", "console_records_file").for_authenticated(),
             files::send,
@@ -57,10 +51,6 @@ async fn show(
     let mut found = find::find(&client, &topic, &query).await?;
     decode(&console, &requester, &topic, &mut found.records, DECODED_BYTES_MAX).await;
     let may_write = may_with_topic(&requester, Right::Write, &topic);
-    let draft = match &query.again {
-        Some(place) if may_write => Some(write::again(&client, &topic, place).await?),
-        _ => None,
-    };
     let body = html! {
         (tabs(&topic, "/records"))
         (query_form(&topic, &query, partitions))
@@ -69,7 +59,6 @@ async fn show(
             (files::links(&topic, &found.records))
         }
         div #records .records { (rows(&topic, &found.records, may_write)) }
-        @if may_write { (write::form(&topic, partitions, draft.as_ref())) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body))
 }
@@ -157,7 +146,7 @@ fn row(topic: &str, record: &PageRecord, may_write: bool, has_room: bool) -> Mar
             }
             p.actions {
                 button.quiet type="button" hidden data-copy=(files::path(topic, "jsonl", &place)) { "Copy as JSON" }
-                @if may_write { a href={ "?again=" (place) "#write" } { "Send again" } }
+                @if may_write { a href={ "/console/topics/" (topic) "/produce?again=" (place) } { "Send again" } }
             }
         }
     }

@@ -1,16 +1,19 @@
-//! Schema pages: subjects, and the diffs between versions.
+//! Schema pages: subjects, the diffs between versions, and deletion.
 
 use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
-use chronik_http::{ApiError, Path, Requester, Routes};
-use chronik_schema_registry::{Reference, Subject, SubjectVersion};
+use chronik_http::axum::response::{IntoResponse, Response};
+use chronik_http::{ApiError, AuditDetail, Path, Requester, Routes};
+use chronik_schema_registry::{Reference, SchemaSelector, SchemaType, SoftDeleted, Subject, SubjectVersion};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_topic, page};
+use crate::form::{Form, bad, go_to};
+use crate::groups::in_path;
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page};
 use crate::values::{readable, time_of};
 use crate::{Console, SharedConsole, new_schema};
 
@@ -21,12 +24,68 @@ pub(crate) const COMPARING: Duration = Duration::from_millis(300);
 /// Bytes of schema text on a subject's page. Older versions are omitted.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 /// The overhead charged per version, for its markup.
-const VERSION_BYTES: usize = 512;
+const VERSION_BYTES: usize = 1024;
+/// The number of soft-deleted versions on a subject's page.
+const DELETED_MAX: usize = 200;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_schemas").for_authenticated(), list)
         .add(page("/console/schemas/{subject}", "console_schema").for_authenticated(), show)
+        .add(own_form("/console/schemas/{subject}/delete", "console_delete_schema").writes_data(), delete)
+}
+
+/// Returns the path of a subject's page.
+pub(crate) fn path_of(subject: &str) -> String {
+    format!("{PATH}/{}", in_path(subject))
+}
+
+pub(crate) fn type_name(kind: SchemaType) -> &'static str {
+    match kind {
+        SchemaType::Avro => "Avro",
+        SchemaType::Json => "JSON Schema",
+        SchemaType::Protobuf => "Protobuf",
+    }
+}
+
+/// Renders the latest schemas of a topic's values and keys.
+pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Markup {
+    let row = async |title: &str, subject: String| {
+        let latest = console.registry.schema_for(requester, &subject, SchemaSelector::Latest).await;
+        html! {
+            dt { (title) }
+            dd {
+                @match latest {
+                    Ok(latest) => {
+                        a href=(path_of(&latest.subject)) { (latest.subject) } ": "
+                        (type_name(latest.schema.kind())) ", version " (latest.version) ", id " (latest.id)
+                    }
+                    Err(rejection) if rejection.status() == 404 => {
+                        "No schema. "
+                        @if may_with_topic(requester, Right::Write, topic) {
+                            a href={ (new_schema::PATH) "?subject=" (subject) } { "Register " (subject) }
+                        }
+                    }
+                    Err(rejection) => { span.at-risk { (rejection) } }
+                }
+            }
+        }
+    };
+    let (value, key) =
+        (row("Value", format!("{topic}-value")).await, row("Key", format!("{topic}-key")).await);
+    html! { dl.topic-schemas { (value) (key) } }
+}
+
+async fn soft_deleted(
+    console: &Console,
+    requester: &Requester,
+    subject: Option<&str>,
+) -> Result<Vec<SoftDeleted>, ApiError> {
+    console
+        .registry
+        .soft_deleted_for(requester, subject)
+        .await
+        .map_err(|rejection| unavailable(rejection.to_string()))
 }
 
 pub(crate) fn sees(requester: &Requester, subject: &Subject) -> bool {
@@ -46,6 +105,7 @@ pub(crate) fn unavailable(problem: String) -> ApiError {
 async fn list(State(console): State<SharedConsole>, requester: Requester) -> Result<ConsolePage, PageError> {
     let subjects = console.registry.subjects().await.map_err(unavailable)?;
     let subjects: Vec<&Subject> = subjects.iter().filter(|subject| sees(&requester, subject)).collect();
+    let deleted = soft_deleted(&console, &requester, None).await?;
     let body = html! {
         h1 { "Schemas" }
         @if may_register(&console, &requester) { p { a href=(new_schema::PATH) { "New schema" } } }
@@ -57,13 +117,13 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
                 span.hint { (subjects.len()) " subjects" }
             }
             div.scroll {
-                table #schemas {
+                table.sortable #schemas {
                     thead { tr { th { "Subject" } th { "Type" } th.number { "Latest version" } th.number { "Id" } th { "Registered" } } }
                     tbody {
                         @for subject in subjects {
                             @if let Some(latest) = subject.versions.last() {
                                 tr data-name=(subject.name) {
-                                    th scope="row" { a href={ (PATH) "/" (crate::groups::in_path(&subject.name)) } { (subject.name) } }
+                                    th scope="row" { a href=(path_of(&subject.name)) { (subject.name) } }
                                     td { (latest.kind.name()) }
                                     td.number { (latest.version) }
                                     td.number { (latest.id) }
@@ -75,6 +135,12 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
                 }
             }
         }
+        @if !deleted.is_empty() {
+            h2 { "Subjects with soft-deleted versions" }
+            ul { @for SoftDeleted { subject, versions, .. } in &deleted {
+                li { a href=(path_of(subject)) { (subject) } ": " (chronik_status::count(versions.len() as u64, "version", "versions")) }
+            } }
+        }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Schemas, "Schemas", body))
 }
@@ -85,17 +151,33 @@ async fn show(
     Path(name): Path<String>,
 ) -> Result<ConsolePage, PageError> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
-    let subject = subject.filter(|subject| sees(&requester, subject)).ok_or_else(|| {
-        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
-    })?;
+    let deleted = soft_deleted(&console, &requester, Some(&name)).await?.pop();
+    let only_deleted = || {
+        deleted.as_ref().map(|one| Subject {
+            name: name.clone(),
+            topic: one.topic.clone(),
+            versions: Vec::new(),
+        })
+    };
+    let subject =
+        subject.filter(|subject| sees(&requester, subject)).or_else(only_deleted).ok_or_else(|| {
+            ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
+        })?;
+    let may_delete = may_with_topic(&requester, Right::Alter, &subject.topic);
+    let has_topic = !console.node.topics(&|topic| topic == subject.topic).is_empty();
     let deadline = Instant::now() + COMPARING;
     let shown = newest_that_fit(&subject.versions);
     let newest_first = subject.versions.iter().enumerate().rev().take(shown);
     let body = html! {
         h1 { (subject.name) }
-        @if may_with_topic(&requester, Right::Write, &subject.topic) {
-            p { a href={ (new_schema::PATH) "?subject=" (crate::groups::in_path(&subject.name)) } { "New version" } }
+        p.actions {
+            @if may_with_topic(&requester, Right::Write, &subject.topic) {
+                a href={ (new_schema::PATH) "?subject=" (in_path(&subject.name)) } { "New version" }
+            }
+            @if has_topic { a href={ "/console/topics/" (subject.topic) } { "Topic " (subject.topic) } }
         }
+        @if subject.versions.is_empty() { p { "All versions of this subject are soft-deleted." } }
+        @else if may_delete { (deletion(&name, None, false)) }
         @for (at, version) in newest_first {
             section {
                 h2 { "Version " (version.version) " " small { (version.kind.name()) ", id " (version.id) ", " (time_of(version.time)) } }
@@ -107,16 +189,105 @@ async fn show(
                     }
                     None => { pre { (readable(version.text.as_bytes()).1) } }
                 }
+                @if may_delete { (deletion(&name, Some(version.version), false)) }
             }
         }
         @if shown < subject.versions.len() {
             p.hint {
                 "This page shows the latest " (shown) " of " (subject.versions.len()) " versions. All are at "
-                code { "/subjects/" (crate::groups::in_path(&subject.name)) "/versions" } "."
+                code { "/subjects/" (in_path(&subject.name)) "/versions" } "."
             }
         }
+        @if let Some(deleted) = &deleted { (deleted_versions(deleted, may_delete, subject.versions.is_empty())) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Schemas, name, body))
+}
+
+fn deleted_versions(deleted: &SoftDeleted, may_delete: bool, is_whole_subject: bool) -> Markup {
+    let SoftDeleted { subject, versions, .. } = deleted;
+    html! {
+        h2 { "Soft-deleted versions" }
+        p.hint { "Their ids still resolve, so consumers can decode the records that use them." }
+        div.scroll {
+            table {
+                thead { tr { th { "Version" } th { "Id" } @if may_delete { td {} } } }
+                tbody {
+                    @for (version, id) in versions.iter().rev().take(DELETED_MAX) {
+                        tr { th scope="row" { (version) } td { (id) } @if may_delete { td.row-end { (deletion(subject, Some(*version), true)) } } }
+                    }
+                }
+            }
+        }
+        @if versions.len() > DELETED_MAX { p.hint { "The table shows the latest " (DELETED_MAX) " of " (versions.len()) "." } }
+        @if may_delete && is_whole_subject { (deletion(subject, None, true)) }
+    }
+}
+
+/// Renders the form that deletes a version, or the whole subject.
+fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Markup {
+    let what = version.map_or("the subject".to_owned(), |version| format!("version {version}"));
+    let (summary, verb, consequence) = match is_permanent {
+        true => (
+            format!("Delete {what} permanently"),
+            "Permanently delete",
+            "This cannot be undone. Records that use a deleted schema can no longer be decoded, unless another subject has \
+             the same schema.",
+        ),
+        false => (
+            format!("Delete {what}"),
+            "Soft-delete",
+            "Producers and compatibility checks no longer find a soft-deleted version. Existing records can still be \
+             decoded, and you can delete it permanently afterwards.",
+        ),
+    };
+    let form = html! {
+        form.fields method="post" action={ (path_of(subject)) "/delete" } {
+            @if let Some(version) = version { input type="hidden" name="version" value=(version); }
+            @if is_permanent {
+                input type="hidden" name="permanent" value="1";
+                label { "Type the subject name to confirm " input name="name" required autocomplete="off" autocapitalize="none"; }
+            }
+            button.danger { (verb) " " (what) }
+        }
+    };
+    confirm(&summary, consequence, form)
+}
+
+async fn delete(
+    State(console): State<SharedConsole>,
+    requester: Requester,
+    Path(subject): Path<String>,
+    form: Form,
+) -> Result<Response, PageError> {
+    let (version, permanent) = (form.number::<i32>("version")?, form.text("permanent").is_some());
+    if permanent && form.text("name") != Some(subject.trim()) {
+        return Err(bad(format!("the name entered does not match {subject:?}: nothing was deleted")).into());
+    }
+    let (mut response, recorded) =
+        match console.registry.delete_for(&requester, &subject, version, permanent).await {
+            Ok(versions) => {
+                let what = match (version, versions.first()) {
+                    (Some(_), Some(version)) => format!("version {version} of"),
+                    _ => "subject".to_owned(),
+                };
+                let remains = console.registry.subject(&subject).await.is_ok_and(|found| found.is_some())
+                    || soft_deleted(&console, &requester, Some(&subject))
+                        .await
+                        .is_ok_and(|found| !found.is_empty());
+                let next = if remains { path_of(&subject) } else { PATH.to_owned() };
+                (go_to(&next), AuditDetail::This(format!("deleted {what} {subject}, permanent={permanent}")))
+            }
+            Err(rejection) => {
+                let status =
+                    StatusCode::from_u16(rejection.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+                (
+                    ApiError::new(status, "not_deleted", rejection.to_string()).into_response(),
+                    rejection.recorded(),
+                )
+            }
+        };
+    response.extensions_mut().insert(recorded);
+    Ok(response)
 }
 
 /// Returns how many of the newest versions a page shows: at least two, if available.
@@ -137,7 +308,7 @@ fn references(references: &[Reference]) -> Markup {
                 "References: "
                 @for (at, Reference { name, subject, version }) in references.iter().enumerate() {
                     @if at > 0 { ", " }
-                    (name) " (" a href={ (PATH) "/" (crate::groups::in_path(subject)) } { (subject) } ", version " (version) ")"
+                    (name) " (" a href=(path_of(subject)) { (subject) } ", version " (version) ")"
                 }
             }
         }

@@ -1,28 +1,38 @@
-//! The page of one topic: its partitions and configs, and forms to change them.
+//! The page of one topic: its size and throughput, the groups, schemas and ACLs that use it, its partitions and configs,
+//! and forms to change them.
 
-use std::collections::BTreeMap;
+mod configs;
+mod partitions;
+mod produce;
+mod sizes;
 
-use chronik_access::Operation as Right;
-use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult;
-use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
-use chronik_client::{Client, ClientError, EARLIEST, LATEST, TopicPartition};
+use chronik_access::{Operation as Right, ResourceKind};
+use chronik_base::ErrorCode;
+use chronik_client::{AclBindingFilter, Client, ClientError};
+use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Path, Query, Requester, Routes};
 use chronik_rest::client_of;
-use chronik_status::bytes;
 use maud::{Markup, html};
+use serde::Deserialize;
 
-use crate::SharedConsole;
+use self::configs::TopicConfigs;
+use self::partitions::PartitionTable;
 use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form};
-use crate::paging::ListWindow;
-use crate::reassignments;
-use crate::values::signed;
+use crate::page::{
+    self, ConsolePage, MenuSection, PageError, confirm, may_with_cluster, may_with_topic, page, page_form,
+};
+use crate::paging::{ListWindow, Sort};
+use crate::reports::{self, TopicThroughput};
+use crate::values::{bytes, number, setting, signed};
+use crate::{SharedConsole, access, groups, reassignments, schemas};
+
+pub(crate) use self::sizes::{TopicSize, sizes_of};
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
-    routes
+    produce::add(routes)
         .add(page("/console/topics/{topic}", "console_topic").for_authenticated(), show)
-        .add(page_form("/console/topics/{topic}/settings", "console_alter_topic"), alter)
+        .add(page_form("/console/topics/{topic}/settings", "console_alter_topic"), configs::alter)
         .add(page_form("/console/topics/{topic}/partitions", "console_add_partitions"), add_partitions)
         .add(page_form("/console/topics/{topic}/empty", "console_empty_topic"), empty)
         .add(page_form("/console/topics/{topic}/delete", "console_delete_topic"), delete)
@@ -34,162 +44,153 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
     html! {
         div.title { h1 { (topic) } span data-favourite=(topic) {} }
         nav.tabs aria-label="Topic" {
-            @for (path, name) in [("", "Partitions and configs"), ("/records", "Records")] {
+            @for (path, name) in [("", "Details"), ("/records", "Records"), ("/produce", "Produce")] {
                 a href={ (base) (path) } aria-current=[(here == path).then_some("page")] { (name) }
             }
         }
     }
 }
 
+/// The order and page of the partition table.
+#[derive(Deserialize)]
+struct PartitionQuery {
+    #[serde(default)]
+    sort: Sort,
+    #[serde(default)]
+    from: usize,
+}
+
 async fn show(
+    State(console): State<SharedConsole>,
     requester: Requester,
     Path(topic): Path<String>,
-    Query(part): Query<ListWindow>,
+    Query(PartitionQuery { sort, from }): Query<PartitionQuery>,
 ) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
     let found = metadata.topics.first().ok_or_else(|| bad(format!("no metadata for topic {topic}")))?;
     ClientError::check(found.error_code, None, || format!("topic {topic}"))?;
-    let mut partitions: Vec<_> = found.partitions.iter().collect();
-    partitions.sort_by_key(|partition| partition.partition_index);
-    let shown = part.of(&partitions);
-    let keys: Vec<TopicPartition> =
-        shown.iter().map(|partition| (topic.clone(), partition.partition_index)).collect();
-    let starts = client.offsets_at(&keys, EARLIEST).await?;
-    let ends = client.offsets_at(&keys, LATEST).await?;
-    // Sizes require permission to describe the cluster.
-    let sizes = client.replica_sizes(Some(&[&topic])).await.unwrap_or_default();
-    let configs = configs(&client, &topic).await?;
-    let rows = shown.iter().zip(&keys).map(|(partition, key)| {
-        let (start, end) = (starts.get(key).copied(), ends.get(key).copied());
-        html! {
-            tr {
-                th scope="row" { (partition.partition_index) }
-                td { @if partition.leader_id < 0 { span.failing { "none" } } @else { (partition.leader_id) } }
-                td {
-                    @for node in &partition.replica_nodes {
-                        @if partition.isr_nodes.contains(node) { (node) " " } @else { span.at-risk title="not in sync" { (node) } " " }
-                    }
-                }
-                td.number { (start.map_or("–".to_owned(), signed)) }
-                td.number { (end.map_or("–".to_owned(), signed)) }
-                td.number { (start.zip(end).map_or("–".to_owned(), |(start, end)| signed(end - start))) }
-                td.number { (size(&sizes, key)) }
+    let sees = |right| requester.rights.sees(right, ResourceKind::Topic, &topic);
+    let load_configs = async {
+        if sees(Right::DescribeConfigs) { Some(TopicConfigs::load(&client, &topic).await) } else { None }
+    };
+    let measured = [(topic.as_str(), found.partitions.len())];
+    let (offsets, sizes, throughput, consumers, schemas, acls, configs) = tokio::join!(
+        partitions::offsets(&client, &topic, &found.partitions),
+        sizes_of(&requester, &measured),
+        reports::topic_throughput(&console, &topic),
+        groups::of_topic(&console, &requester, &topic),
+        schemas::of_topic(&console, &requester, &topic),
+        acls_of(&requester, &client, &topic),
+        load_configs,
+    );
+    let size = sizes.as_ref().and_then(|sizes| sizes.get(&topic));
+    let table = PartitionTable { topic: &topic, partitions: &found.partitions, offsets: &offsets, size };
+    let config = |name| configs.as_ref()?.as_ref().ok()?.value(name);
+    // Records cannot be deleted from a compact-only topic.
+    let is_deleted_from = config("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let retention = match is_deleted_from {
+        true => config("retention.ms").map(|value| setting("retention.ms", value)),
+        false => Some("unlimited".to_owned()),
+    };
+    let changes = html! {
+        @if may_with_cluster(&requester, Right::Alter) && metadata.brokers.len() > 1 {
+            details {
+                summary { "Reassign replicas" }
+                (reassignments::topic_form(&topic, &metadata.brokers, &Form::default()))
             }
         }
-    });
+        (changes(&requester, &topic, found.partitions.len(), !found.is_internal && is_deleted_from))
+    };
     let body = html! {
         (tabs(&topic, ""))
-        div #partitions data-refresh="5" {
-            div.scroll {
-                table {
-                    thead { tr {
-                        th { "Partition" } th { "Leader" } th { "Replicas" } th.number { "Start offset" } th.number { "End offset" }
-                        th.number { "Offset count" } th.number { "Size" }
-                    } }
-                    tbody { @for row in rows { (row) } }
-                }
-            }
-            (part.links("", partitions.len()))
+        div #usage data-refresh="5" {
+            (tiles(&table, sizes.is_some(), &throughput, retention.as_deref()))
+            h2 { "Consumer groups" }
+            (consumers)
         }
-        (settings(&requester, &topic, &configs))
-        (changes(&requester, &topic, partitions.len(), !found.is_internal && is_deleted_from(&configs)))
-        @if may_with_cluster(&requester, Right::Alter) && metadata.brokers.len() > 1 { (move_form(&topic, &metadata.brokers)) }
+        h2 { "Schemas" }
+        (schemas)
+        h2 { "ACLs" }
+        (acls)
+        h2 { "Partitions" }
+        div #partitions data-refresh="5" { (table.render(&sort, ListWindow { from }, sees(Right::Read))) }
+        div.section-head { h2 { "Configs" } a href={ "/console/audit?resource=" (topic) } { "Changes in the audit log" } }
+        @match &configs {
+            Some(Ok(configs)) => { (configs.render(&topic, may_with_topic(&requester, Right::AlterConfigs, &topic))) }
+            Some(Err(error)) => { (page::error(&error.to_string())) }
+            None => { p { "You are not authorized to view the configs: that needs DescribeConfigs on the topic." } }
+        }
+        @if !changes.0.is_empty() { h2 { "Manage" } (changes) }
     };
-    Ok(ConsolePage::new(&requester, MenuSection::Topics, topic, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Topics, &topic, body))
 }
 
-/// Formats the size of the largest replica. All replicas hold the same records.
-fn size(sizes: &BTreeMap<TopicPartition, BTreeMap<i32, i64>>, key: &TopicPartition) -> String {
-    let largest = sizes.get(key).and_then(|nodes| nodes.values().max());
-    largest.map_or("–".to_owned(), |size| bytes(size.unsigned_abs()))
-}
-
-async fn configs(client: &Client, topic: &str) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
-    match client.topic_configs(topic, None).await {
-        // Permission to describe a topic does not imply permission to describe its configs.
-        Err(ClientError::Refused { .. }) => Ok(Vec::new()),
-        configs => configs,
-    }
-}
-
-/// The DescribeConfigs source of a topic-level override.
-const SET_FOR_THE_TOPIC: i8 = 1;
-
-/// Returns the label of a DescribeConfigs source.
-fn source(config: &DescribeConfigsResourceResult) -> &'static str {
-    match config.config_source {
-        SET_FOR_THE_TOPIC => "topic override",
-        2..=4 => "broker config",
-        5 => "default",
-        _ => "unknown",
-    }
-}
-
-fn settings(requester: &Requester, topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
-    let mut own: Vec<_> = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC).collect();
-    let mut others: Vec<_> =
-        configs.iter().filter(|config| config.config_source != SET_FOR_THE_TOPIC).collect();
-    own.sort_by_key(|config| &*config.name);
-    others.sort_by_key(|config| &*config.name);
-    html! {
-        @if !configs.is_empty() {
-            h2 { "Configs" }
-            @if own.is_empty() { p { "This topic has no config overrides." } } @else { (table_of(&own)) }
-            @if may_with_topic(requester, Right::AlterConfigs, topic) { (change_form(topic, &own, &others)) }
-            details {
-                summary { "Inherited configs" }
-                (table_of(&others))
-            }
-        }
-    }
-}
-
-fn table_of(configs: &[&DescribeConfigsResourceResult]) -> Markup {
-    html! {
-        div.scroll {
-            table {
-                thead { tr { th { "Name" } th { "Value" } th { "Source" } } }
-                tbody {
-                    @for config in configs {
-                        tr { th scope="row" { (config.name) } td { code { (config.value.as_deref().unwrap_or("–")) } } td { (source(config)) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn change_form(
-    topic: &str,
-    own: &[&DescribeConfigsResourceResult],
-    others: &[&DescribeConfigsResourceResult],
+fn tiles(
+    table: &PartitionTable<'_>,
+    sees_size: bool,
+    throughput: &TopicThroughput,
+    retention: Option<&str>,
 ) -> Markup {
+    let partitions = table.partitions.len();
+    let records: i64 = table.offsets.values().map(|(start, end)| end - start).sum();
+    let offline = table.partitions.iter().filter(|one| one.leader_id < 0).count();
+    let behind = table.partitions.iter().filter(|one| one.isr_nodes.len() < one.replica_nodes.len()).count();
+    // Nodes count a topic's records, but not its bytes.
+    let record_bytes = table.size.filter(|_| records > 0).map(|size| size.bytes() as f64 / records as f64);
+    let byte_rate = throughput.records_per_second.zip(record_bytes).map(|(rate, size)| (rate * size) as u64);
     html! {
-        details {
-            summary { "Change a config" }
-            form.fields method="post" action={ "/console/topics/" (topic) "/settings" }
-                data-command={ "chronik topic alter " (topic) " --set {name}={value}" } {
-                label { "Config " select name="name" {
-                    @for config in own.iter().chain(others) {
-                        option value=(config.name) { (config.name) " (now " (config.value.as_deref().unwrap_or("–")) ")" }
-                    }
-                } }
-                label { "New value (leave empty to reset to the broker default) " input name="value" autocomplete="off"; }
-                button { "Change" }
-            }
+        dl.tiles.topic-tiles {
+            div { dt { "Records" } dd { @if table.offsets.len() < partitions { "at least " } (signed(records)) " " small { "by offsets" } } }
+            div { dt { "Size" } dd {
+                (TopicSize::shown(table.size, partitions)) " "
+                @if let Some(size) = table.size { small { (bytes(size.on_disk)) " with replicas" } }
+                @if !sees_size { small { "needs Describe on the cluster" } }
+            } }
+            div { dt { "Records in" } dd {
+                (throughput)
+                @if let Some(rate) = byte_rate.filter(|rate| *rate > 0) { " " small { "about " (bytes(rate)) "/s" } }
+            } }
+            div { dt { "Partitions" } dd {
+                (number(partitions as u64)) " "
+                @if offline > 0 { small.failing { (offline) " offline" } }
+                @else if behind > 0 { small.at-risk { (behind) " under-replicated" } }
+            } }
+            div { dt { "Replication factor" } dd { (table.partitions.first().map_or(0, |one| one.replica_nodes.len())) } }
+            @if let Some(retention) = retention { div { dt { "Retention time" } dd { (retention) } } }
         }
     }
 }
 
-/// Returns whether records may be deleted. They may not in a compact-only topic.
-fn is_deleted_from(configs: &[DescribeConfigsResourceResult]) -> bool {
-    let policy = configs.iter().find(|config| &*config.name == "cleanup.policy");
-    policy.and_then(|policy| policy.value.as_deref()).is_none_or(|policy| policy.contains("delete"))
+/// Renders the ACLs that match a topic by its name, a prefix or the wildcard.
+async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Markup {
+    if !access::sees_cluster(requester, Right::Describe) {
+        return html! { p { "You are not authorized to view ACLs: that needs Describe on the cluster." } };
+    }
+    let mut acls = match client.acls(&[AclBindingFilter::default()]).await {
+        Ok(acls) => acls,
+        Err(ClientError::Refused { code, .. }) if code == ErrorCode::SecurityDisabled.code() => {
+            return html! { p { "Authorization is disabled, so every client may use this topic." } };
+        }
+        Err(error) => return html! { p { (page::prose(&error.to_string())) } },
+    };
+    acls.retain(|acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(topic));
+    html! {
+        @if acls.is_empty() { p { "No ACL matches this topic." } } @else { (access::acl_table(&acls, false)) }
+        p.hint { "Super users need no ACL. " a href=(access::PATH) { "All ACLs" } }
+    }
 }
 
 fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
     let base = format!("/console/topics/{topic}");
+    let destructive = |action: &str, verb: &str| {
+        html! {
+            form.fields method="post" action={ (base) "/" (action) } data-command={ "chronik topic " (action) " " (topic) } {
+                label { "Type the topic name to confirm " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
+                button.danger { (verb) " " (topic) }
+            }
+        }
+    };
     html! {
         @if may_with_topic(requester, Right::Alter, topic) {
             details {
@@ -203,45 +204,11 @@ fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied
                 }
             }
         }
-        @if can_be_emptied && may_with_topic(requester, Right::Delete, topic) {
-            details {
-                summary { "Empty the topic" }
-                form.fields method="post" action={ (base) "/empty" } data-command={ "chronik topic empty " (topic) } {
-                    label { "All records are deleted; the topic remains, and its offsets continue. Type the \
-                         topic name to confirm " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
-                    button.danger { "Empty " (topic) }
-                }
-            }
-        }
         @if may_with_topic(requester, Right::Delete, topic) {
-            details {
-                summary { "Delete the topic" }
-                form.fields method="post" action={ (base) "/delete" } data-command={ "chronik topic delete " (topic) } {
-                    label { "The topic and all its records are deleted. Type the topic name to confirm " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
-                    button.danger { "Delete " (topic) }
-                }
+            @if can_be_emptied {
+                (confirm("Empty the topic", "All records are deleted. The topic remains, and its offsets continue.", destructive("empty", "Empty")))
             }
-        }
-    }
-}
-
-fn move_form(topic: &str, nodes: &[MetadataResponseBroker]) -> Markup {
-    html! {
-        details {
-            summary { "Reassign replicas" }
-            form.fields method="get" action=(reassignments::PATH)
-                data-command={ "chronik topic reassign " (topic) " --to-nodes {onto} --replication-factor {replicas}" } {
-                input type="hidden" name="plan" value="topic";
-                input type="hidden" name="topic" value=(topic);
-                fieldset {
-                    legend { "Target nodes (as few replicas as possible are moved)" }
-                    @for node in nodes {
-                        label.choice { input type="checkbox" name="onto" value=(node.node_id); " Node " (node.node_id) }
-                    }
-                }
-                label { "Replication factor " input name="replicas" type="number" min="1" max=(nodes.len()) placeholder="unchanged"; }
-                button { "Preview" }
-            }
+            (confirm("Delete the topic", "The topic and all its records are deleted.", destructive("delete", "Delete")))
         }
     }
 }
@@ -249,16 +216,6 @@ fn move_form(topic: &str, nodes: &[MetadataResponseBroker]) -> Markup {
 /// Returns a regular expression that matches only this name. The dot is the only metacharacter in topic names.
 fn literal(name: &str) -> String {
     name.replace('.', "\\.")
-}
-
-async fn alter(requester: Requester, Path(topic): Path<String>, form: Form) -> Result<Response, PageError> {
-    let name = form.needed("name")?.to_owned();
-    let client = client_of(&requester);
-    match form.text("value") {
-        Some(value) => client.alter_topic(&topic, &[(name, value.to_owned())], &[]).await?,
-        None => client.alter_topic(&topic, &[], &[name]).await?,
-    }
-    Ok(go_to(&format!("/console/topics/{topic}")))
 }
 
 async fn add_partitions(

@@ -1,5 +1,8 @@
 //! The topic list, and topic creation.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::NewTopic;
 use chronik_http::axum::extract::State;
@@ -11,10 +14,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::SharedConsole;
-use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, page, page_form};
-use crate::paging::ListWindow;
-use crate::values::number;
+use crate::form::{Form, bad, go_to};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form};
+use crate::paging::{ListWindow, Sort};
+use crate::topic::{TopicSize, sizes_of};
+use crate::values::{number, setting_from};
 
 const PATH: &str = "/console/topics";
 
@@ -31,6 +35,8 @@ struct TopicListQuery {
     #[serde(default)]
     find: String,
     #[serde(default)]
+    sort: Sort,
+    #[serde(default)]
     from: usize,
 }
 
@@ -45,15 +51,31 @@ async fn list(
     let mut topics = console.node.topics(&sees);
     let (all, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions).sum::<usize>());
     topics.retain(|topic| topic.name.to_lowercase().contains(&find));
+    let (sort, part) = (&filter.sort, ListWindow { from: filter.from });
     // The topics are already sorted by name.
     topics.sort_by_key(|topic| topic.is_internal);
-    let query: String = form_urlencoded::byte_serialize(find.as_bytes()).collect();
-    let part = ListWindow { from: filter.from };
+    match sort.column() {
+        "name" => sort.apply(&mut topics, |topic| topic.name.clone()),
+        "partitions" => sort.apply(&mut topics, |topic| topic.partitions),
+        "replicas" => sort.apply(&mut topics, |topic| topic.replicas),
+        "state" => sort.apply(&mut topics, |topic| Reverse((topic.offline, topic.under_replicated))),
+        _ => {}
+    }
+    // Only sorting by size needs the sizes of other pages.
+    let is_by_size = sort.column() == "size";
+    let measured = if is_by_size { &topics } else { part.of(&topics) };
+    let measured: Vec<_> = measured.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
+    let sizes = sizes_of(&requester, &measured).await;
+    if let Some(sizes) = sizes.as_ref().filter(|_| is_by_size) {
+        sort.apply(&mut topics, |topic| sizes.get(&topic.name).map(TopicSize::bytes));
+    }
+    let query = format!("find={}&", form_urlencoded::byte_serialize(find.as_bytes()).collect::<String>());
     let body = html! {
         h1 { "Topics" }
         nav #favourites aria-label="Favourites" hidden {}
         form.bar method="get" data-find="topics" {
             label { "Filter " input type="search" name="find" value=(filter.find) placeholder="topic name" autofocus; }
+            (sort.field())
             button { "Show" }
             span.hint { (number(all as u64)) " topics, " (number(partitions as u64)) " partitions" }
         }
@@ -61,28 +83,54 @@ async fn list(
         div #topics data-refresh="10" {
             @if all == 0 { p { "There are no topics yet. Produce to a topic to create it automatically, or run " code { "chronik topic create NAME" } "." } }
             @else if topics.is_empty() { p role="status" { "No topics match " (filter.find) "." } }
-            @else { (table_of(part.of(&topics))) (part.links(&format!("find={query}&"), topics.len())) }
+            @else {
+                (table_of(&requester, part.of(&topics), sizes.as_ref(), sort, &query))
+                (part.links(&format!("{query}{}", sort.query()), topics.len()))
+                @if sizes.is_none() { p.hint { "Sizes are not shown: they need Describe on the cluster." } }
+            }
         }
     };
     ConsolePage::new(&requester, MenuSection::Topics, "Topics", body)
 }
 
-fn table_of(topics: &[TopicSummary]) -> Markup {
+fn table_of(
+    requester: &Requester,
+    topics: &[TopicSummary],
+    sizes: Option<&HashMap<String, TopicSize>>,
+    sort: &Sort,
+    query: &str,
+) -> Markup {
+    let heading = |column, label, is_number| sort.heading(query, column, label, is_number);
+    let link = |topic: &str, path: &str, label: &str| {
+        html! {
+            a href={ (PATH) "/" (topic) "/" (path) } aria-label={ (label) ": " (topic) } { (label) }
+        }
+    };
     html! {
         div.scroll {
             table {
-                thead { tr { th { "Topic" } th.number { "Partitions" } th.number { "Replication factor" } th { "State" } } }
+                thead { tr {
+                    (heading("name", "Topic", false))
+                    @if sizes.is_some() { (heading("size", "Size", true)) }
+                    (heading("partitions", "Partitions", true)) (heading("replicas", "Replication factor", true))
+                    (heading("state", "State", false)) td {}
+                } }
                 tbody {
                     @for topic in topics {
                         tr {
-                            th scope="row" {
+                            th.unbroken scope="row" {
                                 span data-favourite=(topic.name) {}
                                 a href={ (PATH) "/" (topic.name) } { (topic.name) }
                                 @if topic.is_internal { " " small { "internal" } }
                             }
+                            @if let Some(sizes) = sizes { td.number { (TopicSize::shown(sizes.get(&topic.name), topic.partitions)) } }
                             td.number { (number(topic.partitions as u64)) }
                             td.number { (topic.replicas) }
-                            td { (state(topic)) }
+                            td.unbroken { (state(topic)) }
+                            td { div.row-actions {
+                                @if requester.rights.sees(Right::Read, ResourceKind::Topic, &topic.name) { (link(&topic.name, "records", "Records")) }
+                                @if !topic.is_internal && may_with_topic(requester, Right::Write, &topic.name) { (link(&topic.name, "produce", "Produce")) }
+                            } }
                         }
                     }
                 }
@@ -104,11 +152,12 @@ fn new_topic() -> Markup {
     html! {
         details {
             summary { "New topic" }
-            form.fields method="post" action=(PATH) data-command="chronik topic create {name} --partitions {partitions} --replication-factor {replicas} --config {configs}" {
+            form.fields method="post" action=(PATH) data-command="chronik topic create {name} --partitions {partitions} --replication-factor {replicas} --config retention.ms={retention} --config {configs}" {
                 label { "Name " input name="name" required pattern="[a-zA-Z0-9._\\-]{1,249}" title="letters, digits, . _ and -" autocomplete="off"; }
                 label { "Partitions " input name="partitions" type="number" min="1" placeholder="default"; }
                 label { "Replication factor " input name="replicas" type="number" min="1" placeholder="default"; }
-                label { "Configs, one per line " textarea name="configs" rows="3" placeholder="retention.ms=604800000" {} }
+                label { "Retention time, such as 3d or 12 hours " input name="retention" placeholder="default" autocomplete="off" data-command-accepts="(-?[\\d.]+ ?[a-z]*)?"; }
+                label { "Other configs, one per line " textarea name="configs" rows="3" placeholder="retention.bytes=10 GiB" {} }
                 button { "Create" }
             }
         }
@@ -117,11 +166,23 @@ fn new_topic() -> Markup {
 
 async fn create(requester: Requester, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
+    let mut configs = form.settings("configs")?;
+    if let Some(retention) = form.text("retention") {
+        if configs.iter().any(|(name, _)| name == "retention.ms") {
+            return Err(
+                bad("the retention time is also set as retention.ms: remove one of them".to_owned()).into()
+            );
+        }
+        configs.push(("retention.ms".to_owned(), retention.to_owned()));
+    }
+    for (name, value) in &mut configs {
+        *value = setting_from(name, value)?;
+    }
     let topic = NewTopic {
         name: name.clone(),
         partitions: form.number("partitions")?,
         replicas: form.number("replicas")?,
-        configs: form.settings("configs")?,
+        configs,
         ..NewTopic::default()
     };
     for (_, outcome) in client_of(&requester).create_topics(&[topic], false).await? {

@@ -5,12 +5,12 @@ use chronik_client::{TransactionDescription, TransactionSummary};
 use chronik_http::axum::response::Response;
 use chronik_http::{Requester, Routes};
 use chronik_rest::client_of;
-use chronik_status::duration;
-use maud::html;
+use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, page, page_form};
+use crate::values::{duration, number};
 
 const PATH: &str = "/console/transactions";
 
@@ -32,6 +32,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
         // The transaction may have ended in the meantime.
         open.extend(client.describe_transaction(&one.transactional_id).await.ok());
     }
+    let open_count = found.transactions.iter().filter(is_open).count();
     open.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
     let may_abort = |id: &str| {
         requester.may_write && requester.rights.sees(Right::Write, ResourceKind::TransactionalId, id)
@@ -46,28 +47,24 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
                 p.hint { "Consumers with " code { "read_committed" } " wait for these transactions. A transaction that stays open is aborted after its \
                      timeout." }
                 div.scroll {
-                    table {
-                        thead { tr { th { "Transactional id" } th { "State" } th { "Open for" } th { "Timeout" } th { "Partitions" } td {} } }
+                    table.sortable {
+                        thead { tr { th { "Transactional id" } th { "State" } th.number { "Open for" } th.number { "Timeout" } th { "Partitions" } td {} } }
                         tbody {
                             @for one in &open {
                                 tr {
                                     th scope="row" { (one.transactional_id) }
                                     td { (one.state) }
-                                    td { (one.open_for_ms.map_or("–".to_owned(), |ms| duration(ms.unsigned_abs()))) }
-                                    td { (duration(u64::from(one.timeout_ms.unsigned_abs()))) }
+                                    td.number data-sort=[one.open_for_ms] { (one.open_for_ms.map_or("–".to_owned(), |ms| duration(ms.unsigned_abs()))) }
+                                    td.number data-sort=(one.timeout_ms) { (duration(u64::from(one.timeout_ms.unsigned_abs()))) }
                                     td { (one.partitions.join(", ")) }
-                                    td {
-                                        @if may_abort(&one.transactional_id) {
-                                            form method="post" action="/console/transactions/abort" {
-                                                input type="hidden" name="id" value=(one.transactional_id);
-                                                button.quiet { "Abort" }
-                                            }
-                                        }
-                                    }
+                                    td.row-end { @if may_abort(&one.transactional_id) { (abort_form(&one.transactional_id)) } }
                                 }
                             }
                         }
                     }
+                }
+                @if open_count > DESCRIBED_MAX {
+                    p.hint { "This table shows " (DESCRIBED_MAX) " of " (number(open_count as u64)) " open transactions. All are listed below." }
                 }
             }
         }
@@ -77,7 +74,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
             span.hint { (found.transactions.len()) " ids" }
         }
         div.scroll {
-            table #transactions {
+            table.sortable #transactions {
                 thead { tr { th { "Transactional id" } th { "State" } th.number { "Producer id" } th.number { "Coordinator" } } }
                 tbody {
                     @for one in &found.transactions {
@@ -85,7 +82,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
                             th scope="row" { (one.transactional_id) }
                             td { (one.state) }
                             td.number { (one.producer_id) }
-                            td.number { "node " (one.coordinator) }
+                            td.number data-sort=(one.coordinator) { "node " (one.coordinator) }
                         }
                     }
                 }
@@ -93,6 +90,16 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
         }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Transactions, "Transactions", body))
+}
+
+fn abort_form(id: &str) -> Markup {
+    let form = html! {
+        form method="post" action="/console/transactions/abort" {
+            input type="hidden" name="id" value=(id);
+            button.danger { "Abort " (id) }
+        }
+    };
+    confirm("Abort", "The transaction's records are discarded, and its producer is fenced.", form)
 }
 
 async fn abort(requester: Requester, form: Form) -> Result<Response, PageError> {

@@ -10,6 +10,7 @@ mod authorization;
 mod catalog;
 mod contract;
 mod decide;
+mod deletion;
 mod error;
 mod log;
 #[cfg(test)]
@@ -26,8 +27,9 @@ mod state;
 mod uses;
 
 pub use catalog::{Decoded, SchemaScope, Subject, SubjectVersion};
-pub use chronik_schemas::{ParsedSchema, SchemaType};
+pub use chronik_schemas::{ParsedSchema, SchemaType, frame, parse_value};
 pub use contract::Reference;
+pub use deletion::SoftDeleted;
 pub use error::RegistryError;
 pub use log::{Log, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC};
 pub use on_behalf::{NewSchema, SchemaSelector, SubjectSchema};

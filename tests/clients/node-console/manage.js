@@ -2,10 +2,183 @@
 // Topics, the record editor, schemas and access.
 
 const assert = require('node:assert/strict')
-const { start, bootstrap, unique } = require('../chronik.js')
-const { chronik, open, test } = require('./support.js')
+const { start, bootstrap, unique, until } = require('../chronik.js')
+const { checkPage, chronik, open, shop, test } = require('./support.js')
 
-test('a topic is created, produced to, browsed and deleted', async (context) => {
+/** @typedef {import('playwright-core').Page} Page */
+
+/**
+ * Goes from the overview to a section, with one click.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function openSection(page, name) {
+  await page.goto('/console')
+  await page.getByRole('navigation', { name: 'Console' }).getByRole('link', { name, exact: true }).click()
+}
+
+/**
+ * Registers an Avro schema.
+ * @param {string} origin
+ * @param {string} subject
+ * @param {unknown} schema
+ */
+async function register(origin, subject, schema) {
+  const body = JSON.stringify({ schema: JSON.stringify(schema) })
+  const response = await fetch(`${origin}/subjects/${subject}/versions`, { method: 'POST', headers: { 'content-type': 'application/json' }, body })
+  assert.equal(response.status, 200, await response.text())
+}
+
+/** Creates a topic of Avro refunds in the shop. */
+async function refunds() {
+  const { broker, origin } = await shop()
+  const topic = unique('refunds')
+  chronik(broker, ['topic', 'create', topic])
+  const amount = { name: 'amount', type: { type: 'bytes', logicalType: 'decimal', precision: 20, scale: 2 } }
+  const schema = { type: 'record', name: 'Refund', fields: [{ name: 'order', type: 'long' }, amount] }
+  await register(origin, `${topic}-value`, schema)
+  const newer = { ...schema, fields: [...schema.fields, { name: 'reason', type: 'string', default: '' }] }
+  return { broker, origin, topic, addVersion: () => register(origin, `${topic}-value`, newer) }
+}
+
+test('job: send a test record', async (context) => {
+  const { broker, origin, topic, addVersion } = await refunds()
+  await addVersion()
+  const page = await open(context, origin)
+  await openSection(page, 'Topics')
+  await page.getByRole('link', { name: `Produce: ${topic}` }).click()
+  const value = page.getByLabel('Value', { exact: true })
+  const status = page.locator('#record-value-status')
+  assert.deepEqual(Object.keys(JSON.parse(await value.inputValue())), ['order', 'amount', 'reason'])
+  await status.getByText(/^Matches schema/).waitFor()
+
+  await value.fill('{"order": 4711,')
+  await status.getByText(/invalid JSON.*line 1/).waitFor()
+  const wrong = '{"order": "many", "amount": 1}'
+  await value.fill(wrong)
+  await status.getByText(/does not match the schema: order/).waitFor()
+  await page.getByRole('button', { name: `Produce to ${topic}` }).click()
+  await page.getByRole('alert').getByText('Nothing was produced').waitFor()
+  assert.deepEqual([await value.inputValue(), await value.getAttribute('aria-invalid')], [wrong, 'true'])
+  await checkPage(page)
+
+  await page.getByLabel('Value format').selectOption({ label: 'Avro, version 1' })
+  await page.getByRole('button', { name: 'Insert a sample value' }).click()
+  await until('the sample replaces the text', async () => await value.inputValue() !== wrong)
+  assert.deepEqual(Object.keys(JSON.parse(await value.inputValue())), ['order', 'amount'])
+  await value.fill('{"order": 9007199254740993, "amount": 1234567890123456.78}')
+  await page.getByRole('button', { name: `Produce to ${topic}` }).click()
+  const link = page.getByRole('status').getByRole('link', { name: 'Open the record' })
+  assert.equal(await link.getAttribute('href'), `/console/topics/${topic}/records/0/0`)
+  assert.match(chronik(broker, ['consume', topic, '--schema']), /^\{"order":9007199254740993,"amount":"?1234567890123456\.78"?\}\n$/)
+  await checkPage(page)
+})
+
+test('job: fix and resend a record', async (context) => {
+  const { broker, origin, topic, addVersion } = await refunds()
+  chronik(broker, ['produce', topic, '--key', 'order-4711', '--header', 'source=web', '--value-schema-subject', `${topic}-value`], '{"order":4711,"amount":"-5.00"}\n')
+  await addVersion()
+  const page = await open(context, origin)
+  await openSection(page, 'Topics')
+  await page.getByRole('link', { name: `Records: ${topic}` }).click()
+  await page.locator('.record summary').click()
+  await page.getByRole('link', { name: 'Send again' }).click()
+  assert.equal(await page.getByLabel('Value format').locator(':checked').textContent(), 'Avro, version 1')
+  await page.locator('#record-value-status').getByText('Unchanged').waitFor()
+  const value = page.getByLabel('Value', { exact: true })
+  await value.fill((await value.inputValue()).replace('-5.00', '5.00'))
+  await page.getByRole('button', { name: `Produce to ${topic}` }).click()
+  await page.getByText('Produced to partition 0 at offset 1.').waitFor()
+  const [first, fixed] = chronik(broker, ['consume', topic, '--schema', '--json']).trim().split('\n').map((line) => JSON.parse(line))
+  assert.deepEqual(fixed, { ...first, offset: 1, timestamp: fixed.timestamp, value: fixed.value })
+  assert.deepEqual([fixed.value.order, Number(fixed.value.amount), 'reason' in fixed.value], [4711, 5, false])
+})
+
+test('job: who uses this topic?', async (context) => {
+  const page = await open(context, (await shop()).origin)
+  await openSection(page, 'Topics')
+  await page.getByRole('link', { name: 'orders', exact: true }).click()
+  const tile = (/** @type {string} */ name) => page.locator('.tiles div', { has: page.getByText(name, { exact: true }) }).locator('dd').innerText()
+  assert.match(await tile('Records'), /^6,000/)
+  assert.match(await tile('Size'), /^[\d.]+ KiB\s[\d.]+ [KM]iB with replicas$/)
+  assert.equal(await tile('Retention time'), '7 days')
+  assert.match(await page.getByRole('row', { name: /^billing/ }).innerText(), /6,000/)
+  await page.getByRole('link', { name: 'shipping' }).waitFor()
+  await page.getByText('Authorization is disabled').waitFor()
+  await page.locator('.tiles div', { hasText: 'Records in' }).getByText(/^[\d,.]+\/s/).waitFor()
+  assert.match(await page.locator('.topic-schemas').innerText(), /orders-value: Avro, version 1/)
+  assert.equal(await page.getByRole('link', { name: 'Changes in the audit log' }).getAttribute('href'), '/console/audit?resource=orders')
+  await page.locator('#partitions tbody tr').first().getByRole('cell', { name: /^\d, \d, \d$/ }).nth(1).waitFor()
+  await checkPage(page)
+})
+
+test('job: find the largest topic', async (context) => {
+  const page = await open(context, (await shop()).origin)
+  await openSection(page, 'Topics')
+  await page.getByRole('link', { name: 'Size' }).click()
+  await page.waitForURL('**/*sort=-size')
+  const names = await page.locator('#topics tbody th a').allTextContents()
+  assert.deepEqual(names.slice(0, 2).sort(), ['orders', 'orders-archive'])
+  await checkPage(page)
+})
+
+test('job: lower the retention', async (context) => {
+  const { broker, origin, topic } = await refunds()
+  const page = await open(context, origin)
+  await openSection(page, 'Topics')
+  await page.getByRole('link', { name: topic, exact: true }).click()
+  await page.getByRole('button', { name: 'Edit retention.ms' }).click()
+  const value = page.getByLabel('New value')
+  assert.equal(await value.inputValue(), '7 days')
+  await value.fill('soon')
+  await value.press('Enter')
+  await page.locator('#change-config').getByRole('alert').getByText('expected whole milliseconds').waitFor()
+  await value.fill('3d')
+  await checkPage(page)
+  await value.press('Enter')
+  await page.getByText('Records older than 3 days will be deleted.').waitFor()
+  assert.doesNotMatch(chronik(broker, ['topic', 'describe', topic]), /retention\.ms/)
+  await page.getByRole('button', { name: 'Change retention.ms' }).click()
+  await page.getByRole('row', { name: /^retention\.ms 3 days 259200000 topic override/ }).waitFor()
+  assert.match(chronik(broker, ['topic', 'describe', topic]), /retention\.ms/)
+})
+
+test('job: delete a schema', async (context) => {
+  const { origin, topic, addVersion } = await refunds()
+  await addVersion()
+  const subject = `${topic}-value`
+  const page = await open(context, origin)
+  await openSection(page, 'Schemas')
+  await page.getByRole('link', { name: subject }).click()
+  await page.getByText('Delete version 2', { exact: true }).click()
+  await page.getByRole('button', { name: 'Soft-delete version 2' }).click()
+  await page.getByRole('heading', { name: 'Soft-deleted versions' }).waitFor()
+  assert.deepEqual(await (await fetch(`${origin}/subjects/${subject}/versions`)).json(), [1])
+  await page.getByText('Delete version 2 permanently').click()
+  await checkPage(page)
+  await page.getByText('Delete the subject', { exact: true }).click()
+  await page.getByRole('button', { name: 'Soft-delete the subject' }).click()
+  await page.getByText('Delete the subject permanently').click()
+  await page.getByRole('textbox').fill(subject)
+  await page.getByRole('button', { name: 'Permanently delete the subject' }).click()
+  await page.waitForURL('**/console/schemas')
+  assert.equal((await fetch(`${origin}/subjects/${subject}/versions?deleted=true`)).status, 404)
+})
+
+test('a reassignment without target nodes keeps its input', async (context) => {
+  const page = await open(context, (await shop()).origin)
+  await page.goto('/console/topics/payments')
+  await page.getByText('Reassign replicas').click()
+  await page.getByLabel('Replication factor').fill('2')
+  await page.getByRole('button', { name: 'Preview' }).click()
+  await page.getByRole('alert').getByText('no node is selected').waitFor()
+  for (const node of ['Node 1', 'Node 2']) await page.getByLabel(node).check()
+  await page.getByRole('button', { name: 'Preview' }).click()
+  await page.getByText('chronik topic reassign payments --to-nodes 1,2 --replication-factor 2').waitFor()
+  await checkPage(page)
+})
+
+test('a topic is created, produced to and deleted', async (context) => {
   const broker = await bootstrap()
   const page = await open(context, `http://${broker}`)
   const topic = unique('made')
@@ -14,17 +187,17 @@ test('a topic is created, produced to, browsed and deleted', async (context) => 
   await page.getByText('New topic').click()
   await page.getByLabel('Name').fill(topic)
   await page.getByLabel('Partitions').fill('2')
-  assert.equal(await page.locator('code.command').textContent(), `chronik topic create ${topic} --partitions 2`)
+  await page.getByLabel('Retention time').fill('3d')
+  assert.equal(await page.locator('code.command').textContent(), `chronik topic create ${topic} --partitions 2 --config retention.ms=3d`)
   await page.getByRole('button', { name: 'Create' }).click()
-  await page.getByRole('link', { name: 'Records' }).click()
-  await page.getByText('Produce a record').click()
+  await page.getByRole('link', { name: 'Produce', exact: true }).click()
   await page.getByLabel('Value', { exact: true }).fill('<img src=x onerror=alert(1)>')
   await page.getByRole('button', { name: `Produce to ${topic}` }).click()
-  await page.locator('.record summary').click()
-  assert.equal(await page.locator('.record pre').textContent(), '<img src=x onerror=alert(1)>')
+  await page.getByText('Produced to partition 0 at offset 0.').waitFor()
+  assert.equal(chronik(broker, ['consume', topic]), '<img src=x onerror=alert(1)>\n')
   await page.goto(`/console/topics/${topic}`)
   await page.getByText('Delete the topic').click()
-  await page.getByLabel('The topic and all its records').fill(topic)
+  await page.getByRole('textbox', { name: 'Type the topic name' }).fill(topic)
   await page.getByRole('button', { name: `Delete ${topic}` }).click()
   await page.waitForURL('**/console/topics')
   assert.equal(await page.getByRole('link', { name: topic }).count(), 0)
@@ -45,8 +218,7 @@ test('emptying a topic requires typing its name', async (context) => {
   assert.equal(await form.locator('input:invalid').count(), 1)
   await form.getByRole('textbox').fill(topic)
   await form.getByRole('button', { name: `Empty ${topic}` }).click()
-  await page.getByRole('link', { name: 'Records' }).click()
-  await page.getByText('0 records').waitFor()
+  await page.locator('.tiles').getByText('0 by offsets').waitFor()
 })
 
 test('a schema is registered after a compatibility check', async (context) => {
@@ -82,8 +254,8 @@ test('long lists are filtered while typing', async (context) => {
   const page = await open(context, `http://${broker}`)
   await page.goto('/console/topics')
   await page.getByRole('searchbox', { name: 'Filter' }).fill(one.toUpperCase())
-  await page.getByRole('link', { name: other }).waitFor({ state: 'detached' })
-  assert.equal(await page.getByRole('link', { name: one }).isVisible(), true)
+  await page.getByRole('link', { name: other, exact: true }).waitFor({ state: 'detached' })
+  assert.equal(await page.getByRole('link', { name: one, exact: true }).isVisible(), true)
   await page.reload()
   assert.equal(await page.getByRole('searchbox', { name: 'Filter' }).inputValue(), one.toUpperCase())
 })
@@ -109,12 +281,11 @@ test('a double click writes one record', async (context) => {
   const topic = unique('once')
   chronik(broker, ['topic', 'create', topic])
   const page = await open(context, `http://${broker}`)
-  await page.goto(`/console/topics/${topic}/records`)
-  await page.getByText('Produce a record').click()
+  await page.goto(`/console/topics/${topic}/produce`)
   await page.getByLabel('Value', { exact: true }).fill('once')
   let sent = 0
   const wait = (/** @type {number} */ ms) => new Promise((resolve) => setTimeout(resolve, ms))
-  await page.route('**/records', async (route) => {
+  await page.route('**/produce', async (route) => {
     sent += 1
     await wait(1000)
     await route.continue()
@@ -124,7 +295,7 @@ test('a double click writes one record', async (context) => {
     await new Promise((resolve) => setTimeout(resolve, 200))
     button.click()
   })
-  await page.locator('.record').waitFor()
+  await page.getByText('Produced to partition').waitFor()
   assert.equal(sent, 1)
   assert.equal(chronik(broker, ['consume', topic]), 'once\n')
 })
@@ -139,9 +310,14 @@ test('a quota is set and removed', async (context) => {
   await form.getByLabel('User').fill(user)
   await form.getByLabel('Limit').fill('1048576')
   assert.equal(await form.locator('code.command').textContent(), `kafka-configs.sh --bootstrap-server HOST:9092 --alter --user ${user} --add-config producer_byte_rate=1048576`)
+  await form.getByLabel('Limit').fill('1.5 MiB')
+  assert.equal(await form.locator('code.command').isVisible(), false)
   await form.getByRole('button', { name: 'Set quota' }).click()
   const row = page.getByRole('row', { name: user })
-  assert.match(await row.textContent() ?? '', /1.0 MiB/)
+  assert.match(await row.textContent() ?? '', /1,536 KiB/)
+  assert.equal(await row.getByRole('button').count(), 0)
+  await row.getByText('Remove', { exact: true }).click()
+  await checkPage(page)
   await row.getByRole('button').click()
   await row.waitFor({ state: 'detached' })
 })

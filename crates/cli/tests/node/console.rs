@@ -104,8 +104,8 @@ fn records_are_downloaded_and_sent_again() {
     let printed = node.admin(&["consume", "orders", "--json"]);
     assert_eq!(lines, stdout(&printed));
 
-    let again = get(&node, &format!("/console/topics/orders/records{}", link(&page, ">Send again<"))).body;
-    assert!(again.contains("value=\"00ff\"") && again.contains("checked"), "{again}");
+    let again = get(&node, &link(&page, ">Send again<")).body;
+    assert!(again.contains("\n00ff</textarea>") && again.contains("checked"), "{again}");
     assert!(get(&node, "/console/topics/orders/records").body.contains("2 records<"));
     assert_eq!(get(&node, "/console/topics/orders/records/file?form=csv&records=0:7").status, 400);
 }
@@ -256,7 +256,7 @@ fn an_administrator_manages_users_acls_and_quotas() {
     assert_eq!(change("/console/access/quotas", "ip=x&limit=connection_creation_rate&value=50"), 400);
     let page = send(&node, "GET", "/console/access", &admin, "").body;
     assert!(
-        page.contains("User bob") && page.contains("1.0 MiB") && page.contains("Client id (default)"),
+        page.contains("User bob") && page.contains(">1 MiB<") && page.contains("Client id (default)"),
         "{page}"
     );
     assert_eq!(change("/console/access/quotas", "user=bob&limit=producer_byte_rate"), 303);

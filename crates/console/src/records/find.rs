@@ -40,8 +40,6 @@ pub(super) struct RecordQuery {
     /// The exact key.
     pub(super) key: String,
     limit: Option<usize>,
-    /// A record to send again, such as `0:10`.
-    pub(super) again: Option<String>,
 }
 
 impl RecordQuery {
