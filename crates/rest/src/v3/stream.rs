@@ -39,11 +39,14 @@ const TICK: Duration = Duration::from_millis(500);
 const LINGER: Duration = Duration::from_millis(1);
 const LINGER_MAX: Duration = Duration::from_millis(20);
 
-/// A batch waits for no more chunks once it has this many bytes.
-const LINGER_BYTES_MAX: usize = 1 << 20;
+/// The range of a stream's batch size, in bytes of JSON. It starts small, doubles after a large batch, and halves after
+/// a slow one: a quota throttles a batch in proportion to its size, and must not make it time out.
+const BATCH_BYTES_MIN: usize = 16 << 10;
+const BATCH_BYTES_MAX: usize = 1 << 20;
+const SLOW_BATCH: Duration = Duration::from_secs(5);
 
-/// Nor does it once the next record has this many. That record's bytes stay in memory when the batch's reservation
-/// ends, so they must be few.
+/// A batch waits for no more chunks once the next record has this many bytes. They stay in memory when the batch's
+/// reservation ends, so they must be few.
 const INCOMPLETE_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum records in one batch.
@@ -100,6 +103,7 @@ async fn respond(
         active_at: Instant::now(),
         splitter: JsonSplitter::default(),
         unwritten: JsonValues::default(),
+        batch_bytes: if is_one_piece { BODY_BYTES_MAX } else { BATCH_BYTES_MIN },
         reported: 0,
         lines: Vec::new(),
     };
@@ -155,6 +159,8 @@ struct ProduceStream {
     active_at: Instant,
     splitter: JsonSplitter,
     unwritten: JsonValues,
+    /// The size at which the next batch is full.
+    batch_bytes: usize,
     /// The number of records that have a report, which is the index of the next.
     reported: u64,
     /// Reports that are not queued yet.
@@ -236,7 +242,7 @@ impl ProduceStream {
         }
         let deadline = Instant::now() + LINGER_MAX;
         while self.body_end.is_none()
-            && self.splitter.complete_bytes() < LINGER_BYTES_MAX
+            && self.splitter.complete_bytes() < self.batch_bytes
             && self.splitter.incomplete_bytes() < INCOMPLETE_BYTES_MAX
             && Instant::now() < deadline
             && timeout(LINGER, self.read_chunk()).await.is_ok()
@@ -269,7 +275,9 @@ impl ProduceStream {
         // Schemas, partitions and permissions may change during a stream, so nothing is cached across batches.
         let mut schemas = SchemaResolver::new(&self.registry, &self.requester, &self.topic);
         let (mut read, mut size, mut outcome) = (Vec::new(), RequestSize::default(), Ok(()));
+        let (began, mut bytes) = (Instant::now(), 0);
         while let Some(text) = self.unwritten.next_text() {
+            bytes += text.len();
             let record = match parse(text) {
                 Ok(Ok(record)) => record.into_new(&mut schemas).await,
                 Ok(Err(invalid)) => Err(invalid),
@@ -280,7 +288,7 @@ impl ProduceStream {
             };
             let is_full = size.add(record.as_ref().map(|(record, ..)| record)).is_err();
             read.push(record);
-            if is_full || read.len() == BATCH_RECORDS_MAX {
+            if is_full || bytes >= self.batch_bytes || read.len() == BATCH_RECORDS_MAX {
                 break;
             }
             tokio::task::consume_budget().await;
@@ -297,6 +305,11 @@ impl ProduceStream {
             }
         }
         self.cluster.client = client_of(&self.requester);
+        if began.elapsed() >= SLOW_BATCH {
+            self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
+        } else if bytes >= self.batch_bytes / 2 && self.batch_bytes < BATCH_BYTES_MAX {
+            self.batch_bytes *= 2;
+        }
         outcome
     }
 

@@ -280,7 +280,7 @@ fn a_stream_is_authorized_audited_and_counted_throughout() {
 }
 
 #[test]
-fn a_throttled_stream_is_not_idle() {
+fn a_throttled_stream_does_not_time_out() {
     let node = start(&["--connections-max-idle-ms", "2s"]);
     let form = "Content-Type: application/x-www-form-urlencoded\r\n";
     let quota = "user=ANONYMOUS&limit=producer_byte_rate&value=10000";
@@ -290,4 +290,9 @@ fn a_throttled_stream_is_not_idle() {
     let began = std::time::Instant::now();
     assert_eq!(stream.produce(&record(&"x".repeat(150_000)))["offset"], 1);
     assert!(began.elapsed().as_secs() >= 3, "it was not throttled");
+    // In one batch, these would be throttled for longer than the produce timeout.
+    let records = record(&"x".repeat(1_000)).repeat(900);
+    let mut socket = stream.socket.get_ref().try_clone().unwrap();
+    std::thread::spawn(move || socket.write_all(chunk(&records).as_bytes()));
+    assert_eq!(stream.report()["offset"], 2);
 }
