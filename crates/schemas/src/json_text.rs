@@ -80,18 +80,18 @@ fn without_comments(text: &str) -> Option<String> {
 
 /// Writes a value without whitespace.
 pub(crate) fn write(out: &mut String, value: &Value) {
-    write_with(out, value, &write_string);
+    write_with(out, value, &write_number);
 }
 
-/// Writes a value without whitespace, using `string` for its strings.
-pub(crate) fn write_with(out: &mut String, value: &Value, string: &dyn Fn(&mut String, &str)) {
+/// Writes a value without whitespace, using `number` for its numbers.
+pub(crate) fn write_with(out: &mut String, value: &Value, number: &dyn Fn(&mut String, &Number)) {
     match value {
         Value::Null => out.push_str("null"),
         Value::Bool(true) => out.push_str("true"),
         Value::Bool(false) => out.push_str("false"),
-        Value::Number(number) => write_number(out, number),
-        Value::String(text) => string(out, text),
-        Value::Array(items) => write_list(out, items, |out, item| write_with(out, item, string)),
+        Value::Number(value) => number(out, value),
+        Value::String(text) => write_string(out, text),
+        Value::Array(items) => write_list(out, items, |out, item| write_with(out, item, number)),
         Value::Object(fields) => {
             out.push('{');
             for (at, (name, value)) in fields.iter().enumerate() {
@@ -100,7 +100,7 @@ pub(crate) fn write_with(out: &mut String, value: &Value, string: &dyn Fn(&mut S
                 }
                 write_string(out, name);
                 out.push(':');
-                write_with(out, value, string);
+                write_with(out, value, number);
             }
             out.push('}');
         }
@@ -140,13 +140,30 @@ pub(crate) fn write_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
-fn write_number(out: &mut String, number: &Number) {
-    match number.as_f64().filter(|_| number.is_f64()) {
-        Some(float) => write_double(out, float),
-        None => {
-            let _ = write!(out, "{number}");
-        }
+/// Writes a number as Avro's Java library does: an integer with all its digits, anything else as a double.
+pub(crate) fn write_number(out: &mut String, number: &Number) {
+    if number.is_f64() || number.as_str() == "-0" {
+        write_rounded(out, number);
+    } else {
+        out.push_str(number.as_str());
     }
+}
+
+/// Writes a number as a double, unless it is a 64-bit integer or beyond the range of doubles.
+pub(crate) fn write_rounded(out: &mut String, number: &Number) {
+    let is_integer = (number.is_i64() || number.is_u64()) && number.as_str() != "-0";
+    match number.as_f64().filter(|_| !is_integer) {
+        Some(double) => write_double(out, double),
+        None => out.push_str(number.as_str()),
+    }
+}
+
+/// Returns the canonical text of an Avro schema with its long integers rounded, if it may have any.
+pub(crate) fn rounded(canonical: &str) -> Option<String> {
+    canonical.split(|each: char| !each.is_ascii_digit()).find(|digits| digits.len() >= 19)?;
+    let mut out = String::new();
+    write_with(&mut out, &parse(canonical).ok()?, &write_rounded);
+    Some(out)
 }
 
 /// Writes a number as Java's `Double.toString` does: in decimal notation from 0.001 to 10,000,000, otherwise with an
@@ -221,6 +238,8 @@ mod tests {
             (json!(1.25e30), "1.25E30"),
             (json!(-7), "-7"),
             (json!(u64::MAX), "18446744073709551615"),
+            (json!(u128::MAX), "340282366920938463463374607431768211455"),
+            (parse("[-0,0.10,3.141592653589793238]").unwrap(), "[-0.0,0.1,3.141592653589793]"),
         ];
         for (value, text) in cases {
             assert_eq!(written(&value), text);

@@ -148,6 +148,18 @@ impl ParsedSchema {
         }
     }
 
+    /// Returns whether `stored` is the text that earlier releases, which rounded numbers beyond 64 bits, stored for this
+    /// schema. Its clients must still find it.
+    pub fn was_rounded_to(&self, stored: &str) -> bool {
+        match self {
+            ParsedSchema::Avro(schema) => {
+                crate::json_text::rounded(schema.canonical()).as_deref() == Some(stored)
+            }
+            ParsedSchema::Json(schema) => schema.rounded() == Some(stored),
+            ParsedSchema::Protobuf(_) => false,
+        }
+    }
+
     /// Returns the text that all equivalent schemas share (`normalize=true`).
     pub fn normalized(&self) -> String {
         match self {
@@ -270,6 +282,18 @@ fn fill(message: &str, reader: &str, writer: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_numbers_are_exact_and_match_their_rounded_texts() {
+        let field = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"double","default":#}]}"#;
+        for (kind, text) in [(SchemaType::Json, r#"{"const":#}"#), (SchemaType::Avro, field)] {
+            let exact = text.replace('#', "12345678901234567890123");
+            let schema = ParsedSchema::parse(kind, &exact, &[]).unwrap();
+            assert_eq!(schema.canonical(), exact);
+            assert!(schema.was_rounded_to(&text.replace('#', "1.2345678901234568E22")));
+            assert!(!schema.was_rounded_to(&text.replace('#', "12345678901234567890124")));
+        }
+    }
 
     #[test]
     fn schemas_report_their_own_names() {

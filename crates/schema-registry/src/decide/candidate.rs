@@ -214,6 +214,7 @@ impl CandidateSchema {
         if sorted(&self.schema.references) == sorted(&numbered(state, subject, &other.references)) {
             // Another registry may format the same schema differently.
             return self.schema.text == other.text
+                || self.parsed.was_rounded_to(&other.text)
                 || parsed().is_ok_and(|parsed| parsed.canonical() == self.parsed.canonical());
         }
         // Classes generated from Avro schemas inline all referenced types into one text.

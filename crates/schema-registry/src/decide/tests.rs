@@ -140,6 +140,18 @@ fn a_schema_is_found_with_its_references_inlined() {
 }
 
 #[test]
+fn a_schema_that_was_stored_with_a_rounded_number_keeps_its_id() {
+    let mut registry = Registry::default();
+    let with = |number: &str| json!({"schema": format!(r#"{{"type":"long","limit":{number}}}"#)});
+    assert_eq!(registry.register("old", with("1.2345678901234568E22")), Ok((1, 1)));
+    let exact = with("12345678901234567890123");
+    assert_eq!(registry.find("old", exact.clone()), Ok(("old".to_owned(), 1)));
+    assert_eq!(registry.register("old", exact.clone()), Ok((1, 1)));
+    assert_eq!(registry.register("new", exact), Ok((2, 1)));
+    assert_eq!(registry.find("new", with("12345678901234567890124")), Err(40403));
+}
+
+#[test]
 fn references_may_come_in_any_order() {
     let mut registry = Registry::default();
     registry.set("", json!({"normalize": true}));

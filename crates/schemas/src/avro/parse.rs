@@ -316,11 +316,11 @@ impl AvroParser {
     }
 }
 
-/// Replaces every number that is not a 64-bit integer with the nearest `double`. The canonical text, and with it the
+/// Replaces every number that is not an integer with the nearest `double`. The canonical text, and with it the
 /// schema's id, must not depend on how a number is spelled: `1.50` is `1.5`.
 fn to_doubles(json: &mut Value) -> Result<(), InvalidSchema> {
     match json {
-        Value::Number(number) if number.as_str() == "-0" || !(number.is_i64() || number.is_u64()) => {
+        Value::Number(number) if number.as_str() == "-0" || number.as_str().contains(['.', 'e']) => {
             let double = number.as_f64().map(Value::from);
             *json = double.ok_or_else(|| {
                 InvalidSchema(format!("{} is out of range for a double; write it as a string", short(json)))

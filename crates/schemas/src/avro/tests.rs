@@ -51,7 +51,7 @@ fn the_spelling_of_a_number_does_not_change_a_schema() {
         ("1e-999", "0.0"),
         ("0.1234567890123456789", "0.12345678901234568"),
         ("18446744073709551615", "18446744073709551615"),
-        ("100000000000000000000", "1.0E20"),
+        ("100000000000000000001", "100000000000000000001"),
     ] {
         assert_eq!(canonical(&fixed(written)), fixed(printed));
         // Two definitions of a name must be equal.

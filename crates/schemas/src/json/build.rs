@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::documents::{DocumentLocation, ReferenceIndex, SchemaDocuments};
+use super::decimal::Decimal;
+use super::documents::{DocumentLocation, ReferenceIndex, ReferenceTarget, SchemaDocuments};
 use super::draft::JsonSchemaDraft;
 use super::model::{
     AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, SchemaRule,
@@ -96,16 +97,13 @@ impl<'a> ModelBuilder<'a> {
                 )));
             }
         };
-        let leftover = match self.draft {
-            JsonSchemaDraft::Of2019 | JsonSchemaDraft::Of2020 => [
-                self.optional(location, location.value.get("unevaluatedProperties"))?,
-                self.optional(location, location.value.get("unevaluatedItems"))?,
-            ],
-            _ => [None; 2],
-        };
+        if self.draft >= JsonSchemaDraft::Of2019 {
+            // The model omits some subschemas, but they must be valid too.
+            self.optional(location, location.value.get("unevaluatedProperties"))?;
+            self.optional(location, location.value.get("unevaluatedItems"))?;
+        }
         if let Some(rule) = self.model.rules.get_mut(id) {
             rule.kind = kind;
-            rule.leftover = leftover;
             rule.has_default = location.value.get("default").is_some();
             rule.connect_bytes = location.value.get("connect.type").and_then(Value::as_str) == Some("bytes");
         }
@@ -113,12 +111,7 @@ impl<'a> ModelBuilder<'a> {
     }
 
     fn add(&mut self, kind: Constraint) -> RuleId {
-        self.model.rules.push(SchemaRule {
-            kind,
-            has_default: false,
-            leftover: [None; 2],
-            connect_bytes: false,
-        });
+        self.model.rules.push(SchemaRule { kind, has_default: false, connect_bytes: false });
         self.model.rules.len() - 1
     }
 
@@ -133,12 +126,12 @@ impl<'a> ModelBuilder<'a> {
             let Some(reference) = object.get(word) else { continue };
             let reference = reference.as_str().ok_or_else(|| wrong(word, "a URI reference", reference))?;
             parts.push(match self.index.find(location, reference)? {
-                Some(found) => {
+                ReferenceTarget::Schema(found) => {
                     let (id, new) = self.id_of(found);
                     self.referred.extend(new.then_some((id, found)));
                     Constraint::Same(id)
                 }
-                None => Constraint::Anything,
+                ReferenceTarget::MetaSchema(_) => Constraint::Anything,
             });
             if self.draft < JsonSchemaDraft::Of2019 {
                 // Sibling keywords are ignored.
@@ -146,7 +139,7 @@ impl<'a> ModelBuilder<'a> {
             }
         }
         if let Some(values) = object.get("enum") {
-            parts.push(Constraint::Enum(list("enum", values)?.clone()));
+            parts.push(Constraint::Enum(list("enum", values)?.iter().map(comparable).collect()));
         }
         for (word, how) in
             [("allOf", Combinator::All), ("anyOf", Combinator::Any), ("oneOf", Combinator::One)]
@@ -168,7 +161,7 @@ impl<'a> ModelBuilder<'a> {
             parts.push(Constraint::Not(self.schema(location.at(schema))?));
         }
         if let Some(value) = object.get("const").filter(|_| self.draft > JsonSchemaDraft::Four) {
-            parts.push(Constraint::Const(value.clone()));
+            parts.push(Constraint::Const(comparable(value)));
         }
         match object.get("type") {
             None => {
@@ -179,11 +172,11 @@ impl<'a> ModelBuilder<'a> {
                     (OF_TEXTS, "string"),
                 ] {
                     if words.iter().any(|word| object.contains_key(*word)) {
-                        parts.push(self.typed(location, object, name, false)?);
+                        parts.push(self.typed(location, object, name)?);
                     }
                 }
             }
-            Some(Value::String(name)) => parts.push(self.typed(location, object, name, true)?),
+            Some(Value::String(name)) => parts.push(self.typed(location, object, name)?),
             Some(names) => {
                 let mut all = Vec::new();
                 let mut seen = HashSet::new();
@@ -193,7 +186,7 @@ impl<'a> ModelBuilder<'a> {
                     if !seen.insert(name) {
                         continue;
                     }
-                    let kind = self.typed(location, object, name, true)?;
+                    let kind = self.typed(location, object, name)?;
                     all.push(self.add(kind));
                 }
                 parts.push(Constraint::Group(Combinator::Any, all));
@@ -202,12 +195,10 @@ impl<'a> ModelBuilder<'a> {
         if self.draft >= JsonSchemaDraft::Seven
             && ["if", "then", "else"].iter().any(|word| object.contains_key(*word))
         {
-            let [test, then, or_else] = ["if", "then", "else"].map(|word| object.get(word));
-            parts.push(Constraint::Conditional([
-                self.optional(location, test)?,
-                self.optional(location, then)?,
-                self.optional(location, or_else)?,
-            ]));
+            for word in ["if", "then", "else"] {
+                self.optional(location, object.get(word))?;
+            }
+            parts.push(Constraint::Conditional(()));
         }
         Ok(match parts.len() {
             0 => Constraint::Anything,
@@ -216,17 +207,18 @@ impl<'a> ModelBuilder<'a> {
         })
     }
 
-    /// Builds the constraints for one type, and optionally rejects all other types.
+    /// Builds the constraints for one type.
     fn typed(
         &mut self,
         location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         name: &str,
-        only: bool,
     ) -> Result<Constraint, InvalidSchema> {
         let number = |word: &str| match object.get(word) {
             None => Ok(None),
-            Some(value) => value.as_f64().map(Some).ok_or_else(|| wrong(word, "a number", value)),
+            // Unlike `as_f64`, this accepts numbers beyond the range of floats.
+            Some(Value::Number(number)) => Ok(number.as_str().parse::<f64>().ok()),
+            Some(value) => Err(wrong(word, "a number", value)),
         };
         Ok(match name {
             "null" => Constraint::Null,
@@ -238,13 +230,12 @@ impl<'a> ModelBuilder<'a> {
                     _ => number(word),
                 };
                 let multiple_of = number("multipleOf")?;
-                if multiple_of == Some(0.0) {
+                if object.get("multipleOf").and_then(Value::as_number).and_then(Decimal::of)
+                    == Some(Decimal::default())
+                {
                     return Err(InvalidSchema("\"multipleOf\" must not be 0".to_owned()));
                 }
-                let switch = |word: &str| object.get(word) == Some(&Value::Bool(true));
                 Constraint::Number(Box::new(NumberRules {
-                    only,
-                    excluded: [switch("exclusiveMaximum"), switch("exclusiveMinimum")],
                     integer: name == "integer",
                     maximum: number("maximum")?,
                     minimum: number("minimum")?,
@@ -254,7 +245,6 @@ impl<'a> ModelBuilder<'a> {
                 }))
             }
             "string" => Constraint::Text(Box::new(StringRules {
-                only,
                 longest: number("maxLength")?,
                 shortest: number("minLength")?,
                 pattern: match object.get("pattern") {
@@ -266,9 +256,6 @@ impl<'a> ModelBuilder<'a> {
             })),
             "array" => {
                 let mut lists = ArrayRules {
-                    sees_some: self.draft == JsonSchemaDraft::Of2020,
-                    closes: self.draft >= JsonSchemaDraft::Of2019,
-                    only,
                     most: number("maxItems")?,
                     least: number("minItems")?,
                     unique: object.get("uniqueItems") == Some(&Value::Bool(true)),
@@ -283,7 +270,6 @@ impl<'a> ModelBuilder<'a> {
             }
             "object" => {
                 let mut objects = ObjectRules {
-                    only,
                     most: number("maxProperties")?,
                     least: number("minProperties")?,
                     others: self.others(location, object.get("additionalProperties"))?,
@@ -333,8 +319,7 @@ impl<'a> ModelBuilder<'a> {
         if others.is_some() {
             lists.others = self.others(location, others)?;
         }
-        lists.some =
-            self.optional(location, object.get("contains").filter(|_| self.draft > JsonSchemaDraft::Four))?;
+        self.optional(location, object.get("contains").filter(|_| self.draft > JsonSchemaDraft::Four))?;
         lists.unevaluated = self.optional(location, object.get("unevaluatedItems"))?;
         Ok(())
     }
@@ -348,8 +333,7 @@ impl<'a> ModelBuilder<'a> {
         into.properties = self.schemas(location, object, "properties")?;
         let patterns = self.schemas(location, object, "patternProperties")?;
         into.patterns = patterns.into_iter().map(|(text, id)| (LazyRegex::new(&text), id)).collect();
-        into.names = self
-            .optional(location, object.get("propertyNames").filter(|_| self.draft > JsonSchemaDraft::Four))?;
+        self.optional(location, object.get("propertyNames").filter(|_| self.draft > JsonSchemaDraft::Four))?;
         if let Some(names) =
             object.get("required").filter(|names| !names.is_boolean() || self.draft > JsonSchemaDraft::Four)
         {
@@ -408,6 +392,19 @@ impl<'a> ModelBuilder<'a> {
             Some(Value::Bool(false)) => AdditionalRule::Forbidden,
             Some(schema) => AdditionalRule::Fit(self.schema(location.at(schema))?),
         })
+    }
+}
+
+/// Returns a constant in which fractions of equal value have the same text, because `Value` compares numbers by text.
+fn comparable(value: &Value) -> Value {
+    match value {
+        Value::Number(number) if number.as_str().contains(['.', 'e']) => {
+            let normal = Decimal::of(number).and_then(|exact| exact.to_string().parse().ok());
+            Value::Number(normal.unwrap_or_else(|| number.clone()))
+        }
+        Value::Array(items) => items.iter().map(comparable).collect(),
+        Value::Object(fields) => fields.iter().map(|(name, value)| (name, comparable(value))).collect(),
+        other => other.clone(),
     }
 }
 

@@ -27,6 +27,22 @@ const OF_NAMES: &[&str] =
 pub(super) struct SchemaDocuments {
     /// The documents with their URIs, the root schema first.
     list: Vec<(String, Value)>,
+    /// The dialect of each document.
+    dialects: Vec<Dialect>,
+}
+
+/// The keywords that a document's meta-schema defines.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Dialect {
+    pub(super) draft: JsonSchemaDraft,
+    /// False if a custom meta-schema omits the validation vocabulary.
+    pub(super) has_assertions: bool,
+}
+
+/// What a `$ref` refers to.
+pub(super) enum ReferenceTarget<'a> {
+    Schema(DocumentLocation<'a>),
+    MetaSchema(JsonSchemaDraft),
 }
 
 /// A location in a document.
@@ -41,8 +57,10 @@ pub(super) struct DocumentLocation<'a> {
 pub(super) struct ReferenceIndex<'a> {
     documents: &'a SchemaDocuments,
     named: HashMap<String, DocumentLocation<'a>>,
-    /// The base URI for the `$ref`s within a schema, by the schema's memory address.
+    /// The base URI of each schema, by the schema's memory address.
     bases: HashMap<*const Value, Rc<str>>,
+    /// The dynamic anchors of each resource, by the memory address of its base URI. A `$recursiveAnchor` has no name.
+    dynamic: HashMap<*const str, Vec<(&'a str, DocumentLocation<'a>)>>,
     left: Cell<usize>,
 }
 
@@ -59,7 +77,17 @@ impl SchemaDocuments {
                 .map_err(|error| InvalidSchema(format!("invalid reference {}: {error}", each.name)))?;
             list.push((resolve(&home, &each.name), value));
         }
-        Ok(SchemaDocuments { list })
+        let of_root = list.first().and_then(|(_, root)| declared_dialect(root, &list));
+        let of_root = of_root.unwrap_or(Dialect { draft, has_assertions: true });
+        // Referenced documents inherit the dialect, unless they declare their own.
+        let dialects =
+            list.iter().map(|(_, value)| declared_dialect(value, &list).unwrap_or(of_root)).collect();
+        Ok(SchemaDocuments { list, dialects })
+    }
+
+    pub(super) fn dialect(&self, location: DocumentLocation<'_>) -> Dialect {
+        let default = Dialect { draft: JsonSchemaDraft::Seven, has_assertions: true };
+        self.dialects.get(location.document).copied().unwrap_or(default)
     }
 
     pub(super) fn root(&self) -> DocumentLocation<'_> {
@@ -72,18 +100,13 @@ impl SchemaDocuments {
             documents: self,
             named: HashMap::new(),
             bases: HashMap::new(),
+            dynamic: HashMap::new(),
             left: Cell::new(MAX_ADDRESSES),
         };
         for (document, (address, value)) in self.list.iter().enumerate() {
             let location = DocumentLocation { value, document };
             index.named.insert(without_fragment(address).to_owned(), location);
-            // Referenced documents inherit the draft, unless they declare their own.
-            let draft = if value.get("$schema").is_some() {
-                JsonSchemaDraft::of(value)
-            } else {
-                JsonSchemaDraft::of(self.root().value)
-            };
-            index.add(location, &address.as_str().into(), draft, false)?;
+            index.add(location, &address.as_str().into(), self.dialect(location).draft, false)?;
         }
         Ok(index)
     }
@@ -116,12 +139,12 @@ impl<'a> ReferenceIndex<'a> {
                         self.named.entry(address).or_insert(location);
                     }
                 }
-                if object.contains_key("$ref")
-                    || object.contains_key("$dynamicRef")
-                    || object.contains_key("$recursiveRef")
+                let recursive = (object.get("$recursiveAnchor") == Some(&Value::Bool(true))).then_some("");
+                for name in object.get("$dynamicAnchor").and_then(Value::as_str).into_iter().chain(recursive)
                 {
-                    self.bases.insert(location.value, base.clone());
+                    self.dynamic.entry(Rc::as_ptr(&base)).or_default().push((name, location));
                 }
+                self.bases.insert(location.value, base.clone());
                 // The contents of these keywords are not schemas, even if they look like one.
                 let mut inner = object.iter().filter(|(name, _)| {
                     by_name || !matches!(name.as_str(), "const" | "enum" | "default" | "examples")
@@ -145,17 +168,25 @@ impl<'a> ReferenceIndex<'a> {
         Ok(resolve(base, reference))
     }
 
+    /// Returns the dynamic anchors of the resource that contains a location.
+    pub(super) fn dynamic_anchors(
+        &self,
+        location: DocumentLocation<'a>,
+    ) -> &[(&'a str, DocumentLocation<'a>)] {
+        let base = self.bases.get(&std::ptr::from_ref(location.value));
+        base.and_then(|base| self.dynamic.get(&Rc::as_ptr(base))).map_or(&[], Vec::as_slice)
+    }
+
     /// Resolves a `$ref` at this location.
     pub(super) fn find(
         &self,
         from: DocumentLocation<'a>,
         reference: &str,
-    ) -> Result<Option<DocumentLocation<'a>>, InvalidSchema> {
+    ) -> Result<ReferenceTarget<'a>, InvalidSchema> {
         let base = self.bases.get(&std::ptr::from_ref(from.value));
         let address = self.resolve(base.map_or(HOME, |base| base), reference)?;
-        if JsonSchemaDraft::of_address(&address).is_some() {
-            // A well-known meta-schema, which places no constraints on records.
-            return Ok(None);
+        if let Some(draft) = JsonSchemaDraft::of_address(&address) {
+            return Ok(ReferenceTarget::MetaSchema(draft));
         }
         let missing = || {
             InvalidSchema(format!(
@@ -165,7 +196,7 @@ impl<'a> ReferenceIndex<'a> {
             ))
         };
         if let Some(location) = self.named.get(address.trim_end_matches('#')) {
-            return Ok(Some(*location));
+            return Ok(ReferenceTarget::Schema(*location));
         }
         let (document, pointer) = address.split_once('#').unwrap_or((&address, ""));
         let document = match self.named.get(document) {
@@ -182,7 +213,7 @@ impl<'a> ReferenceIndex<'a> {
         let renamed = |from: &str, to: &str| pointer.strip_prefix(from).map(|rest| format!("{to}{rest}"));
         let other = renamed("/$defs/", "/definitions/").or_else(|| renamed("/definitions/", "/$defs/"));
         let value = document.value.pointer(&pointer).or_else(|| document.value.pointer(&other?));
-        Ok(Some(DocumentLocation { value: value.ok_or_else(missing)?, ..document }))
+        Ok(ReferenceTarget::Schema(DocumentLocation { value: value.ok_or_else(missing)?, ..document }))
     }
 }
 
@@ -191,6 +222,21 @@ impl<'a> DocumentLocation<'a> {
     pub(super) fn at(self, value: &'a Value) -> Self {
         DocumentLocation { value, ..self }
     }
+}
+
+/// Returns the dialect of a document with a `$schema`. A custom meta-schema must be one of the documents.
+fn declared_dialect(document: &Value, all: &[(String, Value)]) -> Option<Dialect> {
+    let address = document.get("$schema")?.as_str().unwrap_or_default();
+    let is_custom = JsonSchemaDraft::of_address(address).is_none();
+    let custom =
+        all.iter().find(|(name, _)| is_custom && name == address).map(|(_, meta_schema)| meta_schema);
+    let Some((meta_schema, vocabularies)) =
+        custom.zip(custom.and_then(|each| each["$vocabulary"].as_object()))
+    else {
+        return Some(Dialect { draft: JsonSchemaDraft::of(document), has_assertions: true });
+    };
+    let has_assertions = vocabularies.keys().any(|name| name.ends_with("/vocab/validation"));
+    Some(Dialect { draft: JsonSchemaDraft::of(meta_schema), has_assertions })
 }
 
 fn id(value: &Value, draft: JsonSchemaDraft) -> Option<&str> {

@@ -19,6 +19,17 @@ impl JsonSchemaDraft {
         named.and_then(JsonSchemaDraft::of_address).unwrap_or(JsonSchemaDraft::Seven)
     }
 
+    /// Returns the URI of the meta-schema.
+    pub(super) fn address(self) -> &'static str {
+        match self {
+            JsonSchemaDraft::Four => "http://json-schema.org/draft-04/schema#",
+            JsonSchemaDraft::Six => "http://json-schema.org/draft-06/schema#",
+            JsonSchemaDraft::Seven => "http://json-schema.org/draft-07/schema#",
+            JsonSchemaDraft::Of2019 => "https://json-schema.org/draft/2019-09/schema",
+            JsonSchemaDraft::Of2020 => "https://json-schema.org/draft/2020-12/schema",
+        }
+    }
+
     /// Returns the draft whose meta-schema has this URI.
     pub(super) fn of_address(address: &str) -> Option<Self> {
         let address = address.trim_end_matches('#');

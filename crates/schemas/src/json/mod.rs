@@ -1,11 +1,11 @@
 //! JSON Schema schemas and values.
 
 mod build;
-mod check;
+mod canonical;
 mod compare;
+mod decimal;
 mod documents;
 mod draft;
-mod exact;
 mod fingerprint;
 mod matching;
 mod messages;
@@ -14,13 +14,16 @@ mod pattern;
 mod sample;
 #[cfg(test)]
 mod tests;
+mod validate;
 
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
+use self::canonical::CanonicalJson;
 use self::documents::SchemaDocuments;
-use self::model::{Model, RuleId};
+use self::model::Model;
+use self::validate::JsonValidator;
 use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
 
 /// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
@@ -30,26 +33,39 @@ pub struct JsonSchema(Arc<JsonSchemaInner>);
 #[derive(Debug)]
 struct JsonSchemaInner {
     canonical: String,
+    /// The text that earlier releases stored, if it differs.
+    rounded: Option<String>,
     documents: SchemaDocuments,
-    /// The validation model, built for the first value.
-    checked: OnceLock<Option<(Model, RuleId)>>,
+    /// The validator, built for the first value, or why there is none.
+    validator: OnceLock<Result<JsonValidator, String>>,
 }
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, InvalidSchema> {
-        let canonical = exact::read(text)?.write();
+        let json = CanonicalJson::read(text)?;
+        let canonical = json.write();
+        let rounded = Some(json.write_rounded()).filter(|rounded| *rounded != canonical);
         let documents = SchemaDocuments::read(json_text::parse(&canonical)?, references)?;
         build::build(&documents, &mut Model::default())?;
-        Ok(JsonSchema(Arc::new(JsonSchemaInner { canonical, documents, checked: OnceLock::new() })))
+        Ok(JsonSchema(Arc::new(JsonSchemaInner {
+            canonical,
+            rounded,
+            documents,
+            validator: OnceLock::new(),
+        })))
     }
 
     pub(crate) fn canonical(&self) -> &str {
         &self.0.canonical
     }
 
+    pub(crate) fn rounded(&self) -> Option<&str> {
+        self.0.rounded.as_deref()
+    }
+
     pub(crate) fn normalized(&self) -> String {
-        match exact::read(&self.0.canonical) {
-            Ok(exact) => exact.sorted().write(),
+        match CanonicalJson::read(&self.0.canonical) {
+            Ok(json) => json.sorted().write(),
             Err(_) => self.0.canonical.clone(),
         }
     }
@@ -74,27 +90,15 @@ impl JsonSchema {
     }
 
     pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
-        self.check(value)?;
-        Ok(value.to_string().into_bytes())
+        let validator = self.0.validator.get_or_init(|| JsonValidator::new(&self.0.documents)).as_ref();
+        let validator = validator
+            .map_err(|reason| SchemaMismatch(format!("cannot validate values with this schema: {reason}")))?;
+        let text = value.to_string();
+        validator.check(value, text.len())?;
+        Ok(text.into_bytes())
     }
 
     pub(crate) fn name(&self) -> Option<String> {
         self.0.documents.root().value.get("title")?.as_str().map(str::to_owned)
-    }
-
-    /// Validates a value against the schema.
-    ///
-    /// # Errors
-    /// The first violation and its location.
-    pub fn check(&self, value: &Value) -> Result<(), SchemaMismatch> {
-        let built = self.0.checked.get_or_init(|| {
-            let mut model = Model::default();
-            let root = build::build(&self.0.documents, &mut model).ok()?;
-            Some((model, root))
-        });
-        match built {
-            Some((model, root)) => Ok(check::check(model, *root, value)?),
-            None => Err(SchemaMismatch("cannot parse the schema".to_owned())),
-        }
     }
 }

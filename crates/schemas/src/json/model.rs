@@ -23,8 +23,6 @@ pub(super) struct SchemaRule {
     pub(super) kind: Constraint,
     /// Whether the subschema has a default.
     pub(super) has_default: bool,
-    /// The rules for unevaluated properties and items.
-    pub(super) leftover: [Option<RuleId>; 2],
     /// Whether this is Kafka Connect's bytes type, whose string and number forms are equivalent.
     pub(super) connect_bytes: bool,
 }
@@ -45,7 +43,7 @@ pub(super) enum Constraint {
     Const(Value),
     Not(RuleId),
     /// `if`, `then` and `else`. They are not compared.
-    Conditional([Option<RuleId>; 3]),
+    Conditional(()),
     Group(Combinator, Vec<RuleId>),
 }
 
@@ -57,16 +55,11 @@ pub(super) enum Combinator {
     One,
 }
 
-// If a schema declares no type, values of other types also match, and `only` is false.
-
 #[derive(Debug, Default)]
 pub(super) struct NumberRules {
-    pub(super) only: bool,
     pub(super) integer: bool,
     pub(super) maximum: Option<f64>,
     pub(super) minimum: Option<f64>,
-    /// Whether the maximum and the minimum are exclusive, in the oldest draft's notation.
-    pub(super) excluded: [bool; 2],
     pub(super) below: Option<f64>,
     pub(super) above: Option<f64>,
     pub(super) multiple_of: Option<f64>,
@@ -74,7 +67,6 @@ pub(super) struct NumberRules {
 
 #[derive(Debug, Default)]
 pub(super) struct StringRules {
-    pub(super) only: bool,
     pub(super) longest: Option<f64>,
     pub(super) shortest: Option<f64>,
     pub(super) pattern: Option<LazyRegex>,
@@ -95,31 +87,21 @@ pub(super) enum AdditionalRule {
 
 #[derive(Debug, Default)]
 pub(super) struct ArrayRules {
-    pub(super) only: bool,
     /// The rule for every item.
     pub(super) each: Option<RuleId>,
     /// The rules for the leading items, by position.
     pub(super) first: Vec<RuleId>,
     pub(super) others: AdditionalRule,
-    /// Whether `others` applies even without positional items.
-    pub(super) closes: bool,
     pub(super) unevaluated: Option<RuleId>,
     pub(super) most: Option<f64>,
     pub(super) least: Option<f64>,
     pub(super) unique: bool,
-    /// The `contains` rule.
-    pub(super) some: Option<RuleId>,
-    /// Whether items that match `contains` count as evaluated.
-    pub(super) sees_some: bool,
     pub(super) most_alike: Option<f64>,
     pub(super) least_alike: Option<f64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ObjectRules {
-    pub(super) only: bool,
-    /// The rule for property names.
-    pub(super) names: Option<RuleId>,
     pub(super) properties: BTreeMap<String, RuleId>,
     pub(super) required: BTreeSet<String>,
     pub(super) patterns: Vec<(LazyRegex, RuleId)>,

@@ -1,4 +1,4 @@
-//! Regular expressions in schemas.
+//! Regular expressions in the comparison of schemas.
 
 use std::sync::OnceLock;
 

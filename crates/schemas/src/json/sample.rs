@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::documents::{DocumentLocation, ReferenceIndex, SchemaDocuments};
+use super::documents::{DocumentLocation, ReferenceIndex, ReferenceTarget, SchemaDocuments};
 
 /// The work limit, which also bounds the size of a sample: each subschema is one step, as are 16 bytes of text.
 const MAX_STEPS: usize = 10_000;
@@ -119,7 +119,10 @@ impl<'a> JsonSampler<'a> {
     fn target(&self, schema: DocumentLocation<'a>) -> Option<DocumentLocation<'a>> {
         let reference =
             ["$ref", "$dynamicRef", "$recursiveRef"].iter().find_map(|word| schema.value.get(word))?;
-        self.index.find(schema, reference.as_str()?).ok()?
+        match self.index.find(schema, reference.as_str()?) {
+            Ok(ReferenceTarget::Schema(target)) => Some(target),
+            _ => None,
+        }
     }
 
     fn is_usable(&self, schema: DocumentLocation<'a>) -> bool {
@@ -252,7 +255,7 @@ mod tests {
         for (schema, expected) in cases {
             let parsed = parse(&schema);
             assert_eq!(parsed.sample(), expected, "{schema}");
-            assert_eq!(parsed.check(&expected), Ok(()), "{schema}");
+            assert_eq!(parsed.encode(&expected).err(), None, "{schema}");
         }
     }
 
@@ -262,7 +265,7 @@ mod tests {
             uri-template iri iri-reference json-pointer relative-json-pointer regex";
         for format in formats.split(' ') {
             let schema = parse(&json!({"type": "string", "format": format}));
-            assert_eq!(schema.check(&schema.sample()), Ok(()), "{format}");
+            assert_eq!(schema.encode(&schema.sample()).err(), None, "{format}");
         }
     }
 

@@ -89,6 +89,9 @@ fn limits_may_widen_but_not_narrow() {
     assert_eq!(found(&json!({"type": "number"}), &json!({"type": "integer"})), ["TYPE_NARROWED "]);
     assert!(found(&json!({"multipleOf": 0.3}), &json!({"multipleOf": 0.1})).is_empty());
     assert_eq!(found(&json!({"enum": [1, 2]}), &json!({"enum": [1]})), ["ENUM_ARRAY_NARROWED enum"]);
+    let [short, long] =
+        [r#"{"enum":[0.5]}"#, r#"{"enum":[0.50]}"#].map(|text| text.parse::<Value>().unwrap());
+    assert!(found(&short, &long).is_empty());
 }
 
 #[test]
@@ -163,73 +166,4 @@ fn deep_nesting_is_rejected_without_recursion() {
     assert!(long.problems_reading(&long).is_empty());
     let longer = read(&chain(1000), &[]).unwrap();
     assert!(longer.problems_reading(&longer)[0].contains("nest too deeply"));
-}
-
-#[test]
-fn values_are_checked_before_they_are_written() {
-    let schema = json!({"type": "object", "required": ["id"], "additionalProperties": false, "properties": {
-        "id": {"type": "integer", "minimum": 1},
-        "tags": {"type": "array", "items": {"type": "string", "maxLength": 3}, "uniqueItems": true},
-        "price": {"oneOf": [{"type": "null"}, {"type": "number", "multipleOf": 0.01}]},
-        "next": {"$ref": "#"}}});
-    let schema = read(&schema, &[]).unwrap();
-    let good = json!({"id": 1.0, "tags": ["a", "b"], "price": 19.99, "next": {"id": 2}});
-    assert_eq!(schema.decode(&schema.encode(&good).unwrap()), Ok(good));
-    let cases = [
-        (json!(1), "1 is not an object"),
-        (json!({}), "id: the required property is missing"),
-        (json!({"id": 0}), "id: 0 is too small: the limit is 1"),
-        (json!({"id": 1, "x": 1}), "x: the schema has no such property"),
-        (json!({"id": 1, "tags": ["a", "long"]}), "tags.1: found 4 characters, but at most 3 are allowed"),
-        (json!({"id": 1, "tags": ["a", "a"]}), "tags: duplicate item \"a\""),
-        (json!({"id": 1, "price": 0.001}), "price: 0.001 matches none of 2 schemas"),
-        (
-            json!({"id": 1, "next": {"id": 1, "next": {"id": 1.5}}}),
-            "next: {\"id\":1,\"next\":{\"id\":1.5}} does not match the schema",
-        ),
-    ];
-    for (value, reason) in cases {
-        let error = schema.encode(&value).unwrap_err().0;
-        assert!(
-            error == reason
-                || reason.ends_with("does not match the schema") && error.ends_with("not an integer"),
-            "{error}"
-        );
-    }
-}
-
-#[test]
-fn large_numbers_are_multiples_only_of_what_divides_them() {
-    let fits =
-        |of: Value, value: Value| read(&json!({"multipleOf": of}), &[]).unwrap().encode(&value).is_ok();
-    for (of, value) in [
-        (json!(1000), json!(1_781_265_600_000_i64)),
-        (json!(0.01), json!(5_000_000.07)),
-        (json!(0.1), json!(0.3)),
-        (json!(0.01), json!(0)),
-    ] {
-        assert!(fits(of.clone(), value.clone()), "{value} {of}");
-    }
-    for (of, value) in [(json!(1000), json!(1_781_265_600_001_i64)), (json!(0.01), json!(5_000_000.075))] {
-        assert!(!fits(of.clone(), value.clone()), "{value} {of}");
-    }
-}
-
-#[test]
-fn validation_terminates_on_heavily_recursive_schemas() {
-    let of = |items: Value| json!({"type": "array", "items": items});
-    let own = json!({"$ref": "#/definitions/a"});
-    let either = json!({"anyOf": [of(own.clone()), {"allOf": [of(own.clone()), {"maxItems": 3}]}]});
-    let schema = read(&json!({"$ref": "#/definitions/a", "definitions": {"a": either}}), &[]).unwrap();
-    let value = (0..60).fold(json!(1), |value, _| json!([value]));
-    assert!(schema.encode(&value).is_err());
-    for ring in [json!({"$ref": "#"}), json!({"allOf": [{"$ref": "#"}, {"$ref": "#"}]})] {
-        assert!(read(&ring, &[]).unwrap().encode(&value).is_ok());
-    }
-    let link =
-        |at: usize| (format!("d{at}"), json!({"allOf": [{"$ref": format!("#/definitions/d{}", at + 1)}]}));
-    let mut chain: serde_json::Map<String, Value> = (0..2000).map(link).collect();
-    chain.insert("d2000".to_owned(), json!(true));
-    let chain = read(&json!({"$ref": "#/definitions/d0", "definitions": chain}), &[]).unwrap();
-    assert!(chain.encode(&json!(1)).unwrap_err().0.contains("too complex"));
 }

@@ -175,3 +175,129 @@ fn packages_have_a_sane_number_of_levels() {
     let text = format!("syntax = \"proto3\"; package a{};", ".a".repeat(200));
     assert!(parse_error(SchemaType::Protobuf, &text).contains("levels"));
 }
+
+const OF_2020: &str = "https://json-schema.org/draft/2020-12/schema";
+
+/// Validates a value, and returns the error or "valid".
+fn verdict(schema: &Value, value: &Value) -> String {
+    json_schema(schema).encode(value).map_or_else(|error| error.0, |_| "valid".to_owned())
+}
+
+fn assert_verdict(schema: &Value, value: &Value, part: &str) {
+    let verdict = verdict(schema, value);
+    assert!(verdict.contains(part) && verdict.len() < 1_000, "{verdict}");
+}
+
+/// Builds a schema whose definitions each get a reference to the next one.
+fn chain(length: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
+    let mut links =
+        entries(length, |at| (format!("d{at}"), link(json!({"$ref": format!("#/$defs/d{}", at + 1)}))));
+    links[format!("d{length}")] = last;
+    json!({"$schema": OF_2020, "$ref": "#/$defs/d0", "$defs": links})
+}
+
+#[test]
+fn validation_ends_in_reference_cycles() {
+    for ring in [json!({"$ref": "#"}), json!({"allOf": [{"$ref": "#"}, {"$ref": "#"}]})] {
+        assert_eq!(verdict(&ring, &json!([1])), "valid");
+    }
+    let mut ring = chain(40, |next| json!({"allOf": [next, next]}), json!({"$ref": "#"}));
+    assert_verdict(&ring, &json!(1), "too many steps");
+    ring["unevaluatedProperties"] = json!(false);
+    assert_verdict(&ring, &json!({"a": 1}), "references in a row");
+}
+
+#[test]
+fn long_chains_do_not_fill_the_stack_in_validation() {
+    let link = |next| json!({"allOf": [next]});
+    assert_verdict(&chain(100, link, json!({"type": "null"})), &json!(1), "1 is not null");
+    assert_verdict(&chain(1_000, link, json!(true)), &json!(1), "chains of references are too long");
+    // Each link is also near the root.
+    for (length, is_closed) in [(4_000, false), (100, true)] {
+        let mut short_cuts = chain(length, link, json!(true));
+        short_cuts["properties"] =
+            entries(length, |at| (format!("p{at}"), json!({"$ref": format!("#/$defs/d{at}")})));
+        if is_closed {
+            short_cuts["unevaluatedProperties"] = json!(false);
+        }
+        assert_verdict(&short_cuts, &json!({"a": 1}), "cannot validate");
+    }
+    let nested = |next| (0..60).fold(next, |inner, _| link(inner));
+    assert_verdict(&chain(12, nested, json!(true)), &json!(1), "valid");
+}
+
+#[test]
+fn nested_alternatives_do_not_take_exponential_time() {
+    let nest = chain(60, |next| json!({"anyOf": [next, {"allOf": [next]}]}), json!({"type": "null"}));
+    assert_eq!(verdict(&nest, &Value::Null), "valid");
+    assert_verdict(&nest, &json!("x".repeat(100_000)), "does not match the schema");
+    let list = json!({"type": "array", "items": {"$ref": "#"}});
+    let deep = (0..60).fold(json!(1), |value, _| json!([value]));
+    assert_verdict(&json!({"anyOf": [list, {"allOf": [list]}]}), &deep, "does not match the schema");
+    let mut closed = chain(60, |next| json!({"anyOf": [next, next]}), json!({"properties": {"a": true}}));
+    closed["unevaluatedProperties"] = json!(false);
+    assert_ne!(verdict(&closed, &json!({"a": 1, "b": 2})), "valid");
+    let mut closed = chain(60, |next| json!({"allOf": [next, next]}), json!({"prefixItems": [true]}));
+    closed["unevaluatedItems"] = json!(false);
+    assert_ne!(verdict(&closed, &json!([1, 2])), "valid");
+}
+
+#[test]
+fn dynamic_scopes_do_not_multiply_without_limit() {
+    let resources = entries(80, |at| {
+        let next = [0, 1].map(|side| json!({"$ref": format!("r{}", (at / 2 * 2 + 2 + side).min(79))}));
+        (
+            format!("r{at}"),
+            json!({"$id": format!("r{at}"), "$dynamicAnchor": format!("a{at}"), "anyOf": next}),
+        )
+    });
+    assert_verdict(
+        &json!({"$schema": OF_2020, "$ref": "r0", "$defs": resources}),
+        &json!(1),
+        "expands to more",
+    );
+}
+
+#[test]
+fn not_every_subschema_is_applied_to_every_item() {
+    let items = json!(each(1_000, |_| json!(0)));
+    for wide in [
+        json!({"allOf": each(2_000, |_| json!({}))}),
+        json!({"not": {"anyOf": each(2_000, |_| json!(false))}}),
+        json!({"not": {"enum": each(5_000, |at| json!(at as f64 + 0.5))}}),
+    ] {
+        assert_verdict(&json!({"items": wide}), &items, "too many steps");
+    }
+}
+
+#[test]
+fn long_names_are_not_repeated_for_every_subschema_of_a_validator() {
+    let many = json!({"properties": entries(5_000, |at| (format!("p{at}"), json!({"type": "null"})))});
+    let name = "n".repeat(100_000);
+    let schema = (0..8).fold(many, |inner, _| json!({"properties": {&name: inner}}));
+    assert_eq!(verdict(&schema, &json!({})), "valid");
+}
+
+#[test]
+fn long_numbers_take_linear_time_or_are_rejected() {
+    let number = |text: String| Value::Number(text.parse().expect("a number"));
+    // These are all the same as floats.
+    let similar = json!(each(20_000, |at| number(format!("1.00000000000000000000{at:05}"))));
+    assert_eq!(verdict(&json!({"uniqueItems": true}), &similar), "valid");
+    let tiny = json!(each(10_000, |_| number("3e-9990".to_owned())));
+    let limits =
+        json!({"minimum": 0, "multipleOf": number("1e-9999".to_owned()), "not": {"type": "integer"}});
+    assert_eq!(verdict(&json!({"items": limits}), &tiny), "valid");
+    let long = number("7".repeat(1_000_000));
+    assert_verdict(&json!({"maximum": 1}), &long, "too large");
+    assert_verdict(&json!({"multipleOf": 7}), &long, "too many steps");
+}
+
+#[test]
+fn a_value_that_is_a_deep_pattern_does_not_fill_the_stack() {
+    for (open, close) in [("(", ")"), ("(?=", ")"), ("[", "]")] {
+        let deep = format!("{}a{}", open.repeat(20_000), close.repeat(20_000));
+        verdict(&json!({"format": "regex"}), &json!(deep));
+        assert_ne!(verdict(&json!({"pattern": deep}), &json!("b")), "valid");
+    }
+}

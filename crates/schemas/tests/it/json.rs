@@ -16,16 +16,6 @@ const DRAFTS: [(&str, &str); 5] = [
     ("draft2020-12", "https://json-schema.org/draft/2020-12/schema"),
 ];
 
-/// Substrings of the schemas or test group names to skip: dynamic references, schemas as values, and vocabularies.
-const SKIPPED: [&str; 6] = [
-    "dynamic",
-    "$recursiveRef",
-    "metaschema",
-    "remote ref, containing refs itself",
-    "vocabulary",
-    "$vocabulary",
-];
-
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut all = Vec::new();
@@ -73,18 +63,24 @@ fn the_official_tests_pass() {
                     object.entry("$schema").or_insert_with(|| json!(address));
                 }
                 let text = group["schema"].to_string();
-                if SKIPPED.iter().any(|word| text.contains(word) || name.contains(word)) {
-                    continue;
-                }
                 let remote = text.contains("localhost:1234");
                 let schema =
                     ParsedSchema::parse(SchemaType::Json, &text, if remote { &references } else { &[] });
                 for test in group["tests"].as_array().expect("tests") {
-                    let fits = schema.as_ref().map(|schema| schema.encode(&test["data"]).is_ok());
-                    if fits.ok() == test["valid"].as_bool() {
+                    let result = schema.as_ref().map(|schema| schema.encode(&test["data"]).err());
+                    let verdict = match &result {
+                        Ok(None) => Some(true),
+                        Ok(Some(error)) if !error.0.contains("cannot validate") => Some(false),
+                        _ => None,
+                    };
+                    if verdict == test["valid"].as_bool() {
                         passed += 1;
                     } else {
-                        wrong.insert(format!("{}: {name}: {}", path.display(), test["description"]));
+                        wrong.insert(format!(
+                            "{}: {name}: {}: {result:?}",
+                            path.display(),
+                            test["description"]
+                        ));
                     }
                 }
             }
@@ -92,5 +88,5 @@ fn the_official_tests_pass() {
     }
     println!("{passed} tests passed");
     assert!(wrong.is_empty(), "{wrong:#?}");
-    assert!(passed > 3000, "the test suite must be present");
+    assert!(passed > 4000, "the test suite must be present");
 }
