@@ -1,24 +1,29 @@
 //! `/v1/topics/{topic}/tail`: streams new records as server-sent events. No record is dropped: a slow reader causes
 //! backpressure, and a reconnecting reader resumes from its last event id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chronik_access::Operation as Right;
+use chronik_base::SchemaName;
 use chronik_client::{ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader};
+use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Exact, InProgress, Operation, Path, Query, Requester};
-use chronik_records::Record;
+use chronik_records::{Record, RecordPart};
+use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use futures_core::Stream;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
+use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of, refusal};
 
 /// The maximum number of queued events.
@@ -39,7 +44,7 @@ const PARTITION_FETCH_BYTES: i32 = 256 << 10;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A record in an event.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct TailRecord {
     partition: i32,
     offset: i64,
@@ -47,17 +52,29 @@ struct TailRecord {
     timestamp: i64,
     /// The key as text.
     key: Option<String>,
-    /// The value as JSON if it is valid JSON, or else as text.
+    /// The value as JSON if it has a schema or is valid JSON, or else as text.
     #[schemars(with = "Value")]
     value: Exact,
     headers: BTreeMap<String, Option<String>>,
+    /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    not_text: Vec<String>,
+}
+
+/// A record that was fetched but not sent yet.
+struct PendingEvent {
+    partition: i32,
+    offset: i64,
+    /// The JSON of a [`TailRecord`]: as text it takes far less memory than parsed.
+    json: String,
+    /// The schema that the value names, and its payload.
+    encoded: Option<(SchemaName, Vec<u8>)>,
 }
 
 /// Records that were fetched but not sent yet.
 #[derive(Default)]
 struct TailBuffer {
-    /// The partition, the offset, and the JSON of a [`TailRecord`]: as text it takes far less memory than parsed.
-    lines: Vec<(i32, i64, String)>,
+    lines: Vec<PendingEvent>,
     bytes: usize,
 }
 
@@ -66,8 +83,39 @@ impl TailBuffer {
     fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
         let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
         self.bytes += json.len().max(record.encoded_size());
-        self.lines.push((partition, record.offset, json));
+        let encoded =
+            record.written_by(RecordPart::Value).map(|value| (value.schema, value.bytes.into_owned()));
+        self.bytes += encoded.as_ref().map_or(0, |(_, payload)| payload.len());
+        self.lines.push(PendingEvent { partition, offset: record.offset, json, encoded });
         self.bytes < HELD_BYTES
+    }
+}
+
+/// Decodes the values of one fetch with the schemas that the principal may read.
+struct TailDecoder<'a> {
+    registry: &'a Arc<Registry>,
+    requester: &'a Requester,
+    topic: &'a str,
+    /// `None` for a schema that is unknown or unavailable.
+    schemas: HashMap<SchemaName, Option<Arc<ParsedSchema>>>,
+}
+
+impl TailDecoder<'_> {
+    /// Returns an event's JSON with the decoded value, if the value has a schema and matches it.
+    async fn decode(&mut self, event: &mut PendingEvent) -> Option<String> {
+        let (name, payload) = event.encoded.take()?;
+        if !self.schemas.contains_key(&name) {
+            let scope = SchemaScope::Principal(self.requester.clone());
+            self.schemas.insert(name, self.registry.schema_in(scope, self.topic, name).await.ok().flatten());
+        }
+        let (schema, json) = (self.schemas.get(&name)?.clone()?, event.json.clone());
+        let decoded = tokio::task::spawn_blocking(move || {
+            let mut record: TailRecord = serde_json::from_str(&json).ok()?;
+            record.value = schema.decode(&payload).ok()?.into();
+            record.not_text.retain(|field| field != "value");
+            serde_json::to_string(&record).ok()
+        });
+        decoded.await.ok()?
     }
 }
 
@@ -119,6 +167,7 @@ impl Stream for Events {
 }
 
 pub(crate) async fn follow(
+    State(shared): State<SharedRestState>,
     requester: Requester,
     request: InProgress,
     Path(topic): Path<String>,
@@ -152,12 +201,19 @@ pub(crate) async fn follow(
         partition_max_bytes: PARTITION_FETCH_BYTES,
         ..ReadOptions::default()
     };
-    tokio::spawn(send(requester, client.read(&topic, positions, options), sender));
+    let reader = client.read(&topic, positions, options);
+    tokio::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
     Ok(Sse::new(events))
 }
 
 /// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
-async fn send(requester: Requester, mut reader: TopicReader, events: Sender<Event>) {
+async fn send(
+    registry: Arc<Registry>,
+    requester: Requester,
+    topic: String,
+    mut reader: TopicReader,
+    events: Sender<Event>,
+) {
     let mut resume_positions = reader.positions().clone();
     loop {
         // Fetch again only once all events are sent, so that large ones don't pile up.
@@ -176,8 +232,21 @@ async fn send(requester: Requester, mut reader: TopicReader, events: Sender<Even
                 return;
             }
         }
-        for (partition, offset, json) in held.lines {
-            resume_positions.insert(partition, offset + 1);
+        let mut decoder = TailDecoder {
+            registry: &registry,
+            requester: &requester,
+            topic: &topic,
+            schemas: HashMap::new(),
+        };
+        for mut line in held.lines {
+            let decoded = decoder.decode(&mut line).await;
+            // A few bytes may decode to a long value, which must not pile up either.
+            let is_long = decoded.as_ref().is_some_and(|json| json.len() > HELD_BYTES / WAITING_MAX);
+            if is_long && events.reserve_many(WAITING_MAX).await.is_err() {
+                return;
+            }
+            let json = decoded.unwrap_or(line.json);
+            resume_positions.insert(line.partition, line.offset + 1);
             if events.send(Event::default().id(id_of(&resume_positions)).data(json)).await.is_err() {
                 return;
             }
@@ -224,7 +293,17 @@ fn positions_of(id: &str) -> Option<BTreeMap<i32, i64>> {
 fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let value = |bytes: &[u8]| Exact::parse(bytes).unwrap_or_else(|| Value::String(text(bytes)).into());
+    let is_binary = |bytes: Option<&[u8]>| bytes.is_some_and(|bytes| std::str::from_utf8(bytes).is_err());
+    let has_binary_header =
+        record.headers.to_copy().any(|header| is_binary(Some(header.key)) || is_binary(header.value));
+    let fields =
+        [("key", is_binary(record.key)), ("value", is_binary(record.value)), ("headers", has_binary_header)];
     TailRecord {
+        not_text: fields
+            .into_iter()
+            .filter(|(_, is_binary)| *is_binary)
+            .map(|(name, _)| name.to_owned())
+            .collect(),
         partition,
         offset: record.offset,
         timestamp: record.timestamp,
@@ -265,6 +344,15 @@ mod tests {
         let mut held = TailBuffer::default();
         assert_eq!([0; 4].map(|partition| held.add(partition, &record)), [true, true, true, false]);
         assert_eq!(held.lines.len(), 4);
+    }
+
+    #[test]
+    fn replaced_bytes_are_reported() {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(0, Some(b"key"), Some(b"\xff"), &[]).unwrap();
+        let bytes = builder.finish().unwrap();
+        let records = Batch::parse(&bytes).unwrap().records(HELD_BYTES).unwrap();
+        assert_eq!(line_of(0, &records.iter().next().unwrap().unwrap()).not_text, ["value"]);
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::page::aggregation_problem;
 use crate::problem::{Problem, ProblemKind};
 use crate::prune::{OffsetQuery, OffsetSelection};
 use crate::query::{Ast, Compiler, QueryDeadline, TimeLimitedQuery};
+use crate::schemas::TopicSchemaCache;
 use crate::shard::{
     HitOrder, Indexed, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRecordsResponse,
     ShardRequest, ShardResponse,
@@ -270,7 +271,7 @@ fn field_name(path: &str) -> String {
     }
 }
 
-/// Reads records from a local partition.
+/// Reads records from a local partition. Values with a schema are decoded, as they are in hits.
 pub(crate) fn read_records(
     host: &dyn SearchHost,
     max_decompressed: usize,
@@ -304,6 +305,7 @@ pub(crate) fn read_records(
     };
     let mut at = start;
     let mut bytes = 0;
+    let mut schemas = TopicSchemaCache::default();
     response.next_offset = at;
     'reads: while at < bounds.high_watermark && response.records.len() < request.limit {
         let read = host.read(&id, partition, at, READ_BYTES).map_err(shard_error)?;
@@ -317,7 +319,9 @@ pub(crate) fn read_records(
                 if record.offset < at {
                     continue;
                 }
-                let record = raw(partition, &record);
+                let json = schemas.json(host, &id, &record);
+                let mut record = raw(partition, &record);
+                record.value = json.or(record.value);
                 bytes += record.bytes();
                 let enough = response.records.len() >= request.limit
                     || bytes > request.max_bytes && !response.records.is_empty();

@@ -23,7 +23,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 SEED = int(os.environ.get("ROUND_TRIP_SEED", "1"))
 
 WRITERS = ["cli", "v1", "v2", "v3"]
-READERS = ["cli", "v2", "search"]
+READERS = ["cli", "v1", "tail", "v2", "search"]
 
 # These use the JSON encoding that the format defines, as Confluent's REST proxy does. The others use the readable form.
 STANDARD = {"v2", "v3"}
@@ -86,6 +86,15 @@ def exact(value):
         number = Decimal(dumps(value))
         return (number.is_signed(), number)
     return value
+
+
+def differences(value, expected, path="value"):
+    """Describes the innermost parts in which two values differ."""
+    if isinstance(value, dict) and isinstance(expected, dict) and value.keys() == expected.keys():
+        for name in value:
+            yield from differences(value[name], expected[name], f"{path}.{name}")
+    elif exact(value) != exact(expected):
+        yield f"{path} is {dumps(value)} instead of {dumps(expected)}"
 
 
 class Rejected(Exception):
@@ -222,7 +231,8 @@ class Stored(Topic):
         values = getattr(self, f"read_{surface}")()
         for value, (suite, case, _) in zip(values, self.expected):
             expected = case.standard if surface in STANDARD else case.shown
-            assert exact(value) == exact(expected), f"seed {SEED}: {dumps(value)}\nis not {dumps(expected)}\n{suite.schema}"
+            found = next(differences(value, expected), None)
+            assert found is None, f"seed {SEED}: {found}\n{suite.schema}"
         assert len(values) == len(self.expected)
 
     def read_cli(self):
@@ -233,6 +243,11 @@ class Stored(Topic):
     def read_v1(self):
         page = self.http("GET", f"/v1/topics/{self.name}/partitions/0/records?offset=0&limit={len(self.expected)}")
         return [record["value"] for record in loads(page.text)["records"]]
+
+    def read_tail(self):
+        with self.session.get(f"http://{self.bootstrap}/v1/topics/{self.name}/tail?from_start=true", stream=True, timeout=60) as events:
+            records = (loads(line[5:]) for line in events.iter_lines() if line.startswith(b"data:"))
+            return [next(records)["value"] for _ in self.expected]
 
     def read_v2(self):
         format = V2_FORMATS[self.kind]

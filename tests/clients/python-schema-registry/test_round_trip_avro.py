@@ -263,3 +263,10 @@ def test_json_is_written_as_apache_avro_writes_it(bootstrap, suites, surface):
 @pytest.mark.parametrize("surface", READERS)
 def test_what_apache_avro_writes_is_shown_exactly(stored, surface):
     stored.check_reads(surface)
+
+
+def test_search_compares_decimals_as_numbers(bootstrap):
+    prices = ["9.00", "60.00", "100.00"]
+    data = [Datum({"f0": Decimal(price)}, None, None, None) for price in prices]
+    hits = Stored(bootstrap, [suite(record(decimal_type(9, 2)), data)]).search("f0:>50")
+    assert list(hits) == [1, 2]
