@@ -12,7 +12,7 @@ use super::names::{DefinedType, NameResolver, TypeDefinition, within};
 /// The maximum number of compared type pairs. Imported types are compared when a field uses them, which crafted files
 /// could make take forever.
 const MOST_PAIRS: usize = 100_000;
-/// The maximum total number of fields in those types. Types beyond the limit count as different.
+/// The maximum total number of fields in those types.
 const MOST_FIELDS: usize = 300_000;
 
 /// A version of a schema.
@@ -22,8 +22,9 @@ pub(super) struct ComparedSchema<'a> {
     pub names: &'a NameResolver<'a>,
 }
 
-/// Returns the differences that prevent `reader` from reading data written with `writer`.
-pub(super) fn compare(writer: ComparedSchema, reader: ComparedSchema) -> Vec<Difference> {
+/// Returns the differences that prevent `reader` from reading data written with `writer`, or `None` if
+/// the comparison exceeds its limits.
+pub(super) fn compare(writer: ComparedSchema, reader: ComparedSchema) -> Option<Vec<Difference>> {
     let mut comparison = Comparison {
         writer: writer.names,
         reader: reader.names,
@@ -43,14 +44,13 @@ pub(super) fn compare(writer: ComparedSchema, reader: ComparedSchema) -> Vec<Dif
     let mut next = 1;
     comparison.fields = 0;
     while let Some(Some((location, writer, reader))) = comparison.pairs.get(next).cloned() {
-        if comparison.fields > MOST_FIELDS {
-            comparison.add(&location, DifferenceKind::FieldNamedType);
-        } else {
-            comparison.messages(&location, writer, reader);
+        if comparison.fields > MOST_FIELDS || comparison.pairs.len() > MOST_PAIRS {
+            return None;
         }
+        comparison.messages(&location, writer, reader);
         next += 1;
     }
-    comparison.finish()
+    Some(comparison.finish())
 }
 
 struct Comparison<'a> {
@@ -252,9 +252,6 @@ impl<'a> Comparison<'a> {
         let names = (before.name, after.name);
         let pair = match self.known.get(&names) {
             Some(pair) => *pair,
-            None if self.pairs.len() >= MOST_PAIRS => {
-                return self.add(location, DifferenceKind::FieldNamedType);
-            }
             None => {
                 let pair = self.pairs.len();
                 let path = format!("#/{}", local.replace('.', "/"));

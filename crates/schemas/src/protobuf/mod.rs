@@ -79,7 +79,10 @@ impl ProtobufSchema {
         let (before, after) = (writer.names(), self.names());
         let writer = ComparedSchema { file: &writer.file, names: &before };
         let reader = ComparedSchema { file: &self.file, names: &after };
-        compare::compare(writer, reader).iter().map(ToString::to_string).collect()
+        match compare::compare(writer, reader) {
+            Some(differences) => differences.iter().map(ToString::to_string).collect(),
+            None => vec!["the schemas are too large or nest too deeply to be compared".to_owned()],
+        }
     }
 
     fn names(&self) -> NameResolver<'_> {

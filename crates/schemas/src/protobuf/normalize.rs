@@ -9,6 +9,7 @@ use super::file::{
 };
 use super::names::{NameResolver, TypeDefinition, within};
 use super::printer::own_settings;
+use super::reader::LONGEST_NAME;
 use crate::InvalidSchema;
 
 /// The maximum number of option parts merged for one element. The cost is quadratic.
@@ -17,7 +18,7 @@ const MOST_JOINED: usize = 200;
 /// Returns the normalized file.
 ///
 /// # Errors
-/// A type cannot be resolved.
+/// A type cannot be resolved, or a name is too long.
 pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoFile, InvalidSchema> {
     let normalizer = Normalizer { names };
     let scope = file.package.as_deref().unwrap_or("");
@@ -102,6 +103,12 @@ impl Normalizer<'_> {
     }
 
     fn oneof(&self, scope: &str, oneof: &Oneof) -> Result<Oneof, InvalidSchema> {
+        // A comparison repeats the name for each field. The parser cannot check it, because stored schemas must parse.
+        if oneof.name.len() > LONGEST_NAME {
+            return Err(InvalidSchema(format!(
+                "in '{scope}', a oneof's name exceeds {LONGEST_NAME} characters"
+            )));
+        }
         Ok(Oneof {
             name: oneof.name.clone(),
             options: self.settings(scope, &oneof.options),
@@ -333,9 +340,12 @@ impl Normalizer<'_> {
     }
 }
 
-/// Rewrites `.a.b = 1` as `{a: {b: 1}}`.
+/// Rewrites `.a.(b) = 1` as `{a: {[b]: 1}}`.
 fn together(value: Literal) -> Literal {
     match value {
+        Literal::Inner(setting) if setting.custom => {
+            Literal::Map(vec![(format!("[{}]", setting.name), together(setting.value))])
+        }
         Literal::Inner(setting) => Literal::Map(vec![(setting.name, together(setting.value))]),
         other => other,
     }
@@ -387,6 +397,8 @@ fn number(text: &str) -> String {
         return format!("{sign}{whole}");
     }
     match text.parse::<f64>() {
+        // In an option, `-0` would be an integer, which loses the sign.
+        Ok(number) if number == 0.0 && number.is_sign_negative() => "-0.0".to_owned(),
         Ok(number) if number.is_finite() && digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') => {
             number.to_string()
         }

@@ -10,7 +10,7 @@ pub(super) const DEEPEST: usize = 32;
 
 /// The maximum length of a fully qualified name. Type resolution searches each of its components, and normalized text
 /// repeats it at every field.
-const LONGEST_NAME: usize = 512;
+pub(super) const LONGEST_NAME: usize = 512;
 
 pub(super) struct ProtoLexer<'a> {
     text: &'a str,

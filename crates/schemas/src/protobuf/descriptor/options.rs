@@ -4,6 +4,9 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value}
 
 use crate::protobuf::file::{Literal, ProtoOption};
 
+/// The number of a list's items that a new one is compared with to drop duplicates. This keeps the cost linear.
+const MOST_COMPARED: usize = 200;
+
 /// Reads the options that are set in this message: the built-in ones in the given order, then Confluent's metadata.
 /// Other custom options cannot be read, because a descriptor does not define them.
 pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec<ProtoOption> {
@@ -129,7 +132,7 @@ fn set(message: &mut DynamicMessage, name: &str, literal: &Literal) {
     let values = literals.iter().filter_map(|item| value(&field.kind(), item)).collect::<Vec<_>>();
     if let Value::List(items) = message.get_field_mut(&field) {
         for value in values {
-            if !items.contains(&value) {
+            if !items.iter().take(MOST_COMPARED).any(|item| *item == value) {
                 items.push(value);
             }
         }

@@ -312,6 +312,19 @@ fn default(kind: &ProtoFieldType, value: &Literal) -> String {
         ("bytes", _) => literal::escape(bytes),
         ("double" | "float", Some(0)) if text.starts_with('-') => "-0".to_owned(),
         (name, Some(number)) if name != "string" => number.to_string(),
+        // Clients reject a number that is out of range, where `protoc` writes infinity or zero.
+        ("float", _)
+            if let Ok(number) = text.parse::<f32>()
+                && !number.is_normal() =>
+        {
+            format!("{number:?}").to_lowercase()
+        }
+        ("double", _)
+            if let Ok(number) = text.parse::<f64>()
+                && !number.is_normal() =>
+        {
+            format!("{number:?}").to_lowercase()
+        }
         _ => text.into_owned(),
     }
 }

@@ -110,3 +110,20 @@ fn a_field_can_be_added_to_thousands() {
         assert_eq!(short(&reader.problems_reading(&writer)), [""; 0]);
     }
 }
+
+#[test]
+fn exceeding_the_limits_is_not_reported_as_a_difference() {
+    let fields = (1..=400).map(|number| format!("int32 f{number} = {number};")).collect::<String>();
+    let file = |n| (format!("p{n}"), format!("syntax = 'proto3'; package p{n}; message T {{ {fields} }}"));
+    let files = (0..20).map(file).collect::<Vec<_>>();
+    let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect::<Vec<_>>();
+    // Each type is compared with each other one.
+    let [writer, reader] = [1, 20].map(|step| {
+        let fields = (1..=400).map(|n| format!("p{}.T f{n} = {n};", n / step % 20)).collect::<String>();
+        with_files(&format!("syntax = 'proto3'; message M {{ {fields} }}"), &files)
+    });
+    assert_eq!(
+        reader.problems_reading(&writer),
+        ["the schemas are too large or nest too deeply to be compared"]
+    );
+}

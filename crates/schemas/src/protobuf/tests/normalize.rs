@@ -80,6 +80,12 @@ fn a_map_is_the_same_as_the_message_that_stands_for_it() {
 }
 
 #[test]
+fn a_oneof_of_groups_is_kept() {
+    let schema = parsed("message M { oneof o { group G = 1 { optional int32 a = 2; } } }");
+    assert!(schema.normalized().contains("group G = 1 {"), "{}", schema.normalized());
+}
+
+#[test]
 fn a_type_must_be_defined_somewhere() {
     let message = "message M { optional other.N n = 1; }";
     let expected = "type 'other.N' in 'M' is not defined in this schema or its references";

@@ -94,6 +94,7 @@ fn deep_nesting_is_rejected_before_the_stack_overflows() {
 fn names_can_not_make_a_short_text_long() {
     for text in [
         format!("message {} {{}}", "a".repeat(600)),
+        format!("message M {{ oneof {} {{ int32 a = 1; }} }}", "a".repeat(600)),
         format!("package {}a; message M {{}}", "a.".repeat(300)),
         format!("package {0}; message {0} {{ message {0} {{}} }}", "a".repeat(200)),
     ] {
