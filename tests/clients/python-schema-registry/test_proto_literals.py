@@ -255,6 +255,8 @@ def fill(rng, message, depth=0):
     if descriptor.name == "Any":
         inner = message_factory.GetMessageClass(pool.FindMessageTypeByName(rng.choice(["p.M1", *WELL_KNOWN])))
         message.Pack(fill(rng, inner(), depth + 1), deterministic=True)
+        # The unknown field 50000. With an empty value, a merge would pair this type with the value of another.
+        message.value += b"\x80\xb5\x18\x00"
     elif descriptor.name == "FieldMask":
         message.paths.extend(rng.sample(["a", "b_c.d_e", "f1"], rng.randint(0, 3)))
     elif descriptor.name in ("Value", "ListValue"):
@@ -291,6 +293,9 @@ def comparable(value):
         return {name: comparable(each) for name, each in value.items()}
     if isinstance(value, list):
         return [comparable(each) for each in value]
+    if type(value) is float and 1e-9 < abs(value) < 1e9 and float(f"{value:.9g}") == value:
+        # Two texts of the same length can be equally near to a 32-bit float: 4134550.25 ends in 2 or in 3.
+        (value,) = struct.unpack("f", struct.pack("f", value))
     return repr(value) if type(value) in (int, float) else value
 
 
