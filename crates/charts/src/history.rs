@@ -7,7 +7,7 @@ use crate::{Series, escape};
 
 const WIDTH: f64 = 480.0;
 const HEIGHT: f64 = 150.0;
-const LEFT: f64 = 72.0;
+const LEFT: f64 = 84.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 22.0;
 /// The number of labelled grid intervals.
@@ -123,7 +123,7 @@ mod tests {
             gap: 15.0,
         };
         let svg = history.svg();
-        assert!(svg.contains("M72.0 128.0h0L140.0 12.0M412.0 70.0h0L480.0 70.0"), "{svg}");
+        assert!(svg.contains("M84.0 128.0h0L150.0 12.0M414.0 70.0h0L480.0 70.0"), "{svg}");
         assert!(svg.contains("a &lt; b") && svg.contains(">60 s ago<") && svg.contains(">100<"), "{svg}");
     }
 

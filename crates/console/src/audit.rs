@@ -134,7 +134,11 @@ fn concerns(entry: &AuditFields, resource: &str) -> bool {
     let summary = entry.change.as_deref().filter(|_| entry.resource_type == "Cluster").unwrap_or_default();
     let mut words =
         summary.split(|c: char| !c.is_alphanumeric() && !"._-".contains(c)).filter(|word| !word.is_empty());
-    is_it(&entry.resource) || words.any(is_it)
+    // A partition or a subject belongs to its topic.
+    let is_suffix = |suffix: &str| matches!(suffix, "key" | "value") || suffix.parse::<u32>().is_ok();
+    let is_part =
+        |word: &str| word.rsplit_once('-').is_some_and(|(topic, suffix)| is_suffix(suffix) && is_it(topic));
+    is_it(&entry.resource) || words.any(|word| is_it(word) || is_part(word))
 }
 
 fn filter_form(query: &Form) -> Markup {
@@ -154,7 +158,7 @@ fn filter_form(query: &Form) -> Markup {
             label { "Principal " input name="principal" value=(value("principal")) placeholder="alice"; }
             label { "Outcome " (choice("outcome", &OUTCOMES)) }
             label { "Text " input name="text" value=(value("text")) placeholder="retention.ms"; }
-            label { "Since " input name="since" value=(value("since")) placeholder="2026-01-31 12:00 UTC"; }
+            label { "Since " input name="since" value=(value("since")) placeholder="2026-01-31 12:00Z"; }
             button { "Filter" }
         }
     }
@@ -254,6 +258,11 @@ mod tests {
         assert_eq!(matching("resource=&principal=alice&outcome=done"), [1, 1, 1]);
         assert_eq!(matching("resource=orders"), [1, 0, 1]);
         assert_eq!(matching("resource=orders*&type=Topic"), [1, 1, 0]);
+        let on_cluster = |change| concerns(&entry("Cluster", "kafka-cluster", change), "orders");
+        assert_eq!(
+            ["version 1 of orders-value", "orders-3 to 1,2", "orders-eu-3"].map(on_cluster),
+            [true, true, false]
+        );
         assert_eq!(matching("text=RETENTION"), [1, 0, 0]);
         assert_eq!((matching("principal=bob"), matching("outcome=denied")), ([0; 3], [0; 3]));
         assert_eq!(positions("0:5,2:7"), Ok(Positions::from([(0, 5), (2, 7)])));

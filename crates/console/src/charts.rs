@@ -41,7 +41,7 @@ pub(crate) fn per_second(value: f64) -> String {
 }
 
 pub(crate) fn bytes_per_second(value: f64) -> String {
-    format!("{}/s", bytes(value.round() as u64))
+    format!("{}/s", bytes(value.round() as u64).replace(".0 ", " "))
 }
 
 pub(crate) fn milliseconds(value: f64) -> String {
@@ -100,11 +100,7 @@ mod tests {
     fn axes_have_the_units_of_the_text() {
         let series = [Series { name: "in".to_owned(), points: vec![(10.0, 150_000.0), (0.0, 0.0)] }];
         let shown = chart("Bytes", &series, ChartUnit::BytesPerSecond, SAMPLE_INTERVAL).into_string();
-        let top = format!(">{}<", bytes_per_second(200.0 * 1024.0));
-        assert!(
-            top.contains("KiB/s") && shown.contains(&top) && shown.contains("peak 146.5 KiB/s"),
-            "{shown}"
-        );
+        assert!(shown.contains(">200 KiB/s<") && shown.contains("peak 146.5 KiB/s"), "{shown}");
         assert_eq!([0.0, 0.3, 1_234.4].map(per_second), ["0/s", "0.3/s", "1,234/s"]);
     }
 }

@@ -3,7 +3,7 @@
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
-use chronik_status::{ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, count, duration};
+use chronik_status::{ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, duration};
 use maud::{Markup, html};
 
 use crate::charts::{self, bytes_per_second, per_second};
@@ -68,7 +68,7 @@ async fn report_and_topics(
     let (node, rights) = (console.node.clone(), requester.rights.clone());
     let visible = move || node.topics(&|name| rights.sees(Right::Describe, ResourceKind::Topic, name));
     let mut topics = tokio::task::spawn_blocking(visible).await.unwrap_or_default();
-    topics.retain(|topic| !topic.is_internal);
+    topics.retain(|topic| !topic.is_internal && topic.name != "_schemas");
     let all = topics.len();
     let names = |topics: &[TopicSummary]| topics.iter().map(|topic| topic.name.clone()).collect();
     let busiest = all > TOPICS_MAX;
@@ -124,7 +124,7 @@ fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], al
                 }
             }
         }
-        @if all > rows.len() { p { a href="/console/topics" { "All " (count(all as u64, "topic", "topics")) } } }
+        @if all > rows.len() { p { a href="/console/topics" { "All topics" } } }
     }
 }
 
@@ -205,5 +205,34 @@ fn restarts(report: &ClusterReport) -> Markup {
         @for (id, age) in ages().filter(|(_, age)| oldest - age > STARTED_TOGETHER_MS) {
             p.hint { "Node " (id) " started " (duration(age)) " ago, so earlier values omit it." }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_status::Advice;
+
+    use super::*;
+    use crate::reports::NodeReport;
+
+    #[test]
+    fn a_problem_of_another_nodes_disk_is_shown_with_its_command_as_code() {
+        let problem = |kind, what: &str| Problem {
+            severity: Severity::Failing,
+            kind,
+            what: what.to_owned(),
+            action: "run `chronik topic delete t`".to_owned(),
+            advice: Advice::Inspect,
+        };
+        let mut other = NodeReport::default();
+        other.status.problems =
+            vec![problem(ProblemKind::NotReady, "corrupt"), problem(ProblemKind::FencedBroker, "stale")];
+        let report = ClusterReport { nodes: [(2, other)].into(), ..ClusterReport::default() };
+        let shown = cluster_problems(&ClusterStatus::default(), &report).into_string();
+        assert!(
+            shown.contains("corrupt") && !shown.contains("stale") && !shown.contains("healthy"),
+            "{shown}"
+        );
+        assert!(shown.contains(">chronik topic delete t</code>") && !shown.contains('`'), "{shown}");
     }
 }

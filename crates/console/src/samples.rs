@@ -184,7 +184,15 @@ pub(crate) fn timeline(nodes: &[&[AgedSample]]) -> Vec<(f64, Rates)> {
         let rates = nodes.iter().filter_map(|samples| Rates::at(samples, seconds * 1_000));
         Some((seconds as f64, rates.reduce(Rates::plus)?))
     };
-    (0..KEPT.as_secs() / step).rev().filter_map(|index| point(index * step)).collect()
+    let mut points: Vec<_> =
+        (0..KEPT.as_secs() / step).rev().filter_map(|index| point(index * step)).collect();
+    // A node that has just started has one point. Its rates apply since the first sample, which makes it a line.
+    if let ([(_, rates)], Some((age_ms, _))) =
+        (&points[..], nodes.iter().filter_map(|samples| samples.first()).max_by_key(|first| first.0))
+    {
+        points.insert(0, (*age_ms as f64 / 1e3, *rates));
+    }
+    points
 }
 
 #[cfg(test)]
@@ -204,13 +212,18 @@ mod tests {
         let records: Vec<_> = points.iter().map(|(age, rates)| (*age, rates.records_in)).collect();
         assert_eq!(records, [(20.0, 100.0), (10.0, 205.0), (0.0, 105.0)]);
         assert_eq!(points[0].1.latency_ms(), None);
+        let started = timeline(&[&samples(&[(4, 0), (0, 8)])]);
+        assert_eq!(
+            started.iter().map(|(age, rates)| (*age, rates.records_in)).collect::<Vec<_>>(),
+            [(4.0, 2.0), (0.0, 2.0)]
+        );
     }
 
     #[test]
     fn topic_throughput_counts_only_new_records() {
         let topic = |id, age, partitions| LedTopic {
             name: String::new(),
-            id: TopicId([id; 16]),
+            id: chronik_base::Uuid([id; 16]),
             age: Duration::from_secs(age),
             partitions,
         };

@@ -2,8 +2,207 @@
 // The overview, groups, nodes and the audit log.
 
 const assert = require('node:assert/strict')
-const { start, bootstrap, unique } = require('../chronik.js')
-const { chronik, open, test } = require('./support.js')
+const { start, bootstrap, unique, until } = require('../chronik.js')
+const { checkPage, chronik, open, shop, test, threeNodes } = require('./support.js')
+
+/** @typedef {import('playwright-core').Page} Page */
+
+/**
+ * Reloads the page until it has an element.
+ * @param {Page} page
+ * @param {import('playwright-core').Locator} locator
+ */
+function reloadUntil(page, locator) {
+  return until(String(locator), async () => await locator.count() > 0 || !await page.reload(), 90)
+}
+
+/**
+ * @param {Page} page
+ * @param {string} name
+ */
+function tile(page, name) {
+  return page.locator('.tiles > div', { has: page.getByText(name, { exact: true }) }).locator('dd')
+}
+
+/**
+ * Returns the text of each cell of a row.
+ * @param {import('playwright-core').Locator} row
+ */
+function cells(row) {
+  return row.locator('th, td').allTextContents()
+}
+
+/**
+ * Sends a REST request, which must succeed.
+ * @param {string} url
+ * @param {string} method
+ * @param {object} [body]
+ * @param {string} [type]
+ */
+async function rest(url, method, body, type = 'application/vnd.kafka.v2+json') {
+  const response = await fetch(url, { method, headers: { 'content-type': type }, body: JSON.stringify(body) })
+  assert.ok(response.ok, await response.text())
+}
+
+test('why is this consumer behind: a stuck partition is found, and reset alone', async (context) => {
+  const { broker, origin } = await shop()
+  const [topic, group] = [unique('invoices'), unique('invoicing')]
+  chronik(broker, ['topic', 'create', topic, '--partitions', '3'])
+  const invoices = (/** @type {number} */ length) => '{"invoice":"paid"}\n'.repeat(length)
+  chronik(broker, ['produce', topic, '--partition', '1'], invoices(4_711))
+  const records = [{ value: 'not an invoice', partition: 1, timestamp: Date.now() - 3.5 * 3_600_000 }]
+  await rest(`${origin}/v1/topics/${topic}/records`, 'POST', { records }, 'application/json')
+  chronik(broker, ['produce', topic, '--partition', '1'], invoices(25_288))
+  chronik(broker, ['produce', topic, '--partition', '2'], '{"invoice":"late"}\n')
+  chronik(broker, ['group', 'reset-offsets', group, '--topic', topic, '--to-earliest', '--execute'])
+  const page = await open(context, origin)
+  await page.goto(`/console/groups/${group}?topic=${topic}&partition=1&to=offset&value=many`)
+  await page.getByRole('alert').getByText('expected a number').waitFor()
+  await page.getByLabel('Offset, count or timestamp').fill('4,711')
+  await page.getByRole('button', { name: 'Preview' }).click()
+  await page.getByRole('button', { name: 'Reset offsets' }).click()
+  await page.waitForURL(`**/console/groups/${group}`)
+
+  await page.goto('/console')
+  const first = page.locator('#behind tbody tr').first()
+  await reloadUntil(page, first.filter({ hasText: '25,290' }))
+  assert.deepEqual(await cells(first), [group, '25,290', 'Empty', '0'])
+  await checkPage(page)
+  await first.getByRole('link').click()
+  await page.getByText(`Most of the lag is in ${topic}-1`).waitFor()
+  const row = page.locator('#partitions tbody tr').first()
+  await reloadUntil(page, row.filter({ hasText: '3 h' }))
+  assert.deepEqual((await cells(row)).slice(0, 6), [`${topic}-1`, '25,289', '3 h', 'unassigned', '4,711', '30,000'])
+  assert.equal(await row.getByRole('link', { name: 'Next record' }).getAttribute('href'), `/console/topics/${topic}/records/1/4711`)
+  await row.getByRole('link', { name: 'Skip it' }).click()
+  await page.getByText('The group will skip 1 record, and consume 0 records again.').waitFor()
+  await checkPage(page)
+  await page.getByRole('button', { name: 'Reset offsets' }).click()
+  await page.waitForURL(`**/console/groups/${group}`)
+  const [{ offsets }] = JSON.parse(chronik(broker, ['group', 'describe', group, '--json']))
+  assert.deepEqual(offsets.map((/** @type {{ committed: number }} */ one) => one.committed), [0, 4712, 0])
+
+  const remove = page.getByRole('button', { name: `Delete ${group}` })
+  assert.equal(await remove.isVisible(), false)
+  await page.getByText('Delete the group').click()
+  await remove.click()
+  await page.waitForURL('**/console/groups')
+  assert.equal(await page.getByRole('link', { name: group }).count(), 0)
+  await page.getByRole('link', { name: 'Lag' }).click()
+  await page.waitForURL('**sort=-lag')
+  await checkPage(page)
+})
+
+test('why is this consumer behind: a member that never committed', async (context) => {
+  const { origin } = await shop()
+  const group = unique('analytics')
+  const member = `${origin}/consumers/${group}/instances/one`
+  await rest(`${origin}/consumers/${group}`, 'POST', { name: 'one', 'auto.commit.enable': 'false' })
+  context.after(() => rest(member, 'DELETE'))
+  await rest(`${member}/subscription`, 'POST', { topics: ['orders-archive'] })
+  const page = await open(context, origin)
+  await page.goto('/console')
+  const row = page.locator('#behind tr', { hasText: group })
+  await until('the member is assigned its partitions', async () => {
+    await rest(`${member}/records?timeout=100`, 'GET')
+    await page.reload()
+    return await row.filter({ hasText: 'up to 6,000' }).count() > 0
+  }, 90)
+  await row.getByRole('link').click()
+  await page.getByText('never committed an offset in 6 partitions').waitFor()
+  assert.equal(await tile(page, 'Lag').textContent(), 'up to 6,000')
+  assert.match((await cells(page.locator('#partitions tbody tr').first()))[3] ?? '', /^\S+ \/?127\.0\.0\.1$/)
+  await checkPage(page)
+})
+
+test('who changed this: the audit log is filtered by resource', async (context) => {
+  const { broker, origin } = await shop()
+  const topic = unique('refunds')
+  chronik(broker, ['topic', 'create', topic, `${topic}-eu`])
+  chronik(broker, ['topic', 'alter', topic, '--set', 'retention.ms=3600000'])
+  const page = await open(context, origin)
+  await page.goto('/console')
+  await page.getByRole('link', { name: 'Audit log' }).click()
+  await reloadUntil(page, page.getByText('retention.ms=3600000'))
+  await checkPage(page)
+  await page.getByLabel('Resource').fill(topic)
+  await page.getByRole('button', { name: 'Filter' }).click()
+  await page.getByRole('status').getByText(/^2 matches in \d+ entries, back to .* no older entries/).waitFor()
+  const [, principal, request, , outcome, change] = await cells(page.locator('tbody tr').first())
+  assert.match(`${principal} ${request} ${outcome} ${change}`, /^User:ANONYMOUS127.0.0.1 IncrementalAlterConfigs.* done .*retention.ms=3600000/)
+  await page.getByLabel('Since').fill('the other day')
+  await page.getByRole('button', { name: 'Filter' }).click()
+  await page.getByRole('alert').waitFor()
+  assert.equal(await page.getByLabel('Resource').inputValue(), topic)
+})
+
+test('is a node in trouble: charts, disk and settings of another node, and its failure', async (context) => {
+  // This test stops a node, which would disturb the tests that share a cluster.
+  const { broker, nodes, stop } = await threeNodes(['--log-retention-ms', '259200000'])
+  context.after(() => [1, 2, 3].forEach(stop))
+  chronik(broker, ['topic', 'create', 'clicks', '--partitions', '1', '--replication-factor', '3'])
+  /** @type {number[]} */
+  const replicas = JSON.parse(chronik(broker, ['topic', 'describe', 'clicks', '--json']))[0].partitions[0].replicas
+  const [leader = 0, serving = 0, failing = 0] = replicas
+  const page = await open(context, `http://${nodes[serving - 1]}`)
+  await page.goto('/console')
+  await until('the overview counts the records of another node', async () => {
+    chronik(broker, ['produce', 'clicks'], 'click\n'.repeat(5_000))
+    await page.reload()
+    return Number.parseFloat(await tile(page, 'Records in').textContent() ?? '') > 0
+  })
+  // One read, since the page refreshes.
+  const [total, ...rates] = await tile(page, 'Records in').or(page.locator('#nodes tbody td:nth-child(3)')).allTextContents()
+  assert.deepEqual(rates, [1, 2, 3].map((id) => (id === leader ? total : '0/s')))
+  assert.match((await cells(page.locator('#busiest tr', { hasText: 'clicks' }))).join(' '), /^clicks [1-9][\d,.]*\/s \d+,000 Browse/)
+  await page.locator('#nodes').getByRole('button', { name: 'Records in' }).click()
+  assert.equal(await page.locator('#nodes tbody th').first().textContent(), `Node ${leader}`)
+  await page.getByRole('link', { name: `Node ${leader}` }).click()
+  await reloadUntil(page, page.getByRole('img', { name: 'Records in' }))
+  assert.equal(await page.locator('.history').count(), 4)
+  await page.getByRole('img', { name: 'Records in' }).hover()
+  await page.locator('.peak').getByText(/\/s, (now|\d+ s ago)$/).waitFor()
+  await page.getByText(/% used, .* free of .*Replicas take/).waitFor()
+  await page.getByLabel('Filter').fill('log.retention.ms')
+  assert.deepEqual(await cells(page.locator('#settings tbody tr:visible')), ['log.retention.ms', '3 days', 'set at startup'])
+  // Checking all settings would take axe many seconds. These have the longest values.
+  await page.getByLabel('Filter').fill('ssl')
+  await checkPage(page)
+
+  stop(failing)
+  await page.goto('/console')
+  await reloadUntil(page, page.getByText(`Node ${failing} is fenced, so its traffic and disk are omitted.`))
+  await page.getByRole('link', { name: `Node ${failing}` }).click()
+  const partition = page.getByRole('row', { name: 'clicks-0' })
+  const [, state, , shown, isr] = await cells(partition)
+  assert.deepEqual([state, shown], ['under-replicated', replicas.join(', ')])
+  assert.match(isr ?? '', new RegExp(`^(${leader}, ${serving}|${serving}, ${leader}) without this node$`))
+  await checkPage(page)
+  await page.getByRole('link', { name: 'Nodes', exact: true }).click()
+  await page.getByRole('heading', { name: 'Placement' }).waitFor()
+  await checkPage(page)
+})
+
+test('a user who may only read some topics lands on them', async (context) => {
+  const origin = `https://${process.env.SECURED_BOOTSTRAP}`
+  const folder = process.env.SECURED_FOLDER
+  const admin = (/** @type {string[]} */ ...args) =>
+    chronik(String(process.env.SECURED_BOOTSTRAP), [...args, '--ca', `${folder}/ca.pem`, '--user', 'admin', '--user-password-file', `${folder}/admin.pw`])
+  admin('topic', 'create', 'orders-eu', 'wages')
+  admin('user', 'create', 'reader', '--password-file', `${folder}/alice.pw`)
+  admin('acl', 'allow', 'User:reader', 'read', '--topic', 'orders*')
+  const page = await open(context, origin, { ignoreHTTPSErrors: true })
+  await page.goto('/')
+  await page.getByLabel('User').fill('reader')
+  await page.getByLabel('Password').fill('alice-secret')
+  await page.getByRole('button', { name: 'Sign in' }).click()
+  await page.getByRole('heading', { name: 'Busiest topics' }).waitFor()
+  await page.getByText('need the Describe operation on the cluster').waitFor()
+  assert.doesNotMatch(await page.locator('main').textContent() ?? '', /wages/)
+  await checkPage(page)
+  await page.getByRole('link', { name: 'Browse orders-eu' }).click()
+  await page.waitForURL('**/console/topics/orders-eu/records')
+})
 
 test('the CLI command quotes any group id', async (context) => {
   const broker = await bootstrap()

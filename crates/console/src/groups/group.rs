@@ -18,7 +18,7 @@ use chronik_status::{count, duration, names};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::survey::LagSum;
+use super::survey::{LagSum, qualifier};
 use super::{LAG_INTERVAL, PATH, in_path, path_of, reset};
 use crate::SharedConsole;
 use crate::charts::{ChartUnit, chart};
@@ -136,14 +136,15 @@ fn age_ms(timestamp: Timestamp) -> Option<u64> {
 
 fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
     let ages: Vec<u64> = oldest.values().filter_map(|(_, timestamp)| age_ms(*timestamp)).collect();
+    let lag = LagSum::of(&group.offsets);
     let behind = group.offsets.iter().filter(|offset| offset.unread() != Some(0)).count();
     html! {
         dl.tiles {
             div { dt { "State" } dd { (group.state) } }
             div { dt { "Members" } dd { (group.members.len()) } }
-            div { dt { "Lag" } dd { (LagSum::of(&group.offsets)) } }
+            div { dt { "Lag" } dd { (lag) } }
             @if let Some(ms) = ages.iter().max() {
-                div { dt { "Time lag" } dd { @if ages.len() < behind { small { "at least" } " " } (duration(*ms)) } }
+                div { dt { "Time lag" } dd { (qualifier(lag.uncommitted, behind.saturating_sub(ages.len()))) (duration(*ms)) } }
             }
             @if !group.protocol.is_empty() { div { dt { "Assignor" } dd { (group.protocol) } } }
         }

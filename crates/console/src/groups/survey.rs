@@ -23,6 +23,9 @@ use crate::values::signed;
 /// How long to wait for one node's groups, and then for one leader's offsets.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The topic whose leaders are the group coordinators.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
 /// The number of groups per request.
 const BATCH: usize = 250;
 
@@ -62,19 +65,22 @@ impl LagSum {
     }
 }
 
+/// Renders the words before a lag that includes partitions without a committed offset, or omits unknown ones.
+pub(super) fn qualifier(uncommitted: usize, unknown: usize) -> Markup {
+    let words = match (uncommitted, unknown) {
+        (0, 0) => return html! {},
+        (_, 0) => "up to",
+        (0, _) => "at least",
+        _ => "about",
+    };
+    html! { small { (words) } " " }
+}
+
 impl Render for LagSum {
     fn render(&self) -> Markup {
-        let qualifier = match (self.uncommitted, self.unknown) {
-            (0, 0) => None,
-            (_, 0) => Some("up to"),
-            (0, _) => Some("at least"),
-            _ => Some("about"),
-        };
         html! {
-            @if let Some(records) = self.records {
-                @if let Some(qualifier) = qualifier { small { (qualifier) } " " }
-                (signed(records))
-            } @else { "unknown" }
+            @if let Some(records) = self.records { (qualifier(self.uncommitted, self.unknown)) (signed(records)) }
+            @else { "unknown" }
         }
     }
 }
@@ -158,6 +164,9 @@ impl GroupSurvey {
                 let outcome = timeout(TIMEOUT, found.read(&requester, node)).await;
                 let gap = match outcome {
                     Ok(Ok(())) if found.described.len() == found.listed.len() => None,
+                    Ok(Err(ClientError::BrokerUnreachable { .. })) => {
+                        Some(format!("Node {node} is unreachable, so its groups are missing."))
+                    }
                     Ok(Err(error)) => Some(format!("The groups of node {node} are incomplete: {error}.")),
                     Err(_) if found.listed.is_empty() => {
                         Some(format!("Node {node} did not list its groups within {} s.", TIMEOUT.as_secs()))
@@ -178,6 +187,9 @@ impl GroupSurvey {
             listed.extend(found.listed);
             described.extend(found.described);
             gaps.extend(gap);
+        }
+        if console.node.topics(&|name| name == OFFSETS_TOPIC).iter().any(|topic| topic.offline > 0) {
+            gaps.push(format!("Groups may be missing, because partitions of {OFFSETS_TOPIC} are offline."));
         }
         gaps.sort();
         let (starts, ends) = log_offsets(requester, &described).await;

@@ -54,7 +54,7 @@ pub(super) async fn show(
     );
     let title = format!("Node {id}");
     let body = html! {
-        h1 { (title) }
+        div.title { h1 { (title) } @if may_move(&requester, &status) { (drain(broker)) } }
         div #node data-refresh="10" {
             p { (broker.address) @if let Some(rack) = &broker.rack { ", rack " (rack) } ": " (state(&status, broker, report.as_ref().ok())) }
             @match &report {
@@ -78,7 +78,6 @@ pub(super) async fn show(
             (partitions(&status, id))
             @if let Ok(report) = &report { (followers(&report.status)) }
         }
-        @if may_move(&requester, &status) { p.actions { (drain(broker)) } }
         h2 { "Settings" }
         @match settings {
             Ok(Some(settings)) => { (settings_table(settings)) }
@@ -91,7 +90,11 @@ pub(super) async fn show(
 
 async fn within_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
     let late = |_| format!("the node did not respond within {} s", TIMEOUT.as_secs());
-    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?.map_err(|error| error.to_string())
+    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?.map_err(|error| match error {
+        // The client's advice about advertised addresses does not apply between nodes.
+        ClientError::BrokerUnreachable { .. } => "the node is unreachable".to_owned(),
+        other => other.to_string(),
+    })
 }
 
 async fn log_directory(requester: &Requester, id: NodeId) -> Result<DescribeLogDirsResult, ClientError> {
@@ -138,7 +141,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
     html! {
         p {
             @if total > 0 { (disk_usage((total.saturating_sub(free), total))) " of " (bytes(total)) ". " }
-            "Replicas take " (bytes(logs)) " in " code.path { (&*directory.log_dir) }
+            "Replicas take " (bytes(logs)) " in " code { (wrappable(&directory.log_dir)) }
         }
         @if !topics.is_empty() {
             div.scroll {
@@ -220,6 +223,11 @@ fn followers(status: &ClusterStatus) -> Markup {
     }
 }
 
+/// Lets a dotted name or a list wrap between its parts.
+fn wrappable(text: &str) -> Markup {
+    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
+}
+
 fn settings_table(mut settings: Vec<Setting>) -> Markup {
     settings.sort_by(|one, other| {
         (one.config_source == DEFAULT, &*one.name).cmp(&(other.config_source == DEFAULT, &*other.name))
@@ -232,12 +240,12 @@ fn settings_table(mut settings: Vec<Setting>) -> Markup {
                 tbody {
                     @for one in &settings {
                         tr data-name=(&*one.name) {
-                            th scope="row" { (&*one.name) }
+                            th scope="row" { (wrappable(&one.name)) }
                             td {
                                 @match one.value.as_deref() {
                                     _ if one.is_sensitive => { span.hint { "hidden" } }
                                     None | Some("") => { "–" }
-                                    Some(value) => { span title=(value) { (setting(&one.name, value)) } }
+                                    Some(value) => { span title=(value) { (wrappable(&setting(&one.name, value))) } }
                                 }
                             }
                             td { @match one.config_source {
