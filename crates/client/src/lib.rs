@@ -44,7 +44,10 @@ pub use member::Consumer;
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
-pub use read::{EARLIEST, LATEST, MAX_TIMESTAMP, ReadOptions, TopicReader};
+pub use read::{
+    EARLIEST, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch, ReadOptions,
+    TopicReader,
+};
 pub use registry::{ReferredSchema, RegisteredSchema, SchemaReference, SchemaRegistry};
 pub use security::{Login, Security, SecuritySettings};
 pub use topics::{NewTopic, Outcomes};

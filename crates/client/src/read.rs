@@ -1,18 +1,20 @@
 //! Fetches records from a topic's partitions, and looks up offsets.
 
+mod partitions;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use chronik_base::{Chunk, ErrorCode, NodeId, Timestamp};
+use chronik_base::{ErrorCode, NodeId, Timestamp};
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use chronik_records::{AbortedTransactions, BatchScanError, Batches, DEFAULT_MAX_DECOMPRESSED_BYTES, Record};
+use chronik_records::Record;
 use tokio::task::JoinSet;
 
+pub use self::partitions::{FetchedPartition, PartitionFailure, PartitionFetch};
 use crate::client::{RetryBackoff, is_retriable};
 use crate::{Client, ClientError, To, TopicPartition};
 
@@ -214,6 +216,26 @@ impl Client {
         Ok(offsets)
     }
 
+    /// Sends one Fetch request.
+    fn fetch_from(
+        &self,
+        leader: NodeId,
+        topic: &str,
+        partitions: Vec<FetchPartition>,
+        options: &ReadOptions,
+    ) -> impl Future<Output = Result<FetchResponse, ClientError>> + use<> {
+        let request = FetchRequest {
+            max_wait_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
+            min_bytes: 1,
+            max_bytes: options.max_bytes,
+            isolation_level: i8::from(options.read_committed),
+            topics: vec![FetchTopic { topic: Str::from(topic), partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        let (client, longer) = (self.clone(), options.max_wait);
+        async move { client.send_with_extra_timeout(To::Broker(leader), BY_NAME, longer, |_| request).await }
+    }
+
     /// Creates a reader of `topic` that starts at the per-partition offsets in `positions`.
     pub fn read(&self, topic: &str, positions: BTreeMap<i32, i64>, options: ReadOptions) -> TopicReader {
         TopicReader {
@@ -277,18 +299,16 @@ impl TopicReader {
             ClientError::check(partition.error_code, None, || {
                 format!("{}-{index} at offset {position}", self.topic)
             })?;
-            let mut aborted = AbortedTransactions::default();
-            let mut end = partition.high_watermark;
-            if self.options.read_committed {
-                let named = partition.aborted_transactions.unwrap_or_default().into_iter();
-                aborted = AbortedTransactions::new(named.map(|a| (a.producer_id, a.first_offset)));
-                // Brokers that predate transactions send -1.
-                end = if partition.last_stable_offset < 0 { end } else { partition.last_stable_offset };
-            }
-            self.ends.insert(index, end);
-            let bytes = join(partition.records.as_deref().unwrap_or_default());
-            let (count, more) = self.visit_records(index, position, &bytes, aborted, &mut visit)?;
-            visited += count;
+            let fetched = FetchedPartition::of(&self.topic, position, partition, self.options.read_committed);
+            self.ends.insert(index, fetched.end);
+            let (mut next, mut more) = (position, true);
+            let read = fetched.visit(&mut next, |record| {
+                visited += 1;
+                more = visit(index, record);
+                more
+            });
+            self.positions.insert(index, next);
+            read?;
             if !more {
                 return Ok(visited);
             }
@@ -314,18 +334,7 @@ impl TopicReader {
         }
         let mut requests = JoinSet::new();
         for (leader, partitions) in by_leader {
-            let request = FetchRequest {
-                max_wait_ms: i32::try_from(self.options.max_wait.as_millis()).unwrap_or(i32::MAX),
-                min_bytes: 1,
-                max_bytes: self.options.max_bytes,
-                isolation_level: i8::from(self.options.read_committed),
-                topics: vec![FetchTopic { topic: Str::from(&self.topic), partitions, ..Default::default() }],
-                ..Default::default()
-            };
-            let (client, longer) = (self.client.clone(), self.options.max_wait);
-            requests.spawn(async move {
-                client.send_with_extra_timeout(To::Broker(leader), BY_NAME, longer, |_| request).await
-            });
+            requests.spawn(self.client.fetch_from(leader, &self.topic, partitions, &self.options));
         }
         let mut partitions = Vec::new();
         while let Some(response) = requests.join_next().await {
@@ -337,76 +346,5 @@ impl TopicReader {
         }
         partitions.sort_by_key(|partition| partition.partition_index);
         Ok(partitions)
-    }
-
-    /// Visits the records of `bytes` from the current position, and advances it past the last one. Returns false if the
-    /// visitor stopped.
-    fn visit_records(
-        &mut self,
-        partition: i32,
-        position: i64,
-        bytes: &[u8],
-        mut aborted: AbortedTransactions,
-        visit: &mut impl FnMut(i32, &Record<'_>) -> bool,
-    ) -> Result<(usize, bool), ClientError> {
-        let mut visited = 0;
-        for batch in Batches::new(bytes) {
-            let batch = match batch {
-                Ok(batch) => batch,
-                // Brokers truncate a response at its size limit, mid-batch. But an incomplete first batch is corrupt.
-                Err(BatchScanError::TornTail { position: at, .. }) if at > 0 => break,
-                Err(source) => {
-                    let topic = self.topic.clone();
-                    return Err(ClientError::Batches { topic, partition, offset: position, source });
-                }
-            };
-            let next = batch.header().next_offset();
-            let is_aborted = aborted.leaves_out(&batch);
-            if next <= position {
-                continue;
-            }
-            if is_aborted {
-                self.positions.insert(partition, next);
-                continue;
-            }
-            let unreadable = |topic: &str, source| ClientError::Records {
-                topic: topic.to_owned(),
-                partition,
-                offset: position,
-                source,
-            };
-            let records = batch
-                .records(DEFAULT_MAX_DECOMPRESSED_BYTES)
-                .map_err(|source| unreadable(&self.topic, source))?;
-            for record in &records {
-                let record = record.map_err(|source| unreadable(&self.topic, source))?;
-                if record.offset < position {
-                    continue;
-                }
-                visited += 1;
-                self.positions.insert(partition, record.offset + 1);
-                if !visit(partition, &record) {
-                    return Ok((visited, false));
-                }
-            }
-            self.positions.insert(partition, next);
-        }
-        Ok((visited, true))
-    }
-}
-
-/// Concatenates the chunks of a response. There is only one, unless they were not read from a frame.
-fn join(chunks: &[Chunk]) -> Bytes {
-    match chunks {
-        [Chunk::Bytes(bytes)] => bytes.clone(),
-        chunks => {
-            let mut all = BytesMut::new();
-            for chunk in chunks {
-                if let Chunk::Bytes(bytes) = chunk {
-                    all.extend_from_slice(bytes);
-                }
-            }
-            all.freeze()
-        }
     }
 }

@@ -36,6 +36,7 @@ use chronik_base::{BoxFuture, CallError, NodeId};
 use chronik_http::axum::http::{StatusCode, Uri};
 use chronik_http::{ApiError, Routes};
 use chronik_schema_registry::Registry;
+use chronik_search::Search;
 use chronik_status::{ClusterStatus, TopicSummary};
 
 use crate::page::page;
@@ -79,6 +80,7 @@ pub(crate) struct Console {
     node: Arc<dyn ConsoleBackend>,
     history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
+    search: Arc<Search>,
     surveys: groups::SurveyCache,
 }
 
@@ -94,6 +96,7 @@ pub fn routes(
     node: Arc<dyn ConsoleBackend>,
     history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
+    search: Arc<Search>,
 ) -> Routes {
     // Browsers are redirected from `/` to the first page.
     let routes = overview::add(Routes::new("console", "Web console"))
@@ -119,6 +122,7 @@ pub fn routes(
         node,
         history,
         registry,
+        search,
         surveys: Default::default(),
     }))
 }

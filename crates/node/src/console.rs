@@ -103,8 +103,14 @@ pub(crate) fn routes(
     broker: &Arc<Broker>,
     history: &Arc<MetricsHistory>,
     registry: &Arc<Registry>,
+    search: &Arc<Search>,
 ) -> Routes {
-    chronik_console::routes(Arc::new(ConsoleNode(broker.clone())), history.clone(), registry.clone())
+    chronik_console::routes(
+        Arc::new(ConsoleNode(broker.clone())),
+        history.clone(),
+        registry.clone(),
+        search.clone(),
+    )
 }
 
 /// Samples statistics until the task is aborted.

@@ -115,8 +115,8 @@ pub(crate) fn listener_contexts(
             (shared.clone(), search.clone(), history.clone(), registry.clone());
         let routes: MakeRoutes = Box::new(move || {
             let mut routes = vec![
-                chronik_search::http::routes(search),
-                console::routes(&node.broker, &history, &registry),
+                chronik_search::http::routes(search.clone()),
+                console::routes(&node.broker, &history, &registry, &search),
             ];
             routes.extend(chronik_rest::routes(registry.clone()));
             routes.extend(chronik_schema_registry::routes(registry));

@@ -81,7 +81,7 @@ test('job: fix and resend a record', async (context) => {
   const page = await open(context, origin)
   await openSection(page, 'Topics')
   await page.getByRole('link', { name: `Records: ${topic}` }).click()
-  await page.locator('.record summary').click()
+  await page.getByRole('rowheader').getByRole('link').click()
   await page.getByRole('link', { name: 'Send again' }).click()
   assert.equal(await page.getByLabel('Value format').locator(':checked').textContent(), 'Avro, version 1')
   await page.locator('#record-value-status').getByText('Unchanged').waitFor()

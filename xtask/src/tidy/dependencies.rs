@@ -111,6 +111,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-rest",
             "chronik-schema-registry",
             "chronik-schemas",
+            "chronik-search",
             "chronik-status",
         ],
     ),

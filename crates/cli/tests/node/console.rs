@@ -51,7 +51,7 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     assert!(records.contains("&lt;script&gt;alert(1)") && !records.contains("<script>alert"), "{records}");
     assert!(records.contains("k&amp;1") && records.contains("1 record<"), "{records}");
     let none = get(&node, "/console/topics/orders/records?text=nothing+like+it").body;
-    assert!(none.contains("0 records of 1 matched"), "{none}");
+    assert!(none.contains(">0 matches<") && none.contains("Searched all 1 offset"), "{none}");
 
     let consumed =
         node.admin(&["group", "reset-offsets", "billing", "--topic", "orders", "--to-latest", "--execute"]);
@@ -104,7 +104,8 @@ fn records_are_downloaded_and_sent_again() {
     let printed = node.admin(&["consume", "orders", "--json"]);
     assert_eq!(lines, stdout(&printed));
 
-    let again = get(&node, &link(&page, ">Send again<")).body;
+    let record = get(&node, "/console/topics/orders/records/0/1").body;
+    let again = get(&node, &link(&record, ">Edit and send again<")).body;
     assert!(again.contains("\n00ff</textarea>") && again.contains("checked"), "{again}");
     assert!(get(&node, "/console/topics/orders/records").body.contains("2 records<"));
     assert_eq!(get(&node, "/console/topics/orders/records/file?form=csv&records=0:7").status, 400);
@@ -323,7 +324,8 @@ fn schemas_are_shown_and_values_decoded_by_them() {
     let records = get(&node, "/console/topics/orders/records").body;
     for (part, amount) in [("Key", 21), ("Value", 22)] {
         assert!(records.contains(&format!("{{&quot;amount&quot;:{amount}}}")), "{records}");
-        assert!(records.contains(&format!("{part}, decoded with schema {id}<")), "{records}");
+        let record = get(&node, "/console/topics/orders/records/0/0").body;
+        assert!(record.contains(&format!("{part}, decoded with schema {id}<")), "{record}");
     }
     let lines = get(&node, &link(&records, ">JSON lines<")).body;
     assert_eq!(lines, stdout(&node.admin(&["consume", "orders", "--schema", "--json"])));

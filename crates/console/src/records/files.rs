@@ -1,16 +1,17 @@
-//! Record downloads: JSON Lines for programs, CSV for spreadsheets.
+//! Record downloads: JSON Lines for programs, CSV for spreadsheets, and the raw key or value of one record.
 
 use chronik_client::{JsonRecord, json_headers};
 use chronik_http::axum::extract::State;
-use chronik_http::axum::http::header;
+use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{Exact, Path, Query, Requester};
+use chronik_http::{ApiError, Exact, Path, Query, Requester};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::find::{PageRecord, RecordContent};
-use super::selection::{self, RecordSelection};
+use super::reader::blocking;
+use super::results::problem_lines;
+use super::selection::{self, PageRecord, RecordContent, RecordSelection};
 use crate::SharedConsole;
 use crate::form::bad;
 use crate::page::PageError;
@@ -22,9 +23,11 @@ const FORMULA: [char; 7] = ['=', '+', '-', '@', '\t', '\r', '\n'];
 /// The query of a download.
 #[derive(Deserialize)]
 pub(super) struct DownloadQuery {
-    /// `jsonl` or `csv`.
+    /// `jsonl`, `csv`, `key` or `value`.
     form: String,
     records: String,
+    /// Present if the records are only a part of a search's results. The file's name then says so.
+    partial: Option<String>,
 }
 
 /// Returns the download URL for these records.
@@ -33,15 +36,15 @@ pub(super) fn path(topic: &str, form: &str, selection: &RecordSelection) -> Stri
 }
 
 /// Renders the download links for a page's records.
-pub(super) fn links(topic: &str, records: &[PageRecord]) -> Markup {
-    let selection = RecordSelection::of(records);
+pub(super) fn links(topic: &str, selection: &RecordSelection, is_partial: bool) -> Markup {
+    let link = |form| path(topic, form, selection) + if is_partial { "&partial=1" } else { "" };
     html! {
-        @if !records.is_empty() {
+        @if selection.count() > 0 {
             p #files {
-                "Download as "
-                a href=(path(topic, "jsonl", &selection)) download { "JSON lines" }
+                @if is_partial { "Download this page only (partial) as " } @else { "Download as " }
+                a href=(link("jsonl")) download { "JSON lines" }
                 " or "
-                a href=(path(topic, "csv", &selection)) download { "CSV" }
+                a href=(link("csv")) download { "CSV" }
                 ". "
                 small { "In CSV, values that start with = + - or @ are prefixed with ' so that spreadsheets \
                      don't evaluate them." }
@@ -56,23 +59,42 @@ pub(super) async fn send(
     Path(topic): Path<String>,
     Query(query): Query<DownloadQuery>,
 ) -> Result<Response, PageError> {
-    let write: fn(&str, &[PageRecord]) -> String = match query.form.as_str() {
-        "jsonl" => json_lines,
-        "csv" => csv,
+    let (form, selection) = (query.form.as_str(), query.records.parse::<RecordSelection>()?);
+    let kind = match form {
+        "jsonl" => "application/jsonl; charset=utf-8",
+        "csv" => "text/csv; charset=utf-8",
+        "key" | "value" if selection.count() == 1 => "application/octet-stream",
         other => {
-            return Err(bad(format!("unsupported file format {other:?}: expected jsonl or csv")).into());
+            let expected = "jsonl or csv, or key or value for one record";
+            return Err(bad(format!("unsupported file format {other:?}: expected {expected}")).into());
         }
     };
     let client = client_of(&requester);
     // Only a valid topic name may go into a header.
-    client.topic(&topic, false).await?;
-    let mut records = selection::read(&client, &topic, &query.records.parse()?, selection::BYTES_MAX).await?;
-    super::decode(&console, &requester, &topic, &mut records, selection::BYTES_MAX).await;
-    let kind =
-        if query.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
-    let name = format!("attachment; filename=\"{topic}.{}\"", query.form);
-    Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, &name)], write(&topic, &records))
-        .into_response())
+    super::partition_count(&client, &requester, &topic).await?;
+    let (mut records, problems) = selection::read(&client, &topic, &selection).await?;
+    // A file has all the selected records, or there is no file.
+    if records.len() < selection.count() {
+        let gone = selection.count() - records.len();
+        let message = format!("{gone} of these records cannot be read or no longer exist: reload the page");
+        let error = ApiError::new(StatusCode::BAD_REQUEST, "bad_form", message);
+        return Err(error.hint(problem_lines(&problems).join(" ")).into());
+    }
+    let (name, body) = match (form, records.first()) {
+        ("key" | "value", Some(record)) => {
+            let content = record.parts().find(|(part, _)| part.name() == form);
+            let (_, content) = content.ok_or_else(|| bad(format!("the record's {form} is null")))?;
+            (format!("{topic}-{}-{}-{form}.bin", record.partition, record.offset), content.bytes.clone())
+        }
+        _ => {
+            selection::decode(&console, &requester, &topic, &mut records).await;
+            let name = format!("{topic}{}.{form}", if query.partial.is_some() { "-partial" } else { "" });
+            let write = if form == "csv" { csv } else { json_lines };
+            (name, blocking(move || write(&topic, &records)).await?.into())
+        }
+    };
+    let name = format!("attachment; filename=\"{name}\"");
+    Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, &name)], body).into_response())
 }
 
 fn json_lines(topic: &str, records: &[PageRecord]) -> String {
@@ -94,7 +116,7 @@ fn json_lines(topic: &str, records: &[PageRecord]) -> String {
 }
 
 fn headers(record: &PageRecord) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-    record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
+    record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))
 }
 
 fn csv(_: &str, records: &[PageRecord]) -> String {
@@ -141,7 +163,7 @@ mod tests {
         let content = |bytes| {
             Some(RecordContent { bytes: bytes::Bytes::from_static(bytes), ..RecordContent::default() })
         };
-        let headers = vec![("h".to_owned(), None)];
+        let headers = vec![("h".into(), None)];
         let (key, value) = (content(b"k\"1"), content(value));
         PageRecord { offset: 7, timestamp: 1500, key, value, headers, ..PageRecord::default() }
     }

@@ -1,38 +1,50 @@
-//! Streams new records as server-sent events. A slow reader gets the count of the records that it missed.
+//! Streams the new records that match a query, as server-sent events. A slow reader gets the count of those that it
+//! missed.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use chronik_access::Operation as Right;
-use chronik_client::{LATEST, ReadOptions, TopicPartition, TopicReader};
-use chronik_http::axum::extract::State;
+use chronik_base::ErrorCode;
+use chronik_client::{Client, FetchedPartition, LATEST, PartitionFetch, ReadOptions};
+use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::sse::{Event, Sse};
-use chronik_http::{InProgress, Path, Requester};
-use chronik_rest::{ENDED, Events, authorize_topic, client_of};
+use chronik_http::{ApiError, InProgress, Path, Requester};
+use chronik_rest::{ENDED, Events, client_of, refusal};
 use serde::Serialize;
 use tokio::sync::mpsc::Sender;
 
-use super::find::PageRecord;
-use super::{DECODED_BYTES_MAX, in_short, key_in_short};
+use super::filter::{RecordDecoder, RecordFilter};
+use super::query;
+use super::reader::{PartitionProblems, blocking};
+use super::results::problem_lines;
+use super::rows::RowBuilder;
 use crate::SharedConsole;
+use crate::form::Form;
 use crate::page::PageError;
 
 /// The interval between events, about as fast as a person can follow.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The maximum records per event. If more arrive, the last ones are sent.
+/// The maximum records per event. If more match, the newest are sent.
 const RECORDS_MAX: usize = 50;
 
-/// The maximum decompressed bytes read for one event.
-const SCANNED_BYTES_MAX: usize = 128 << 20;
+/// The maximum bytes fetched from a partition for one event.
+const PARTITION_BYTES_MAX: i32 = 8 << 20;
+
+/// The time for which one event scans, shared among the partitions with new records. The next event reads the rest.
+const SCAN_TIME: Duration = Duration::from_secs(1);
 
 /// The records since the previous event.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct LiveUpdate {
-    /// The number of new records.
+    /// The number of new records, and of those that match.
     count: u64,
-    /// The most recent of them.
+    matches: u64,
+    /// The most recent matches, oldest first.
     records: Vec<LiveRecord>,
+    /// The partitions that cannot be followed at the moment.
+    problems: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -42,18 +54,20 @@ struct LiveRecord {
     timestamp: i64,
     key: Option<String>,
     value: String,
+    /// The table row, in HTML.
+    row: String,
 }
 
-impl LiveRecord {
-    fn of(record: &PageRecord) -> Self {
-        Self {
-            partition: record.partition,
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: key_in_short(record),
-            value: in_short(record),
-        }
-    }
+/// The state of one stream.
+struct LiveTail {
+    console: SharedConsole,
+    requester: Requester,
+    client: Client,
+    topic: String,
+    filter: Arc<RecordFilter>,
+    columns: Vec<String>,
+    /// The next offset of each partition, or `None` until its end is known.
+    positions: BTreeMap<i32, Option<i64>>,
 }
 
 pub(super) async fn follow(
@@ -61,58 +75,145 @@ pub(super) async fn follow(
     requester: Requester,
     request: InProgress,
     Path(topic): Path<String>,
+    RawQuery(query): RawQuery,
 ) -> Result<Sse<Events>, PageError> {
-    authorize_topic(&requester, Right::Read, &topic)?;
-    let client = client_of(&requester);
-    let known = client.topic(&topic, false).await?;
-    let keys: Vec<TopicPartition> =
-        known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect();
-    let ends = client.stable_offsets_at(&keys, LATEST).await?;
-    let positions: BTreeMap<i32, i64> =
-        ends.into_iter().map(|((_, partition), end)| (partition, end)).collect();
-    let reader = client.read(&topic, positions, ReadOptions::default());
+    let (client, form) = (client_of(&requester), Form::of_query(&query.unwrap_or_default()));
+    let count = super::partition_count(&client, &requester, &topic).await?;
+    let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).collect();
+    let (filter, columns) = (Arc::new(RecordFilter::of(&console, &topic, &form)?), query::columns(&form)?);
+    let mut tail = LiveTail { console, requester, client, topic, filter, columns, positions };
+    // Every record that is produced after the response begins is followed.
+    tail.find_ends().await?;
     let (sender, events) = Events::new(1, request);
-    tokio::spawn(send(console, requester, topic, reader, sender));
+    tokio::spawn(tail.send(sender));
     Ok(Sse::new(events))
 }
 
-/// Sends events until the client disconnects or is no longer authorized.
-async fn send(
-    console: SharedConsole,
-    requester: Requester,
-    topic: String,
-    mut reader: TopicReader,
-    events: Sender<Event>,
-) {
-    loop {
-        if requester.rights.has_expired() {
-            let _ = events.send(Event::default().event("failure").data(ENDED)).await;
-            return;
-        }
-        let (mut count, mut bytes, mut last) = (0, 0, VecDeque::new());
-        let read = reader.poll(|partition, record| {
-            count += 1;
-            if last.len() == RECORDS_MAX {
-                last.pop_front();
+impl LiveTail {
+    /// Sends events until the client disconnects or is no longer authorized.
+    async fn send(mut self, events: Sender<Event>) {
+        let failure = |text: &str| Event::default().event("failure").data(text.replace(['\r', '\n'], " "));
+        loop {
+            if self.requester.rights.has_expired() {
+                let _ = events.send(failure(ENDED)).await;
+                return;
             }
-            last.push_back(PageRecord::of(partition, record));
-            bytes += record.encoded_size();
-            bytes < SCANNED_BYTES_MAX
+            let event = match self.read().await {
+                Ok(update) => Event::default().json_data(&update).unwrap_or_default(),
+                Err(error) => failure(&error.body().message),
+            };
+            // Sent even without records, to detect a disconnected client.
+            if events.send(event).await.is_err() {
+                return;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Moves the partitions without a position to their end.
+    async fn find_ends(&mut self) -> Result<PartitionProblems, ApiError> {
+        let unknown: Vec<i32> =
+            self.positions.iter().filter(|(_, at)| at.is_none()).map(|(it, _)| *it).collect();
+        let ends =
+            self.client.offsets_by_partition(&self.topic, unknown, LATEST, true).await.map_err(refusal)?;
+        let mut problems = PartitionProblems::new();
+        for (partition, end) in ends {
+            match end {
+                Ok(end) => self.positions.extend([(partition, end)]),
+                Err(failure) => problems.extend([(partition, failure.reason)]),
+            }
+        }
+        Ok(problems)
+    }
+
+    async fn read(&mut self) -> Result<LiveUpdate, ApiError> {
+        let mut problems = self.find_ends().await?;
+        let fetches = self.positions.iter().filter_map(|(partition, offset)| {
+            Some((*partition, PartitionFetch { offset: (*offset)?, max_bytes: PARTITION_BYTES_MAX }))
         });
-        let event = match read.await {
-            Ok(_) => {
-                super::decode(&console, &requester, &topic, last.make_contiguous(), DECODED_BYTES_MAX).await;
-                let news = LiveUpdate { count, records: last.iter().map(LiveRecord::of).collect() };
-                Event::default().json_data(&news).unwrap_or_default()
+        let fetches: BTreeMap<_, _> = fetches.collect();
+        let results = self.client.fetch_by_partition(&self.topic, &fetches, &ReadOptions::default()).await;
+        let mut arrived = Vec::new();
+        for (partition, result) in results.map_err(refusal)? {
+            match result {
+                Ok(fetched) if fetched.is_empty() => {}
+                Ok(fetched) => {
+                    arrived.extend(fetches.get(&partition).map(|it| (partition, it.offset, fetched)))
+                }
+                Err(failure) => {
+                    if failure.code == Some(ErrorCode::OffsetOutOfRange.code()) {
+                        self.positions.insert(partition, None);
+                    }
+                    problems.insert(partition, failure.reason);
+                }
             }
-            Err(error) => {
-                Event::default().event("failure").data(error.to_string().replace(['\r', '\n'], " "))
-            }
-        };
-        // Sent even without records, to detect a disconnected client.
-        if events.send(event).await.is_err() {
-            return;
         }
-        tokio::time::sleep(PAUSE).await;
+        // A new decoder for each event finds the schemas that were registered since.
+        let scan = LiveScan {
+            decoder: RecordDecoder::new(&self.console, &self.requester, &self.topic),
+            filter: self.filter.clone(),
+            topic: self.topic.clone(),
+            columns: self.columns.clone(),
+        };
+        let (update, positions) = blocking(move || scan.run(&arrived, problems)).await?;
+        self.positions.extend(positions);
+        Ok(update)
+    }
+}
+
+/// The work of one event.
+struct LiveScan {
+    decoder: RecordDecoder,
+    filter: Arc<RecordFilter>,
+    topic: String,
+    columns: Vec<String>,
+}
+
+impl LiveScan {
+    /// Matches each partition's records from its offset on. Returns the update and the new positions.
+    fn run(
+        mut self,
+        arrived: &[(i32, i64, FetchedPartition)],
+        mut problems: PartitionProblems,
+    ) -> (LiveUpdate, Vec<(i32, Option<i64>)>) {
+        let (mut update, mut positions, mut newest) = (LiveUpdate::default(), Vec::new(), BTreeSet::new());
+        let share = SCAN_TIME / u32::try_from(arrived.len().max(1)).unwrap_or(u32::MAX);
+        for &(partition, mut next, ref fetched) in arrived {
+            // Decompressing the first batch does not count, or a slow one would be repeated for each record.
+            let mut began = None;
+            let read = fetched.visit(&mut next, |record| {
+                update.count += 1;
+                if self.filter.matches(&mut self.decoder, partition, record) {
+                    update.matches += 1;
+                    newest.insert((record.timestamp, partition, record.offset));
+                    if newest.len() > RECORDS_MAX {
+                        newest.pop_first();
+                    }
+                }
+                began.get_or_insert_with(Instant::now).elapsed() < share
+            });
+            problems.extend(read.err().map(|error| (partition, error.to_string())));
+            positions.push((partition, Some(next)));
+        }
+        let mut builder = RowBuilder::new(self.decoder, self.columns.clone());
+        for (partition, _, fetched) in arrived {
+            let offsets: BTreeSet<i64> =
+                newest.iter().filter(|it| it.1 == *partition).map(|it| it.2).collect();
+            let (Some(&(mut next)), Some(&last)) = (offsets.first(), offsets.last()) else { continue };
+            // These records were read above, so this cannot fail.
+            let _ = fetched.visit(&mut next, |record| {
+                (!offsets.contains(&record.offset) || builder.add(*partition, record)) && record.offset < last
+            });
+        }
+        builder.rows.sort_by_key(|row| (row.timestamp, row.partition, row.offset));
+        let records = builder.rows.into_iter().map(|row| LiveRecord {
+            row: row.render(&self.topic, &self.columns).into_string(),
+            partition: row.partition,
+            offset: row.offset,
+            timestamp: row.timestamp,
+            key: row.key,
+            value: row.value.unwrap_or_else(|| "null".to_owned()),
+        });
+        (LiveUpdate { records: records.collect(), problems: problem_lines(&problems), ..update }, positions)
     }
 }

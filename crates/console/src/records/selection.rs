@@ -1,18 +1,20 @@
 //! Record selections such as `0:10-59,70;1:3`: partition 0 from offset 10 to 59, and so on. With these, a download
-//! matches its page even if more records have arrived.
+//! matches its page even if more records have arrived. Also reads and decodes the selected records whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
-use chronik_client::{Client, ReadOptions};
-use chronik_http::ApiError;
-use chronik_status::bytes;
+use bytes::Bytes;
+use chronik_client::Client;
+use chronik_http::{ApiError, Requester};
+use chronik_records::{Record, RecordPart};
+use chronik_schema_registry::{Decoded, SchemaScope};
 
-use super::find::{PageRecord, RECORDS_MAX};
+use super::query::RECORDS_MAX;
+use super::reader::{PartitionProblems, RangeReader};
+use crate::Console;
 use crate::form::bad;
-use crate::page::PageError;
 
 /// The maximum record bytes in one file: 32 MiB.
 pub(super) const BYTES_MAX: usize = 32 << 20;
@@ -25,15 +27,18 @@ const HEADER_BYTES: usize = 64;
 pub(super) struct RecordSelection(BTreeMap<i32, BTreeSet<i64>>);
 
 impl RecordSelection {
-    pub(super) fn of<'a>(records: impl IntoIterator<Item = &'a PageRecord>) -> Self {
-        let mut selection = BTreeMap::<i32, BTreeSet<i64>>::new();
-        for record in records {
-            selection.entry(record.partition).or_default().insert(record.offset);
+    /// Adds records, each given by its partition and offset.
+    pub(super) fn extend(&mut self, records: impl IntoIterator<Item = (i32, i64)>) {
+        for (partition, offset) in records {
+            self.0.entry(partition).or_default().insert(offset);
         }
-        Self(selection)
     }
 
-    fn count(&self) -> usize {
+    pub(super) fn offsets(&self) -> &BTreeMap<i32, BTreeSet<i64>> {
+        &self.0
+    }
+
+    pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
     }
 }
@@ -46,7 +51,7 @@ impl fmt::Display for RecordSelection {
             let mut separator = "";
             while let Some(first) = offsets.next() {
                 let mut last = first;
-                while let Some(next) = offsets.next_if(|next| *next == last + 1) {
+                while let Some(next) = offsets.next_if(|next| *next - 1 == last) {
                     last = next;
                 }
                 write!(f, "{separator}{first}")?;
@@ -85,52 +90,113 @@ impl FromStr for RecordSelection {
     }
 }
 
-/// Reads these records in full, oldest first. Fails if they exceed `bytes_max`.
+/// A whole record.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PageRecord {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) key: Option<RecordContent>,
+    pub(super) value: Option<RecordContent>,
+    pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+/// A key or a value.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RecordContent {
+    pub(super) bytes: Bytes,
+    /// The header that identifies the schema.
+    pub(super) schema_header: Option<Bytes>,
+    /// The decoded content, if its schema is known.
+    pub(super) meaning: Option<Decoded>,
+}
+
+impl RecordContent {
+    /// Returns the decoded JSON if available, or else the raw bytes.
+    pub(super) fn shown(&self) -> &[u8] {
+        self.meaning.as_ref().map_or(&self.bytes, |meaning| meaning.json.as_bytes())
+    }
+}
+
+impl PageRecord {
+    fn of(partition: i32, record: &Record<'_>) -> Self {
+        let copy = Bytes::copy_from_slice;
+        let content = |part: RecordPart| {
+            let header = record.headers.find_last(part.schema_header().as_bytes());
+            let schema_header = header.and_then(|header| header.value).map(copy);
+            Some(RecordContent { bytes: copy(record.part(part)?), schema_header, meaning: None })
+        };
+        Self {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: content(RecordPart::Key),
+            value: content(RecordPart::Value),
+            headers: record
+                .headers
+                .to_copy()
+                .map(|header| (copy(header.key), header.value.map(copy)))
+                .collect(),
+        }
+    }
+
+    /// Returns the key and the value, unless they are null.
+    pub(super) fn parts(&self) -> impl Iterator<Item = (RecordPart, &RecordContent)> {
+        let parts = [(RecordPart::Key, &self.key), (RecordPart::Value, &self.value)];
+        parts.into_iter().filter_map(|(part, content)| Some((part, content.as_ref()?)))
+    }
+
+    fn part_mut(&mut self, part: RecordPart) -> Option<&mut RecordContent> {
+        match part {
+            RecordPart::Key => self.key.as_mut(),
+            RecordPart::Value => self.value.as_mut(),
+        }
+    }
+}
+
+/// Reads the selected records that still exist, oldest first. Fails if they exceed [`BYTES_MAX`].
 pub(super) async fn read(
     client: &Client,
     topic: &str,
     selection: &RecordSelection,
-    bytes_max: usize,
-) -> Result<Vec<PageRecord>, PageError> {
-    let (mut left, mut found, mut size) = (selection.0.clone(), Vec::new(), 0);
-    while !left.is_empty() {
-        let firsts = left.iter().filter_map(|(partition, offsets)| Some((*partition, *offsets.first()?)));
-        let options =
-            ReadOptions { max_wait: Duration::ZERO, partition_max_bytes: 1 << 20, ..ReadOptions::default() };
-        let mut reader = client.read(topic, firsts.collect(), options);
-        let visited = reader
-            .poll(|partition, record| {
-                if left.get(&partition).is_some_and(|offsets| offsets.contains(&record.offset)) {
-                    size += record.encoded_size() + HEADER_BYTES * record.headers.len();
-                    if size <= bytes_max {
-                        found.push(PageRecord::whole(partition, record));
-                    }
-                }
-                size <= bytes_max
-            })
-            .await?;
-        if size > bytes_max {
-            let limit = bytes(bytes_max as u64);
-            return Err(
-                bad(format!("these records exceed {limit}: select fewer, or use `chronik consume`")).into()
-            );
-        }
-        for (partition, next) in reader.positions() {
-            if let Some(offsets) = left.get_mut(partition) {
-                *offsets = offsets.split_off(next);
+) -> Result<(Vec<PageRecord>, PartitionProblems), ApiError> {
+    let add = |(records, size): &mut (Vec<PageRecord>, usize), partition, record: &Record<'_>| {
+        *size += record.encoded_size() + HEADER_BYTES * record.headers.len();
+        records.extend((*size <= BYTES_MAX).then(|| PageRecord::of(partition, record)));
+        *size <= BYTES_MAX
+    };
+    let ((mut records, size), problems) =
+        RangeReader::new(client, topic).load(selection, (Vec::new(), 0), add).await?;
+    if size > BYTES_MAX {
+        let limit = chronik_status::bytes(BYTES_MAX as u64);
+        return Err(bad(format!(
+            "the selected records exceed {limit}: select fewer, or use `chronik consume`"
+        )));
+    }
+    records.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
+    Ok((records, problems))
+}
+
+/// Decodes keys and values by the schemas that the principal may read, each to at most [`BYTES_MAX`] in total.
+pub(super) async fn decode(
+    console: &Console,
+    requester: &Requester,
+    topic: &str,
+    records: &mut [PageRecord],
+) {
+    for part in [RecordPart::Key, RecordPart::Value] {
+        let bytes = records.iter_mut().map(|record| {
+            let content = record.part_mut(part);
+            content.map(|content| (content.bytes.clone(), content.schema_header.clone())).unwrap_or_default()
+        });
+        let (scope, bytes) = (SchemaScope::Principal(requester.clone()), bytes.collect());
+        let decoded = console.registry.decode(scope, topic, part, bytes, BYTES_MAX).await;
+        for (record, decoded) in records.iter_mut().zip(decoded) {
+            if let Some(content) = record.part_mut(part) {
+                content.meaning = decoded;
             }
         }
-        left.retain(|_, offsets| !offsets.is_empty());
-        if visited == 0 {
-            break;
-        }
     }
-    if found.len() < selection.count() {
-        let gone = selection.count() - found.len();
-        return Err(bad(format!("{gone} of these records no longer exist: reload the page")).into());
-    }
-    found.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
-    Ok(found)
 }
 
 #[cfg(test)]

@@ -1,0 +1,113 @@
+//! Decodes records with their schemas, and matches them against a page's query.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use chronik_base::SchemaName;
+use chronik_http::{ApiError, Requester};
+use chronik_records::{Record, RecordPart};
+use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
+use chronik_schemas::JsonForm;
+use chronik_search::{RecordMatcher, TypedParts};
+use serde_json::Value;
+use tokio::runtime::Handle;
+
+use crate::Console;
+use crate::form::Form;
+
+/// The most schemas that one request looks up for keys, and for values. Binary data can look like any schema id.
+const SCHEMAS_MAX: usize = 256;
+
+/// Decodes keys and values to the form that search indexes, with the schemas that the principal may read.
+pub(super) struct RecordDecoder {
+    registry: Arc<Registry>,
+    scope: SchemaScope,
+    topic: String,
+    runtime: Handle,
+    /// The schemas of keys, and of values.
+    schemas: [HashMap<SchemaName, Option<Arc<ParsedSchema>>>; 2],
+    /// A value named a schema, but could not be decoded.
+    pub(super) has_undecoded: bool,
+}
+
+impl RecordDecoder {
+    pub(super) fn new(console: &Console, requester: &Requester, topic: &str) -> Self {
+        Self {
+            registry: console.registry.clone(),
+            scope: SchemaScope::Principal(requester.clone()),
+            topic: topic.to_owned(),
+            runtime: Handle::current(),
+            schemas: Default::default(),
+            has_undecoded: false,
+        }
+    }
+
+    /// Returns `None` for a part without a usable schema. Waits for the registry, so it needs a blocking thread.
+    pub(super) fn decode(&mut self, record: &Record<'_>, part: RecordPart) -> Option<Value> {
+        let written = record.written_by(part)?;
+        let [keys, values] = &mut self.schemas;
+        let schemas = if part == RecordPart::Key { keys } else { values };
+        if schemas.len() < SCHEMAS_MAX {
+            schemas.entry(written.schema).or_insert_with(|| {
+                let lookup = self.registry.schema_in(self.scope.clone(), &self.topic, written.schema);
+                self.runtime.block_on(lookup).ok().flatten()
+            });
+        }
+        let schema = schemas.get(&written.schema).and_then(Option::as_ref);
+        let decoded = schema.and_then(|schema| schema.decode_as(JsonForm::Typed, &written.bytes).ok());
+        self.has_undecoded |= decoded.is_none() && part == RecordPart::Value;
+        decoded
+    }
+}
+
+/// The condition of the parameters `q`, `key` and `text`.
+#[derive(Debug)]
+pub(super) struct RecordFilter {
+    /// `q` and `key`, in the search syntax.
+    query: String,
+    matcher: RecordMatcher,
+    /// A substring of the key, the value or a header. The search syntax has no equivalent.
+    text: String,
+}
+
+impl RecordFilter {
+    pub(super) fn of(console: &Console, topic: &str, form: &Form) -> Result<Self, ApiError> {
+        // Untrimmed, so that the position of a syntax error is that in the query box.
+        let mut query = form.text("q").and(form.raw("q")).unwrap_or_default().to_owned();
+        let mut matcher = console.search.matcher(topic, &query)?;
+        if let Some(key) = form.raw("key").filter(|key| !key.is_empty()) {
+            let key = format!("key:\"{}\"", key.replace('\\', "\\\\").replace('"', "\\\""));
+            query = if query.is_empty() { key } else { format!("({query}) AND {key}") };
+            matcher = console.search.matcher(topic, &query)?;
+        }
+        Ok(Self { query, matcher, text: form.raw("text").unwrap_or_default().to_owned() })
+    }
+
+    pub(super) fn matches_all(&self) -> bool {
+        self.matcher.matches_all() && self.text.is_empty()
+    }
+
+    /// Returns the query for the index, if the index can find the matches.
+    pub(super) fn index_query(&self) -> Option<&str> {
+        (!self.matcher.matches_all() && self.text.is_empty()).then_some(&self.query)
+    }
+
+    pub(super) fn matches(&self, decoder: &mut RecordDecoder, partition: i32, record: &Record<'_>) -> bool {
+        if self.matches_all() {
+            return true;
+        }
+        let (key, value) =
+            (decoder.decode(record, RecordPart::Key), decoder.decode(record, RecordPart::Value));
+        let decoded = TypedParts { key: key.as_ref(), value: value.as_ref() };
+        self.matcher.matches(partition, record, decoded) && self.has_text(record, decoded)
+    }
+
+    fn has_text(&self, record: &Record<'_>, decoded: TypedParts<'_>) -> bool {
+        // `str::contains` takes linear time, whatever the text is.
+        let has = |bytes: &[u8]| bytes.utf8_chunks().any(|chunk| chunk.valid().contains(&self.text));
+        self.text.is_empty()
+            || record.key.into_iter().chain(record.value).any(has)
+            || record.headers.to_copy().any(|header| has(header.key) || header.value.is_some_and(has))
+            || decoded.key.into_iter().chain(decoded.value).any(|json| json.to_string().contains(&self.text))
+    }
+}
