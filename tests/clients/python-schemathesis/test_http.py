@@ -15,7 +15,8 @@ from chronik_pytest import Chronik
 
 
 def test_responses_are_as_described(bootstrap):
-    command = [os.path.join(os.path.dirname(sys.executable), "st"), "run", f"http://{bootstrap}/v1/openapi.json"]
+    config = os.path.join(os.path.dirname(os.path.abspath(__file__)), "schemathesis.toml")
+    command = [os.path.join(os.path.dirname(sys.executable), "st"), "--config-file", config, "run", f"http://{bootstrap}/v1/openapi.json"]
     done = subprocess.run(
         # A query has a grammar of its own, and a body may name fields that are not known: such requests match the document and are rejected with 400 all the
         # same. The tool cannot generate line pairs (_msearch), and a tail stream never ends.

@@ -81,7 +81,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
                 "rest_consumer_commit",
                 "Commits offsets; without a body, for all consumed records",
             )
-            .body_as::<OffsetsToCommit>(MEDIA_TYPE, "The last consumed offsets")
+            .body_as::<Option<OffsetsToCommit>>(MEDIA_TYPE, "The last consumed offsets")
             .body_is_optional()
             .refuses(422, "Invalid body or offset")
             .responds_empty(200, "The offsets were committed"),
@@ -89,7 +89,7 @@ pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
         )
         .add(
             of(Method::GET, offsets, "rest_consumer_committed", "Returns the group's committed offsets")
-                .body_as::<RequestedPartitions>(MEDIA_TYPE, "The partitions; without a body, all")
+                .body_as::<Option<RequestedPartitions>>(MEDIA_TYPE, "The partitions; without a body, all")
                 .body_is_optional()
                 .refuses(422, "Invalid body")
                 .responds_as::<ConsumerOffsets>(MEDIA_TYPE, "The offsets"),
