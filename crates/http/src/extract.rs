@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::ApiError;
-use crate::exact::{VALUES_MAX, has_too_many_values};
+use crate::value_count::{VALUES_MAX, has_too_many_values};
 
 /// A JSON request or response body. A request must declare the JSON content type, which a cross-site page cannot make a
 /// browser send without CORS permission.

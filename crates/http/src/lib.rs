@@ -25,7 +25,6 @@ mod audit;
 mod cors;
 mod document;
 mod error;
-mod exact;
 mod extract;
 mod hosts;
 mod limiter;
@@ -42,6 +41,7 @@ mod slots;
 mod streaming;
 #[cfg(test)]
 mod tests;
+mod value_count;
 
 use std::sync::{Arc, OnceLock};
 
@@ -60,7 +60,6 @@ pub use audit::{AuditDetail, HttpAuditEvent, Recorder};
 pub use cors::Origins;
 use document::{Document, Tag};
 pub use error::{ApiError, ErrorBody, NumberedError};
-pub use exact::{Exact, has_too_many_values};
 use extract::SEE;
 pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
@@ -74,6 +73,7 @@ pub use routes::Routes;
 pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
 pub use streaming::{StreamContext, StreamingConnection};
+pub use value_count::has_too_many_values;
 
 /// The client id of HTTP requests, for quotas and logs.
 pub const CLIENT_ID: &str = "chronik-http";

@@ -11,7 +11,7 @@ use chronik_access::Operation as Right;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::HeaderMap;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Exact, Json, Operation, Path, Requester, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use chronik_records::RecordPart;
 use chronik_schema_registry::{SchemaSelector, SubjectSchema};
 use chronik_schemas::JsonForm;
@@ -20,7 +20,9 @@ use serde_json::Value;
 
 use crate::client::{authorize_topic, client_of, refusal};
 use crate::idempotency::key_of;
-use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode};
+use crate::schemas::{
+    RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode, encode_blocking,
+};
 use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
 use crate::{SharedRestState, tail};
 
@@ -58,16 +60,14 @@ enum SchemaKeyword {
 #[serde(deny_unknown_fields)]
 struct RecordToWrite {
     /// The key, encoded like the value.
-    #[serde(default)]
-    #[schemars(with = "Value")]
-    key: Exact,
+    #[serde(default, deserialize_with = "chronik_schemas::deserialize_value")]
+    key: Value,
     /// The key as Base64-encoded bytes.
     key_base64: Option<String>,
     /// The value. With a schema, it is encoded with that schema. Otherwise a string is written as is, and anything else
     /// as JSON. A record without a value is a tombstone, which deletes its key in a compacted topic.
-    #[serde(default)]
-    #[schemars(with = "Value")]
-    value: Exact,
+    #[serde(default, deserialize_with = "chronik_schemas::deserialize_value")]
+    value: Value,
     /// The value as Base64-encoded bytes.
     value_base64: Option<String>,
     /// Headers, by name.
@@ -82,7 +82,7 @@ struct RecordToWrite {
 impl Hash for RecordToWrite {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { key, key_base64, value, value_base64, headers, partition, timestamp } = self;
-        (&key.value, key_base64, &value.value, value_base64, headers, partition, timestamp).hash(state);
+        (key, key_base64, value, value_base64, headers, partition, timestamp).hash(state);
     }
 }
 
@@ -132,10 +132,14 @@ async fn write_records(
     let mut schemas = SchemaResolver::new(&shared.registry, &requester, &topic);
     let key_schema = schema_of(&mut schemas, RecordPart::Key, body.key_schema).await?;
     let value_schema = schema_of(&mut schemas, RecordPart::Value, body.value_schema).await?;
-    let records = body.records.into_iter().enumerate();
-    let records =
-        records.map(|(at, record)| record.into_new(at, key_schema.as_deref(), value_schema.as_deref()));
-    let records = RequestSize::collect(records)?;
+    let has_schema = key_schema.is_some() || value_schema.is_some();
+    let encode_all = move || {
+        let records = body.records.into_iter().enumerate();
+        RequestSize::collect(
+            records.map(|(at, record)| record.into_new(at, key_schema.as_deref(), value_schema.as_deref())),
+        )
+    };
+    let records = if has_schema { encode_blocking(encode_all).await? } else { encode_all()? };
     let client = client_of(&requester);
     if key.is_some() {
         // Only requests for a valid topic are cached.
@@ -203,12 +207,12 @@ impl RecordToWrite {
 fn bytes(
     at: usize,
     part: RecordPart,
-    value: Exact,
+    value: Value,
     base64: Option<String>,
     schema: Option<&SubjectSchema>,
 ) -> Result<Option<Bytes>, ApiError> {
     let name = part.name();
-    match (&value.value, base64, schema) {
+    match (&value, base64, schema) {
         (Value::Null, None, _) => Ok(None),
         (Value::Null, Some(text), None) => {
             let bytes = BASE64_STANDARD.decode(text);
@@ -226,6 +230,6 @@ fn bytes(
             bytes.map(Some).map_err(|problem| problem.in_words(&format!("record {at}: {name}")))
         }
         (Value::String(text), None, None) => Ok(Some(Bytes::from(text.clone()))),
-        (_, None, None) => Ok(Some(Bytes::from(value.to_text()))),
+        (_, None, None) => Ok(Some(Bytes::from(value.to_string()))),
     }
 }

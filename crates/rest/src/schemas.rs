@@ -7,12 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, AuditDetail, Exact, Requester};
+use chronik_http::{ApiError, AuditDetail, Requester};
 use chronik_records::RecordPart;
 use chronik_schema_registry::{
     NewSchema, Registry, RegistryError, SchemaSelector, SchemaType, SubjectSchema,
 };
 use chronik_schemas::{InvalidSchema, JsonForm, ParsedSchema, SchemaMismatch, frame};
+use serde_json::Value;
 
 use crate::client::numbered;
 
@@ -151,12 +152,19 @@ impl<'a> SchemaResolver<'a> {
 pub(crate) fn encode(
     schema: &SubjectSchema,
     form: JsonForm,
-    value: &Exact,
+    value: &Value,
 ) -> Result<Bytes, EncodingProblem> {
-    let bytes = schema.schema.encode_as(form, &value.value).map_err(EncodingProblem::Unfit)?;
-    // With JSON Schema, the payload is the JSON text.
-    let longer = value.longer_text().filter(|_| schema.schema.kind() == SchemaType::Json);
-    Ok(Bytes::from(frame(schema.id, longer.map_or(bytes.as_slice(), str::as_bytes))))
+    let bytes = schema.schema.encode_as(form, value).map_err(EncodingProblem::Unfit)?;
+    Ok(Bytes::from(frame(schema.id, &bytes)))
+}
+
+/// Encodes records on the blocking pool, because compiling a schema and validating values can take seconds.
+pub(crate) async fn encode_blocking<T: Send + 'static>(
+    encode: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(encode).await.unwrap_or_else(|error| {
+        Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", format!("failed to encode: {error}")))
+    })
 }
 
 impl From<RegistryError> for EncodingProblem {

@@ -15,9 +15,10 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Exact, InProgress, Operation, Path, Query, Requester};
+use chronik_http::{ApiError, InProgress, Operation, Path, Query, Requester};
 use chronik_records::{Record, RecordPart};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
+use chronik_schemas::parse_stored_value;
 use futures_core::Stream;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -53,8 +54,7 @@ struct TailRecord {
     /// The key as text.
     key: Option<String>,
     /// The value as JSON if it has a schema or is valid JSON, or else as text.
-    #[schemars(with = "Value")]
-    value: Exact,
+    value: Value,
     headers: BTreeMap<String, Option<String>>,
     /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -111,7 +111,7 @@ impl TailDecoder<'_> {
         let (schema, json) = (self.schemas.get(&name)?.clone()?, event.json.clone());
         let decoded = tokio::task::spawn_blocking(move || {
             let mut record: TailRecord = serde_json::from_str(&json).ok()?;
-            record.value = schema.decode(&payload).ok()?.into();
+            record.value = schema.decode(&payload).ok()?;
             record.not_text.retain(|field| field != "value");
             serde_json::to_string(&record).ok()
         });
@@ -292,7 +292,7 @@ fn positions_of(id: &str) -> Option<BTreeMap<i32, i64>> {
 
 fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let value = |bytes: &[u8]| Exact::parse(bytes).unwrap_or_else(|| Value::String(text(bytes)).into());
+    let value = |bytes: &[u8]| parse_stored_value(bytes).unwrap_or_else(|_| Value::String(text(bytes)));
     let is_binary = |bytes: Option<&[u8]>| bytes.is_some_and(|bytes| std::str::from_utf8(bytes).is_err());
     let has_binary_header =
         record.headers.to_copy().any(|header| is_binary(Some(header.key)) || is_binary(header.value));
@@ -308,7 +308,7 @@ fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
         offset: record.offset,
         timestamp: record.timestamp,
         key: record.key.map(text),
-        value: record.value.map_or_else(Exact::default, value),
+        value: record.value.map_or(Value::Null, value),
         headers: record.headers.to_copy().map(|header| (text(header.key), header.value.map(text))).collect(),
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_http::Exact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -67,8 +66,8 @@ pub struct Record {
     /// The key as text, if there is one.
     pub key: Option<String>,
     /// The value: JSON if it is valid JSON, otherwise text. `null` if there is none.
-    #[schemars(with = "serde_json::Value")]
-    pub value: Exact,
+    #[serde(deserialize_with = "chronik_schemas::deserialize_value")]
+    pub value: serde_json::Value,
     /// The headers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Option<String>>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_http::Exact;
+use chronik_schemas::parse_stored_value;
 use serde_json::Value;
 
 use crate::model::{Hit, Record};
@@ -26,8 +26,8 @@ pub(crate) fn record(raw: RawRecord) -> Record {
     };
     let key = raw.key.map(|key| text(key, "key"));
     let value = match raw.value {
-        None => Exact::default(),
-        Some(bytes) => Exact::parse(&bytes).unwrap_or_else(|| Value::String(text(bytes, "value")).into()),
+        None => Value::Null,
+        Some(bytes) => parse_stored_value(&bytes).unwrap_or_else(|_| Value::String(text(bytes, "value"))),
     };
     let mut headers = BTreeMap::new();
     for (name, value) in raw.headers {
@@ -65,7 +65,7 @@ pub(crate) fn hit(raw: RawHit, terms: Option<(&HighlightTerms, &HighlightOptions
             let target = QueryTarget::Header(name.clone());
             add(format!("headers.{name}"), &target, value.as_deref().unwrap_or_default());
         }
-        match &record.value.value {
+        match &record.value {
             object @ Value::Object(_) => each_text(object, &mut String::new(), &mut |path, text| {
                 add(path.to_owned(), &QueryTarget::Json(path.to_owned()), text);
             }),
@@ -114,7 +114,7 @@ mod tests {
         let shown = record(raw);
         assert_eq!(shown.key.as_deref(), Some("k\u{fffd}"));
         assert_eq!(shown.not_text, ["key"]);
-        assert_eq!(shown.value.to_text(), "{\"b\":1,\"a\":2}", "in the order that it was written in");
+        assert_eq!(shown.value.to_string(), "{\"b\":1,\"a\":2}", "in the order that it was written in");
         assert_eq!(shown.headers.get("h"), Some(&None));
     }
 

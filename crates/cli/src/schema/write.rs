@@ -7,9 +7,8 @@ use anyhow::{Context, anyhow, bail};
 use chronik_base::text;
 use chronik_client::{HttpUrl, SchemaReference, SchemaRegistry};
 use chronik_records::RecordPart;
-use chronik_schemas::{ParsedSchema, SchemaType, frame};
+use chronik_schemas::{ParsedSchema, SchemaType, frame, parse_value};
 use clap::{Args, ValueEnum};
-use serde_json::Value;
 
 use super::{parse, registry, registry_error, registry_url};
 use crate::arg_parsers;
@@ -205,11 +204,10 @@ impl SchemaWriter {
 impl PartWriter {
     fn write(&self, json: &[u8]) -> anyhow::Result<Vec<u8>> {
         let part = self.part.name();
-        let value: Value = serde_json::from_slice(json).map_err(|error| {
-            let whole = error.to_string();
-            // The parser's line numbers are relative to the value.
-            let problem = whole.split(" at line ").next().unwrap_or_default();
-            anyhow!("the {part} is not valid JSON: {problem}, at byte {}", error.column())
+        let value = parse_value(json).map_err(|error| {
+            // The parser's lines are those of the value, not of the input.
+            let line = if error.line > 1 { format!(" of its line {}", error.line) } else { String::new() };
+            anyhow!("the {part} is not valid JSON: {}, at byte {}{line}", error.problem, error.column)
         })?;
         let payload = self.schema.encode(&value);
         let payload = payload

@@ -162,6 +162,51 @@ fn an_invalid_value_is_reported_with_its_line_and_field() {
     }
 }
 
+/// JSON that a float, or `serde_json`'s own parser, would change.
+const EXACT: &str = r#"{"id":12345678901234567890123,"n":[1234567890123456.78,0.50,1e+400],"o":{"$serde_json::private::Number":"1"}}"#;
+
+#[test]
+fn json_is_exact_or_rejected_on_every_surface() {
+    let node = Node::start(&["--ephemeral"]);
+    let schema = r#"{"properties":{"id":{"const":12345678901234567890123}}}"#;
+    let id = register(&node, "docs-value", "JSON", schema, json!([]));
+    assert_eq!(node.send("GET", &format!("/schemas/ids/{id}"), "", "").json()["schema"], schema);
+    let cluster = node.send("GET", "/v3/clusters", "", "").json()["data"][0]["cluster_id"].clone();
+    let v3 = format!("/v3/clusters/{}/topics", cluster.as_str().unwrap());
+    let v2 = |format| format!("application/vnd.kafka.{format}.v2+json");
+    let json = || "application/json".to_owned();
+    let requests = [
+        ("/v1/topics/docs/records".to_owned(), json(), r#"{"value_schema":1,"records":[{"value":#}]}"#),
+        ("/topics/docs".to_owned(), v2("jsonschema"), r#"{"value_schema_id":1,"records":[{"value":#}]}"#),
+        (format!("{v3}/docs/records"), json(), r#"{"value":{"schema_id":1,"data":#}}"#),
+        ("/v1/topics/plain/records".to_owned(), json(), r#"{"records":[{"value":#}]}"#),
+        ("/topics/plain".to_owned(), v2("json"), r#"{"records":[{"value":#}]}"#),
+        (format!("{v3}/plain/records"), json(), r#"{"value":{"type":"JSON","data":#}}"#),
+    ];
+    let by_schema = ["produce", "docs", "--value-schema-id", "1"];
+    produce(&node, &by_schema[1..], &format!("{EXACT}\n"));
+    produce(&node, &["plain"], &format!("{EXACT}\n"));
+    for (value, has_schema, error) in [
+        (EXACT, false, "\"offset\""),
+        (r#"{"a":1,"a":2}"#, false, "duplicate key"),
+        (r#"{"id":12345678901234567890124}"#, true, "is not 12345678901234567890123"),
+    ] {
+        for (path, kind, body) in requests.iter().filter(|(path, ..)| !has_schema || path.contains("docs")) {
+            let response =
+                node.send("POST", path, &format!("Content-Type: {kind}\r\n"), &body.replace('#', value));
+            assert!(response.body.contains(error), "{path}: {}", response.body);
+        }
+        if value != EXACT {
+            let done = node.admin_with_input(&by_schema, format!("{value}\n"));
+            assert!(!done.status.success() && stderr(&done).contains(error), "{}", stderr(&done));
+        }
+    }
+    let lines = format!("{EXACT}\n").repeat(4);
+    assert_eq!(consume(&node, &["docs", "--schema"]), lines);
+    assert_eq!(consume(&node, &["plain"]), lines);
+    assert_eq!(consume(&node, &["docs", "--schema", "--json"]).matches(EXACT).count(), 4);
+}
+
 #[test]
 fn undecodable_records_are_printed_unchanged() {
     let node = Node::start(&["--ephemeral"]);

@@ -3,10 +3,10 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_http::{ApiError, Exact};
+use chronik_http::ApiError;
 use chronik_records::RecordPart;
 use chronik_schema_registry::{SchemaType, SubjectSchema};
-use chronik_schemas::JsonForm;
+use chronik_schemas::{JsonForm, parse_stored_value};
 use serde_json::Value;
 
 use super::error;
@@ -56,11 +56,11 @@ impl EmbeddedFormat {
         self,
         part: RecordPart,
         schema: Option<&SubjectSchema>,
-        value: &Exact,
+        value: &Value,
     ) -> Result<Option<Bytes>, ApiError> {
-        match (self, &value.value, schema) {
+        match (self, value, schema) {
             (_, Value::Null, _) => Ok(None),
-            (EmbeddedFormat::Json, ..) => Ok(Some(Bytes::from(value.to_text()))),
+            (EmbeddedFormat::Json, ..) => Ok(Some(Bytes::from(value.to_string()))),
             (EmbeddedFormat::Binary, Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
                 let problem =
@@ -83,12 +83,13 @@ impl EmbeddedFormat {
     }
 
     /// Formats bytes that have no schema. Invalid JSON is returned as a string, so that a consumer can get past it.
-    pub(super) fn value(self, bytes: Option<&[u8]>) -> Exact {
+    pub(super) fn value(self, bytes: Option<&[u8]>) -> Value {
         match (self, bytes) {
-            (_, None) => Exact::default(),
-            (EmbeddedFormat::Binary, Some(bytes)) => Value::String(BASE64_STANDARD.encode(bytes)).into(),
-            (EmbeddedFormat::Json | EmbeddedFormat::BySchema(_), Some(bytes)) => Exact::parse(bytes)
-                .unwrap_or_else(|| Value::String(String::from_utf8_lossy(bytes).into_owned()).into()),
+            (_, None) => Value::Null,
+            (EmbeddedFormat::Binary, Some(bytes)) => Value::String(BASE64_STANDARD.encode(bytes)),
+            (EmbeddedFormat::Json | EmbeddedFormat::BySchema(_), Some(bytes)) => {
+                parse_stored_value(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into())
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, header};
 use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Exact, Json, Operation, Path, Requester, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use chronik_records::RecordPart;
 use chronik_schema_registry::{Registry, SchemaSelector, SubjectSchema};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use super::topics::{NO_TOPIC, PARTITION, TOPIC, no_partition};
 use super::{MEDIA_TYPE, Typed, V2State, error};
 use crate::client::{client_of, refusal};
 use crate::lenient::Lenient;
-use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy};
+use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode_blocking};
 use crate::write::{NewRecord, RequestSize, bounded_records, write_each};
 
 /// The maximum body size.
@@ -41,12 +41,10 @@ struct V2ProduceRequest {
 
 #[derive(Deserialize, JsonSchema)]
 struct V2ProduceRecord {
-    #[serde(default)]
-    #[schemars(with = "Value")]
-    key: Exact,
-    #[serde(default)]
-    #[schemars(with = "Value")]
-    value: Exact,
+    #[serde(default, deserialize_with = "chronik_schemas::deserialize_value")]
+    key: Value,
+    #[serde(default, deserialize_with = "chronik_schemas::deserialize_value")]
+    value: Value,
     /// It overrides the partition in the path.
     partition: Option<Lenient<i32>>,
 }
@@ -138,7 +136,10 @@ async fn write_records(
     let key_schema = schema_of(schemas, format, RecordPart::Key, body.key_schema_id, body.key_schema).await?;
     let value_schema =
         schema_of(schemas, format, RecordPart::Value, body.value_schema_id, body.value_schema).await?;
-    let record = |one: V2ProduceRecord| {
+    let [key_schema_id, value_schema_id] =
+        [&key_schema, &value_schema].map(|schema| schema.as_ref().map(|schema| schema.id));
+    let has_schema = key_schema.is_some() || value_schema.is_some();
+    let record = move |one: V2ProduceRecord| {
         Ok(NewRecord {
             key: format.bytes(RecordPart::Key, key_schema.as_deref(), &one.key)?,
             value: format.bytes(RecordPart::Value, value_schema.as_deref(), &one.value)?,
@@ -146,7 +147,8 @@ async fn write_records(
             ..NewRecord::default()
         })
     };
-    let records = RequestSize::collect(body.records.into_iter().map(record))?;
+    let encode_all = move || RequestSize::collect(body.records.into_iter().map(record));
+    let records = if has_schema { encode_blocking(encode_all).await? } else { encode_all()? };
     let unwritten = |refused: ApiError| {
         let status = refused.status().as_u16();
         let number = match status {
@@ -184,11 +186,10 @@ async fn write_records(
             }
         }
     };
-    let id = |schema: Option<Arc<SubjectSchema>>| schema.map(|schema| schema.id);
     let written = V2ProduceResponse {
         offsets: written.into_iter().map(place).collect(),
-        key_schema_id: id(key_schema),
-        value_schema_id: id(value_schema),
+        key_schema_id,
+        value_schema_id,
     };
     Ok(Typed(MEDIA_TYPE, written))
 }

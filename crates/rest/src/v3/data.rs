@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use chronik_http::ApiError;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Exact};
 use chronik_records::{RecordPart, written_by};
 use chronik_schema_registry::{SchemaSelector, SchemaType, SubjectSchema};
 use chronik_schemas::JsonForm;
@@ -35,9 +35,8 @@ pub(super) struct Data {
     schema_version: Option<Lenient<i32>>,
     /// The schema text, which is registered if necessary.
     schema: Option<String>,
-    #[serde(default)]
-    #[schemars(with = "Value")]
-    data: Exact,
+    #[serde(default, deserialize_with = "chronik_schemas::deserialize_value")]
+    data: Value,
 }
 
 /// How a key or a value was encoded.
@@ -154,9 +153,9 @@ impl Data {
             DataInterpretation::Text => "STRING",
             _ => "BINARY",
         };
-        let bytes = match (&self.data.value, meaning) {
+        let bytes = match (&self.data, meaning) {
             (Value::Null, _) => None,
-            (_, DataInterpretation::Json) => Some(Bytes::from(self.data.to_text())),
+            (_, DataInterpretation::Json) => Some(Bytes::from(self.data.to_string())),
             (Value::String(text), DataInterpretation::Text) => Some(Bytes::from(text.clone())),
             (Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
@@ -176,7 +175,7 @@ impl Data {
             SchemaType::Json => "JSONSCHEMA",
             SchemaType::Protobuf => "PROTOBUF",
         };
-        let bytes = match &self.data.value {
+        let bytes = match &self.data {
             Value::Null => None,
             _ => Some(encode(schema, JsonForm::Standard, &self.data)?),
         };
@@ -191,9 +190,9 @@ impl Data {
         latest: RequestedSchema,
         schemas: &mut SchemaResolver<'_>,
     ) -> Result<EncodedField, ApiError> {
-        let bytes = self.data.value.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let bytes = self.data.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
         let names_schema = bytes.as_ref().is_some_and(|bytes| written_by(bytes, None).is_some());
-        if self.data.value.is_null() || names_schema {
+        if self.data.is_null() || names_schema {
             return self.plain(&DataInterpretation::Binary);
         }
         match schemas.find(latest).await {

@@ -418,7 +418,7 @@ fn show(topic: &str, order: HitOrder, raw: RawHit, body: &Body, terms: Option<&H
 
 /// Builds `_source`: the value's fields, plus the record's own fields under names that start with `_`.
 fn source_of(record: Record, time: &Value) -> Map<String, Value> {
-    let mut source = match record.value.value {
+    let mut source = match record.value {
         Value::Object(entries) => entries,
         Value::Null => Map::new(),
         other => Map::from_iter([("value".to_owned(), other)]),

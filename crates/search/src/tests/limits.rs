@@ -135,10 +135,7 @@ async fn the_latest_of_a_key_is_the_latest_of_all_partitions() {
     let node = Node::start(&fake);
     node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     let latest = node.search.latest("logs", "k").await.unwrap();
-    assert_eq!(
-        (latest.record.partition, latest.record.value.value, latest.partial),
-        (2, json!("newest"), false)
-    );
+    assert_eq!((latest.record.partition, latest.record.value, latest.partial), (2, json!("newest"), false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -189,6 +189,6 @@ async fn the_latest_record_of_a_key_is_found() {
     node.find("").await;
     assert_eq!(node.search.latest("logs", "order-1").await.unwrap().record.offset, 2);
     let found = node.search.latest("logs", &format!("{long}a")).await.unwrap();
-    assert_eq!(found.record.value.value, json!(1));
+    assert_eq!(found.record.value, json!(1));
     assert_eq!(node.search.latest("logs", "order").await.unwrap_err().status().as_u16(), 404);
 }

@@ -51,10 +51,10 @@ async fn values_are_found_by_their_fields_and_shown_as_json() {
     assert_eq!(node.find("letter").await, [(0, 3)]);
     assert_eq!(node.find("key:e OR key:f").await, [(0, 4), (0, 5)]);
     let hits = node.run_search(query("key:a OR key:d")).await.hits;
-    let shown: Vec<_> = hits.iter().map(|hit| (&hit.record.value.value, hit.record.not_text.len())).collect();
-    let at = json!({"city": "Oslo", "n": 5, "at": hits[1].record.value.value["at"]});
+    let shown: Vec<_> = hits.iter().map(|hit| (&hit.record.value, hit.record.not_text.len())).collect();
+    let at = json!({"city": "Oslo", "n": 5, "at": hits[1].record.value["at"]});
     assert_eq!(shown, [(&json!("a letter from Oslo"), 0), (&at, 0)]);
-    let ulm = node.run_search(query("city:ulm")).await.hits[0].record.value.to_text();
+    let ulm = node.run_search(query("city:ulm")).await.hits[0].record.value.to_string();
     assert_eq!(ulm, r#"{"city":"Ulm","n":9,"id":18446744073709551616}"#);
 }
 
@@ -127,8 +127,5 @@ async fn a_schema_may_be_named_in_a_header() {
     let node = node.restart();
     register_as(&fake, SchemaName::Guid([9; 16].into()), &protobuf);
     assert_eq!(node.until(&query("city:oslo"), |response| response.count == 1).await.count, 1);
-    assert_eq!(
-        node.run_search(query("n:7")).await.hits[0].record.value.value,
-        json!({"city": "Oslo", "n": 7})
-    );
+    assert_eq!(node.run_search(query("n:7")).await.hits[0].record.value, json!({"city": "Oslo", "n": 7}));
 }

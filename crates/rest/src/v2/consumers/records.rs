@@ -8,9 +8,9 @@ use chronik_base::SchemaName;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Exact, Path, Query, Requester, Routes};
+use chronik_http::{ApiError, Path, Query, Requester, Routes};
 use chronik_records::{Record, RecordPart, written_by};
-use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope, SchemaType};
+use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -186,7 +186,7 @@ impl RecordDecoder<'_> {
     }
 
     /// Decodes a key or a value with its schema. Returns `None` if no schema applies.
-    async fn by_schema(&mut self, topic: &str, part: &RawField) -> Result<Option<Exact>, ApiError> {
+    async fn by_schema(&mut self, topic: &str, part: &RawField) -> Result<Option<Value>, ApiError> {
         let Some(bytes) =
             part.bytes.as_deref().filter(|_| matches!(self.format, EmbeddedFormat::BySchema(_)))
         else {
@@ -200,10 +200,6 @@ impl RecordDecoder<'_> {
             self.found.insert(name.clone(), found);
         }
         let schema = self.found.get(&name).and_then(Option::as_ref);
-        Ok(schema.and_then(|schema| match schema.kind() {
-            // The payload is the JSON text.
-            SchemaType::Json => Exact::parse(&written.bytes),
-            _ => schema.decode_as(JsonForm::Standard, &written.bytes).ok().map(Exact::from),
-        }))
+        Ok(schema.and_then(|schema| schema.decode_as(JsonForm::Standard, &written.bytes).ok()))
     }
 }
