@@ -13,7 +13,9 @@ use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_schemas::ParsedSchema;
 use chronik_search::model::SearchRequest;
-use chronik_search::{Bounds, CommittedBatches, HostError, Search, SearchHost, SearchOptions, TopicInfo};
+use chronik_search::{
+    Bounds, CommittedBatches, HostError, Search, SearchHost, SearchOptions, TopicInfo, TypedParts,
+};
 
 const BATCH: i64 = 100;
 const USERS: u64 = 100_000;
@@ -263,25 +265,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
     times.sort_by(f64::total_cmp);
     println!("latest record of a key: p50 {:.2} ms", times.get(50).copied().unwrap_or(0.0));
 
-    let scan = Instant::now();
-    let mut at = 0;
-    let limit = host.end().min(200_000);
-    let mut hits = 0;
-    while at < limit {
-        let read = host.read(&TopicId::from_random([1; 16]), 0, at, 1 << 20)?;
-        for batch in chronik_records::Batches::new(&read.bytes).flatten() {
-            for record in batch.records(64 << 20)?.iter().flatten() {
-                let json: serde_json::Value = serde_json::from_slice(record.value.unwrap_or_default())?;
-                hits += u64::from(json.get("level") == Some(&serde_json::Value::from("error")));
+    for query in ["level:error", "4711", "\"connection reset\" AND latency_ms:>1000"] {
+        let matcher = search.matcher("logs", query).map_err(|error| format!("{error:?}"))?;
+        let (mut at, mut hits, mut spent) = (0, 0, Duration::ZERO);
+        while at < host.end().min(200_000) {
+            let read = host.read(&TopicId::from_random([1; 16]), 0, at, 1 << 20)?;
+            let began = Instant::now();
+            for batch in chronik_records::Batches::new(&read.bytes).flatten() {
+                for record in batch.records(64 << 20)?.iter().flatten() {
+                    hits += u64::from(matcher.matches(0, &record, TypedParts::default()));
+                }
             }
+            spent += began.elapsed();
+            at = read.next_offset;
         }
-        at = read.next_offset;
+        let rate = at as f64 / spent.as_secs_f64();
+        println!(
+            "scanning for {query} instead: {rate:.0} records/s, so {:.1} s for all ({hits} hits)",
+            total as f64 / rate
+        );
     }
-    let rate = limit as f64 / (scan.elapsed().as_secs_f64() - making * limit as f64);
-    println!(
-        "scanning instead, with each value parsed: {rate:.0} records/s, so {:.1} s for all ({hits} hits)",
-        total as f64 / rate
-    );
     search.stop();
     Ok(())
 }

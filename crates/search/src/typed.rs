@@ -1,6 +1,6 @@
 //! Decodes a key or a value for searching.
 
-use chronik_schemas::{JsonForm, ParsedSchema, SchemaType};
+use chronik_schemas::{JsonForm, ParsedSchema};
 use serde_json::{Map, Value};
 
 use crate::content::NAME_BYTES_MAX;
@@ -12,7 +12,7 @@ use crate::content::NAME_BYTES_MAX;
 pub fn searchable_value(schema: &ParsedSchema, bytes: &[u8]) -> Option<Value> {
     let typed = schema.decode_as(JsonForm::Typed, bytes).ok()?;
     let mut named = Map::new();
-    if schema.kind() == SchemaType::Avro
+    if matches!(schema, ParsedSchema::Avro(avro) if avro.has_ambiguous_union())
         && let Ok(readable) = schema.decode(bytes)
     {
         add_named(&readable, &typed, &mut String::new(), false, &mut named);

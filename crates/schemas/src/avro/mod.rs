@@ -49,6 +49,7 @@ struct AvroSchemaInner {
     /// The types that referenced schemas define. The schema text contains only their names.
     known: HashSet<String>,
     canonical: String,
+    has_ambiguous_union: bool,
 }
 
 impl AvroSchema {
@@ -72,7 +73,17 @@ impl AvroSchema {
         let root = parser.read(text)?;
         let types = parser.types;
         let canonical = write::write(&types, root, known.clone(), false)?;
-        Ok(AvroSchema(Arc::new(AvroSchemaInner { types, root, known, canonical })))
+        let has_ambiguous_union = types.iter().any(|one| {
+            let AvroKind::Union(branches) = &one.kind else { return false };
+            let shapes = branches.iter().map(|branch| shape::JsonShape::of_type(types.get(*branch)) as u8);
+            shapes.collect::<HashSet<_>>().len() < branches.len()
+        });
+        Ok(AvroSchema(Arc::new(AvroSchemaInner { types, root, known, canonical, has_ambiguous_union })))
+    }
+
+    /// Returns whether two branches of a union look alike in JSON, so that the readable form names them.
+    pub fn has_ambiguous_union(&self) -> bool {
+        self.0.has_ambiguous_union
     }
 
     pub(crate) fn check_defaults(&self) -> Result<(), InvalidSchema> {
@@ -84,7 +95,7 @@ impl AvroSchema {
     }
 
     pub(crate) fn normalized(&self) -> String {
-        let AvroSchemaInner { types, root, known, canonical } = &*self.0;
+        let AvroSchemaInner { types, root, known, canonical, .. } = &*self.0;
         // Printing succeeded once, so it cannot fail here.
         write::write(types, *root, known.clone(), true).unwrap_or_else(|_| canonical.clone())
     }
