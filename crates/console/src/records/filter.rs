@@ -7,8 +7,7 @@ use chronik_base::SchemaName;
 use chronik_http::{ApiError, Requester};
 use chronik_records::{Record, RecordPart};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
-use chronik_schemas::JsonForm;
-use chronik_search::{RecordMatcher, TypedParts};
+use chronik_search::{RecordMatcher, TypedParts, searchable_value};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -54,7 +53,7 @@ impl RecordDecoder {
             });
         }
         let schema = schemas.get(&written.schema).and_then(Option::as_ref);
-        let decoded = schema.and_then(|schema| schema.decode_as(JsonForm::Typed, &written.bytes).ok());
+        let decoded = schema.and_then(|schema| searchable_value(schema, &written.bytes));
         self.has_undecoded |= decoded.is_none() && part == RecordPart::Value;
         decoded
     }
