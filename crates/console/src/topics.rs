@@ -129,7 +129,7 @@ fn table_of(
                             td.unbroken { (state(topic)) }
                             td { div.row-actions {
                                 @if requester.rights.sees(Right::Read, ResourceKind::Topic, &topic.name) { (link(&topic.name, "records", "Records")) }
-                                @if !topic.is_internal && may_with_topic(requester, Right::Write, &topic.name) { (link(&topic.name, "produce", "Produce")) }
+                                @if !topic.is_internal && topic.name != chronik_schema_registry::TOPIC && may_with_topic(requester, Right::Write, &topic.name) { (link(&topic.name, "produce", "Produce")) }
                             } }
                         }
                     }

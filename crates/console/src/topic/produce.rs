@@ -96,9 +96,13 @@ fn missing(topic: &str, address: RecordAddress) -> ApiError {
 
 /// Returns the draft of a copy. It goes to the original's partition; where the key chose that, an edited key chooses too.
 fn copy_of(copied: CopiedRecord, partitions: i32) -> RecordDraft {
-    let by_key = copied.record.key.as_ref().map(|key| partition_for_key(key, partitions));
-    let own = copied.draft.again.map(|again| again.partition).filter(|own| by_key != Some(*own));
+    let by_key = default_partition(&copied.record, partitions);
+    let own = copied.draft.again.map(|again| again.partition).filter(|own| by_key != *own);
     RecordDraft { partition: own.map(|own| own.to_string()).unwrap_or_default(), ..copied.draft }
+}
+
+fn default_partition(record: &RawRecord, partitions: i32) -> i32 {
+    record.key.as_ref().map_or(0, |key| partition_for_key(key, partitions))
 }
 
 async fn add_samples(encoder: &RecordEncoder<'_>, draft: &mut RecordDraft) {
@@ -197,8 +201,7 @@ async fn produce(
     partitions: i32,
 ) -> Result<RecordAddress, ApiError> {
     let topic = encoder.topic;
-    let by_key = || record.key.as_ref().map_or(0, |key| partition_for_key(key, partitions));
-    let partition = form.number("partition")?.unwrap_or_else(by_key);
+    let partition = form.number("partition")?.unwrap_or_else(|| default_partition(record, partitions));
     if !(0..partitions).contains(&partition) {
         return Err(bad(format!("{topic} has no partition {partition}: choose 0 to {}", partitions - 1)));
     }

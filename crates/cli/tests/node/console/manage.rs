@@ -144,6 +144,10 @@ fn an_unedited_record_is_resent_byte_for_byte() {
     produce(&node, &editor_form(&node, 5, |text| text.replace(": 7", ": 8")));
     let page = get(&node, "/console/topics/t/produce?sent=0:14").body;
     assert!(page.contains("&quot;qty&quot;: 8") && !page.contains("__value_schema_id"), "{page}");
+    assert!(
+        page.contains("An edit drops any fields") && page.contains("value=\"\" placeholder=\"by key\""),
+        "{page}"
+    );
     assert_eq!(link(&page, ">Open the record<"), "/console/topics/t/records/0/14");
 
     let unedited = editor_form(&node, 4, str::to_owned);

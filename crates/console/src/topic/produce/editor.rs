@@ -2,6 +2,7 @@
 
 use chronik_http::ApiError;
 use chronik_records::RecordPart;
+use chronik_schema_registry::SchemaType;
 use maud::{Markup, html};
 
 use super::draft::{DraftField, FieldFormat, RecordDraft};
@@ -20,6 +21,7 @@ struct SchemaChoices {
     subject: Option<String>,
     /// The id and label of each schema, newest first.
     versions: Vec<(i32, String)>,
+    is_protobuf: bool,
     /// Why the schemas are unknown.
     problem: Option<String>,
 }
@@ -41,7 +43,8 @@ impl SchemaChoices {
             .map(|(one, _)| (one.id, label(one.kind, one.version)));
         let first = (latest.id, label(latest.schema.kind(), latest.version) + " (latest)");
         let versions = [first].into_iter().chain(older).collect();
-        Self { subject: Some(latest.subject), versions, problem: None }
+        let is_protobuf = latest.schema.kind() == SchemaType::Protobuf;
+        Self { subject: Some(latest.subject), versions, is_protobuf, problem: None }
     }
 
     /// Replaces `Automatic` with the format that it stands for, if that is known.
@@ -186,7 +189,7 @@ impl<'a> RecordEditor<'a> {
         let size = |encoded: &[u8]| bytes(encoded.len() as u64);
         let content = html! {
             @match outcome {
-                Some(Err(error)) => { span.failing { (error.body().message) } }
+                Some(Err(error)) => { span.failing { (error.body().message) } " " }
                 Some(Ok(EncodedPart { bytes: Some(encoded), origin })) => @match origin {
                     PartOrigin::Schema(id) => { span.good { "Matches schema " (id) } ", " (size(encoded)) ". " }
                     PartOrigin::Original => { "Unchanged, " (size(encoded)) ". " }
@@ -197,6 +200,9 @@ impl<'a> RecordEditor<'a> {
             }
             @if let Some(subject) = choices.subject.as_ref().filter(|_| skips_schema) {
                 span.at-risk { "Consumers that expect the schema of " (subject) " cannot read text." }
+            }
+            @if choices.is_protobuf && self.draft.again.is_some() && matches!(format, FieldFormat::Schema(_)) {
+                "An edit drops any fields that the schema does not declare."
             }
             @if format == FieldFormat::Original { "It is too large to edit here." }
         };
