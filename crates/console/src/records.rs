@@ -109,8 +109,7 @@ async fn show(
             (error.status(), html! { (page::error(&body.message)) p.hint { (page::prose(&body.hint)) } })
         }
     };
-    let body =
-        html! { (tabs(&topic, "/records")) (query_form(&topic, &form, status.is_success())) (results) };
+    let body = html! { (tabs(&requester, &topic, "/records")) (query_form(&topic, &form, status.is_success())) (results) };
     let page = ConsolePage::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body);
     Ok((status, page).into_response())
 }

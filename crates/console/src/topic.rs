@@ -38,13 +38,16 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/topics/{topic}/delete", "console_delete_topic"), delete)
 }
 
-/// Renders the tabs of a topic.
-pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
+/// Renders the tabs of a topic that the principal may use.
+pub(crate) fn tabs(requester: &Requester, topic: &str, here: &str) -> Markup {
+    let may_read = requester.rights.sees(Right::Read, ResourceKind::Topic, topic);
+    let may_write = may_with_topic(requester, Right::Write, topic);
+    let tabs = [("", "Details", true), ("/records", "Records", may_read), ("/produce", "Produce", may_write)];
     let base = format!("/console/topics/{topic}");
     html! {
         div.title { h1 { (topic) } span data-favourite=(topic) {} }
         nav.tabs aria-label="Topic" {
-            @for (path, name) in [("", "Details"), ("/records", "Records"), ("/produce", "Produce")] {
+            @for (path, name, _) in tabs.into_iter().filter(|(path, _, is_allowed)| *is_allowed || *path == here) {
                 a href={ (base) (path) } aria-current=[(here == path).then_some("page")] { (name) }
             }
         }
@@ -103,7 +106,7 @@ async fn show(
         (changes(&requester, &topic, found.partitions.len(), !found.is_internal && is_deleted_from))
     };
     let body = html! {
-        (tabs(&topic, ""))
+        (tabs(&requester, &topic, ""))
         div #usage data-refresh="5" {
             (tiles(&table, sizes.is_some(), &throughput, retention.as_deref()))
             h2 { "Consumer groups" }

@@ -27,7 +27,7 @@ mod state;
 mod uses;
 
 pub use catalog::{Decoded, SchemaScope, Subject, SubjectVersion};
-pub use chronik_schemas::{ParsedSchema, SchemaType, frame, parse_value};
+pub use chronik_schemas::{ParsedSchema, SchemaType};
 pub use contract::Reference;
 pub use deletion::SoftDeleted;
 pub use error::RegistryError;

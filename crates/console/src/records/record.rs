@@ -93,7 +93,7 @@ pub(super) async fn show(
     };
     let title = format!("Partition {partition}, offset {}", signed(offset));
     let body = html! {
-        (tabs(&topic, "/records"))
+        (tabs(&requester, &topic, "/records"))
         div.record-status {
             h2 { (title) }
             nav.record-pages aria-label="Adjacent records" {

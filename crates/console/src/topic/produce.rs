@@ -85,7 +85,7 @@ async fn show(
 }
 
 fn page_of(encoder: &RecordEncoder<'_>, body: Markup) -> ConsolePage {
-    let body = html! { (tabs(encoder.topic, "/produce")) (body) };
+    let body = html! { (tabs(encoder.requester, encoder.topic, "/produce")) (body) };
     ConsolePage::new(encoder.requester, MenuSection::Topics, format!("Produce to {}", encoder.topic), body)
 }
 

@@ -252,6 +252,7 @@ fn a_topic_shows_its_acls_and_what_the_user_may_not_see() {
     for hidden in ["view ACLs", "view the configs", "needs Describe on the cluster</small>"] {
         assert!(topic.contains(hidden) && !topic.contains("User:writer"), "{hidden}: {topic}");
     }
+    assert!(topic.contains(">Records</a>") && !topic.contains(">Produce</a>"), "{topic}");
     assert!(page("/console/topics/orders/produce", &reader).contains("not authorized to produce"));
     assert!(!page("/console/schemas/orders-value", &reader).contains("Delete"));
     for path in ["topics/orders/produce", "topics/orders/produce/check", "schemas/orders-value/delete"] {

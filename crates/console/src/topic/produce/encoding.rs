@@ -11,9 +11,9 @@ use chronik_http::{ApiError, Requester};
 use chronik_records::RecordPart;
 use chronik_rest::{client_of, refusal};
 use chronik_schema_registry::{
-    Decoded, ParsedSchema, Registry, RegistryError, SchemaScope, SchemaSelector, SubjectSchema, frame,
-    parse_value,
+    Decoded, ParsedSchema, Registry, RegistryError, SchemaScope, SchemaSelector, SubjectSchema,
 };
+use chronik_schemas::{frame, parse_value};
 
 use super::draft::{
     FIELD_BYTES_MAX, FORM_BYTES_MAX, FieldFormat, RawHeader, RawRecord, RecordAddress, RecordDraft, indented,
