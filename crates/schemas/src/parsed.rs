@@ -148,8 +148,8 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns whether `stored` is the text that earlier releases, which rounded numbers beyond 64 bits, stored for this
-    /// schema. Its clients must still find it.
+    /// Returns whether `stored` is the text that earlier releases, which rounded numbers beyond 64 bits, stored for
+    /// this schema. Its clients must still find it.
     pub fn was_rounded_to(&self, stored: &str) -> bool {
         match self {
             ParsedSchema::Avro(schema) => {

@@ -1,5 +1,7 @@
 //! Encodes the keys and values of produced records, for all data types.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -7,7 +9,7 @@ use chronik_http::ApiError;
 use chronik_http::schemars::JsonSchema;
 use chronik_records::{RecordPart, written_by};
 use chronik_schema_registry::{SchemaSelector, SchemaType, SubjectSchema};
-use chronik_schemas::JsonForm;
+use chronik_schemas::{JsonForm, SchemaMismatch};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -75,7 +77,7 @@ impl Data {
         match self.meaning(part)? {
             DataInterpretation::Written(requested) => {
                 let schema = schemas.find(requested).await.map_err(record_error)?;
-                self.by_schema(&schema).map_err(record_error)
+                self.by_schema(&schema).await.map_err(record_error)
             }
             DataInterpretation::Unspecified(latest) => self.guessed(latest, schemas).await,
             plain => self.plain(&plain),
@@ -169,7 +171,7 @@ impl Data {
         Ok(Encoded::of(bytes, name, None))
     }
 
-    fn by_schema(&self, schema: &SubjectSchema) -> Result<EncodedField, EncodingProblem> {
+    async fn by_schema(&self, schema: &Arc<SubjectSchema>) -> Result<EncodedField, EncodingProblem> {
         let name = match schema.schema.kind() {
             SchemaType::Avro => "AVRO",
             SchemaType::Json => "JSONSCHEMA",
@@ -177,6 +179,13 @@ impl Data {
         };
         let bytes = match &self.data {
             Value::Null => None,
+            // Compiling a JSON Schema and validating a value can take seconds.
+            data if schema.schema.kind() == SchemaType::Json => {
+                let (schema, data) = (Arc::clone(schema), data.clone());
+                let encoded =
+                    tokio::task::spawn_blocking(move || encode(&schema, JsonForm::Standard, &data)).await;
+                Some(encoded.map_err(|error| EncodingProblem::Unfit(SchemaMismatch(error.to_string())))??)
+            }
             _ => Some(encode(schema, JsonForm::Standard, &self.data)?),
         };
         Ok(Encoded::of(bytes, name, Some(schema)))
@@ -196,7 +205,7 @@ impl Data {
             return self.plain(&DataInterpretation::Binary);
         }
         match schemas.find(latest).await {
-            Ok(schema) => match self.by_schema(&schema) {
+            Ok(schema) => match self.by_schema(&schema).await {
                 Err(_) if bytes.is_some() => self.plain(&DataInterpretation::Binary),
                 written => written.map_err(record_error),
             },

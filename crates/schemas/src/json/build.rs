@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::decimal::Decimal;
+use super::decimal::JsonDecimal;
 use super::documents::{DocumentLocation, ReferenceIndex, ReferenceTarget, SchemaDocuments};
 use super::draft::JsonSchemaDraft;
 use super::model::{
@@ -230,8 +230,8 @@ impl<'a> ModelBuilder<'a> {
                     _ => number(word),
                 };
                 let multiple_of = number("multipleOf")?;
-                if object.get("multipleOf").and_then(Value::as_number).and_then(Decimal::of)
-                    == Some(Decimal::default())
+                if object.get("multipleOf").and_then(Value::as_number).and_then(JsonDecimal::of)
+                    == Some(JsonDecimal::default())
                 {
                     return Err(InvalidSchema("\"multipleOf\" must not be 0".to_owned()));
                 }
@@ -399,7 +399,7 @@ impl<'a> ModelBuilder<'a> {
 fn comparable(value: &Value) -> Value {
     match value {
         Value::Number(number) if number.as_str().contains(['.', 'e']) => {
-            let normal = Decimal::of(number).and_then(|exact| exact.to_string().parse().ok());
+            let normal = JsonDecimal::of(number).and_then(|exact| exact.to_string().parse().ok());
             Value::Number(normal.unwrap_or_else(|| number.clone()))
         }
         Value::Array(items) => items.iter().map(comparable).collect(),

@@ -4,7 +4,7 @@
 
 use serde_json::{Number, Value};
 
-use super::decimal::Decimal;
+use super::decimal::JsonDecimal;
 use crate::{InvalidSchema, json_text};
 
 /// A schema that can be printed without whitespace.
@@ -28,7 +28,7 @@ impl CanonicalJson {
         self.write_with(&|out, number| {
             let is_exact = || {
                 let double = number.as_f64().and_then(Number::from_f64);
-                double.is_some_and(|double| Decimal::of(&double) == Decimal::of(number))
+                double.is_some_and(|double| JsonDecimal::of(&double) == JsonDecimal::of(number))
             };
             match decimal(number.as_str()) {
                 Some(digits) if !(self.prefers_doubles && is_exact()) => out.push_str(&digits),

@@ -8,14 +8,14 @@ use serde_json::Number;
 
 /// The number `0.digits × 10^point`. Equal numbers have equal fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Decimal {
+pub(super) struct JsonDecimal {
     is_negative: bool,
     /// No leading or trailing zeros, so zero has no digits.
     digits: String,
     point: i128,
 }
 
-impl Decimal {
+impl JsonDecimal {
     /// Returns `None` if the exponent exceeds 64 bits.
     pub(super) fn of(number: &Number) -> Option<Self> {
         let text = number.as_str();
@@ -63,7 +63,7 @@ impl Decimal {
     }
 }
 
-impl Ord for Decimal {
+impl Ord for JsonDecimal {
     fn cmp(&self, other: &Self) -> Ordering {
         let [size, other_size] =
             [self, other].map(|each| (!each.digits.is_empty(), each.point, &each.digits));
@@ -75,14 +75,14 @@ impl Ord for Decimal {
     }
 }
 
-impl PartialOrd for Decimal {
+impl PartialOrd for JsonDecimal {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 /// A JSON number that only equal numbers share.
-impl fmt::Display for Decimal {
+impl fmt::Display for JsonDecimal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}0.{}0e{}", if self.is_negative { "-" } else { "" }, self.digits, self.point)
     }
@@ -92,8 +92,8 @@ impl fmt::Display for Decimal {
 mod tests {
     use super::*;
 
-    fn decimal(text: &str) -> Decimal {
-        Decimal::of(&text.parse().unwrap()).unwrap()
+    fn decimal(text: &str) -> JsonDecimal {
+        JsonDecimal::of(&text.parse().unwrap()).unwrap()
     }
 
     #[test]

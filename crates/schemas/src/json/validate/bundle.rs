@@ -224,8 +224,8 @@ impl<'a> Bundler<'a> {
         Ok(self.definition(outermost.map_or(target, |(_, outermost)| *outermost), at.scope))
     }
 
-    /// Copies the keywords that have no subschemas. Registration has rejected those of the wrong JSON type wherever they
-    /// would apply, so the others are dropped.
+    /// Copies the keywords that have no subschemas. Registration has rejected those of the wrong JSON type wherever
+    /// they would apply, so the others are dropped.
     fn assertions(
         &mut self,
         schema: &'a Value,

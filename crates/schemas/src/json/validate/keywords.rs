@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::meter::{self, MeteredJson, MeteredValue};
 use super::patterns::{CompiledPattern, CompiledPatterns};
-use crate::json::decimal::Decimal;
+use crate::json::decimal::JsonDecimal;
 use crate::json_text::short;
 
 /// An object with a schema's `minimum`, `maximum`, `exclusiveMinimum`, `exclusiveMaximum` and `multipleOf`.
@@ -22,7 +22,7 @@ type BuiltKeyword<'a> = Result<Box<dyn for<'i> Keyword<'i, MeteredJson>>, Valida
 
 pub(super) fn number<'a>(limits: &Value) -> BuiltKeyword<'a> {
     let limit = |(word, limit): (&String, &Value)| {
-        let exact = limit.as_number().and_then(Decimal::of);
+        let exact = limit.as_number().and_then(JsonDecimal::of);
         let exact = exact.ok_or_else(|| ValidationError::schema("the exponent exceeds 64 bits"))?;
         Ok::<_, ValidationError<'a>>((word.clone(), exact, short(limit)))
     };
@@ -34,7 +34,7 @@ pub(super) fn pattern<'a>(patterns: &CompiledPatterns, text: &Value) -> BuiltKey
 }
 
 /// Keywords, with their values and the texts of those.
-struct NumberLimits(Vec<(String, Decimal, String)>);
+struct NumberLimits(Vec<(String, JsonDecimal, String)>);
 
 impl NumberLimits {
     /// Returns the first violation, and the limit.

@@ -14,7 +14,7 @@ use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, JsonNumber, Node, NodeIdentity, Object, SerdeJson};
 use serde_json::{Map, Number, Value};
 
-use crate::json::decimal::Decimal;
+use crate::json::decimal::JsonDecimal;
 
 /// The stack that a validation may use, in bytes. Threads have at least twice as much.
 const MAX_STACK: usize = 1 << 20;
@@ -33,7 +33,7 @@ pub(super) struct Budget {
 }
 
 /// What remains of the budget of this thread's validation.
-struct Meter {
+struct ValidationMeter {
     steps: Cell<usize>,
     name_steps: Cell<usize>,
     errors: Cell<usize>,
@@ -41,8 +41,8 @@ struct Meter {
 }
 
 thread_local! {
-    static METER: Meter = const {
-        Meter { steps: Cell::new(0), name_steps: Cell::new(0), errors: Cell::new(0), stack_start: Cell::new(0) }
+    static METER: ValidationMeter = const {
+        ValidationMeter { steps: Cell::new(0), name_steps: Cell::new(0), errors: Cell::new(0), stack_start: Cell::new(0) }
     };
 }
 
@@ -58,17 +58,17 @@ pub(super) fn run<T>(budget: Budget, validate: impl FnOnce() -> T) -> Result<T, 
         meter.stack_start.set(stack_position());
     });
     // A validator is immutable, so unwinding leaves it intact.
-    panic::catch_unwind(AssertUnwindSafe(validate)).map_err(|cause| match cause.downcast::<Aborted>() {
+    panic::catch_unwind(AssertUnwindSafe(validate)).map_err(|cause| match cause.downcast::<AbortReason>() {
         Ok(aborted) => aborted.0,
         Err(_) => "the validator failed".to_owned(),
     })
 }
 
-struct Aborted(String);
+struct AbortReason(String);
 
 /// Ends the validation without a result. Unlike a panic, this prints nothing.
 pub(super) fn abort(reason: impl Into<String>) -> ! {
-    panic::resume_unwind(Box::new(Aborted(reason.into())))
+    panic::resume_unwind(Box::new(AbortReason(reason.into())))
 }
 
 /// Charges steps to the budget.
@@ -90,9 +90,9 @@ pub(super) fn steps_of(text: &str) -> usize {
 }
 
 /// Converts a number of the value or the schema.
-pub(super) fn decimal(number: &Number) -> Decimal {
+pub(super) fn decimal(number: &Number) -> JsonDecimal {
     spend(2 * steps_of(number.as_str()));
-    Decimal::of(number).unwrap_or_else(|| abort("the exponent of a number exceeds 64 bits"))
+    JsonDecimal::of(number).unwrap_or_else(|| abort("the exponent of a number exceeds 64 bits"))
 }
 
 fn stack_position() -> usize {

@@ -30,7 +30,7 @@ const STEPS_PER_BYTE: usize = 64;
 /// The memory limit for the errors that explain why a value is invalid, in bytes.
 const MAX_ERROR_BYTES: usize = 32 << 20;
 
-/// The stack for compiling, in bytes. A bundle bounds the recursion, but unoptimized builds need more than 2 MiB for it.
+/// The stack for compiling, in bytes. A bundle bounds the recursion, but debug builds need more than 2 MiB.
 const COMPILER_STACK: usize = 32 << 20;
 
 /// A compiled schema.
