@@ -14,5 +14,7 @@ pub use avro::AvroSchema;
 pub use frame::frame;
 pub use json::JsonSchema;
 pub use json_value::{InvalidJson, deserialize_value, parse_stored_value, parse_value};
-pub use parsed::{InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType};
+pub use parsed::{
+    ComparisonLimit, InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType,
+};
 pub use protobuf::ProtobufSchema;

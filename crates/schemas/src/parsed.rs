@@ -72,6 +72,20 @@ pub struct InvalidSchema(pub String);
 #[error("{0}")]
 pub struct SchemaMismatch(pub String);
 
+/// Two schemas could not be compared within the limits. They may or may not be compatible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ComparisonLimit {
+    /// The comparison needs more than this many steps.
+    #[error("the comparison exceeds the limit of {0} steps")]
+    Steps(usize),
+    /// The compared types nest more than this many levels deep.
+    #[error("the compared types exceed the limit of {0} nested levels")]
+    Depth(usize),
+    /// A Protobuf comparison involves too many pairs of types, or too many fields.
+    #[error("the comparison exceeds the limit on pairs of types and their fields")]
+    Pairs,
+}
+
 /// A parsed schema. Each schema type has a module with a type that provides the same functions.
 #[derive(Clone, Debug)]
 pub enum ParsedSchema {
@@ -181,13 +195,19 @@ impl ParsedSchema {
 
     /// Returns the reasons why this schema cannot read data written with `writer`, an older schema, in the wording that
     /// registries use. Empty if the schemas are compatible.
-    pub fn problems_reading(&self, writer: &ParsedSchema) -> Vec<String> {
-        format_problems(&problems(self, writer), "new", "old")
+    ///
+    /// # Errors
+    /// The schemas are too complex to compare.
+    pub fn problems_reading(&self, writer: &ParsedSchema) -> Result<Vec<String>, ComparisonLimit> {
+        Ok(format_problems(&problems(self, writer)?, "new", "old"))
     }
 
     /// Returns the reasons why `reader`, an older schema, cannot read data written with this one.
-    pub fn problems_read_by(&self, reader: &ParsedSchema) -> Vec<String> {
-        format_problems(&problems(reader, self), "old", "new")
+    ///
+    /// # Errors
+    /// The schemas are too complex to compare.
+    pub fn problems_read_by(&self, reader: &ParsedSchema) -> Result<Vec<String>, ComparisonLimit> {
+        Ok(format_problems(&problems(reader, self)?, "old", "new"))
     }
 
     /// Decodes a value that was written with exactly this schema. `bytes` is what follows the schema id in a record; in
@@ -255,12 +275,12 @@ impl ParsedSchema {
 }
 
 /// Returns messages with two `%s` placeholders, for the names of the reader's and the writer's schema.
-fn problems(reader: &ParsedSchema, writer: &ParsedSchema) -> Vec<String> {
+fn problems(reader: &ParsedSchema, writer: &ParsedSchema) -> Result<Vec<String>, ComparisonLimit> {
     match (reader, writer) {
         (ParsedSchema::Avro(reader), ParsedSchema::Avro(writer)) => reader.problems_reading(writer),
         (ParsedSchema::Json(reader), ParsedSchema::Json(writer)) => reader.problems_reading(writer),
         (ParsedSchema::Protobuf(reader), ParsedSchema::Protobuf(writer)) => reader.problems_reading(writer),
-        _ => vec!["Incompatible because of different schema type".to_owned()],
+        _ => Ok(vec!["Incompatible because of different schema type".to_owned()]),
     }
 }
 

@@ -25,8 +25,8 @@ pub fn schemas(data: &[u8]) {
     assert_eq!(again.normalized(), normal);
 
     if let Ok(old) = ParsedSchema::parse_stored(kind, &old, references) {
-        schema.problems_reading(&old);
-        schema.problems_read_by(&old);
+        let _ = schema.problems_reading(&old);
+        let _ = schema.problems_read_by(&old);
     }
     let Ok(value) = schema.decode(parts.next().unwrap_or_default()) else { return };
     if let Ok(bytes) = schema.encode(&value) {

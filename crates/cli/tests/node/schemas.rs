@@ -299,3 +299,25 @@ fn a_schema_of_the_documented_size_is_registered() {
     set_limit(remedy.trim_end_matches('`'));
     assert_eq!(register(&node, "medium", medium).0, 200);
 }
+
+#[test]
+fn a_comparison_past_its_limit_is_an_error_and_not_a_verdict() {
+    let node = Node::start(&["--ephemeral"]);
+    // The two cycles align only after 10,100 levels.
+    let cycle = |length: usize| {
+        let link = |at: usize| {
+            let next = json!({"$ref": format!("#/definitions/d{}", (at + 1) % length)});
+            (format!("d{at}"), json!({"type": "object", "properties": {"next": next}}))
+        };
+        let schema =
+            json!({"$ref": "#/definitions/d0", "definitions": (0..length).map(link).collect::<Value>()});
+        json!({"schemaType": "JSON", "schema": schema.to_string()})
+    };
+    assert_eq!(register(&node, "cycle", cycle(100)).0, 200);
+    for path in ["/subjects/cycle/versions", "/compatibility/subjects/cycle/versions/latest?verbose=true"] {
+        let (status, error) = call(&node, "POST", path, Some(cycle(101)));
+        assert_eq!((status, &error["error_code"]), (422, &json!(42209)), "{error}");
+    }
+    assert_eq!(call(&node, "PUT", "/config/cycle", Some(json!({"compatibility": "NONE"}))).0, 200);
+    assert_eq!(register(&node, "cycle", cycle(101)).1["version"], 2);
+}

@@ -109,13 +109,20 @@ pub(super) fn incompatibility(
                     version.version
                 ))
             })?;
+        let too_complex = |limit| {
+            RegistryError::too_large(format!(
+                "cannot check the compatibility with version {}: {limit}; change fewer types in one version, or \
+                 check it yourself and register it with the subject's compatibility set to NONE",
+                version.version
+            ))
+        };
         let mut reasons = Vec::new();
         if level.is_forward() {
-            reasons.extend(candidate.parsed.problems_read_by(&old));
+            reasons.extend(candidate.parsed.problems_read_by(&old).map_err(too_complex)?);
         }
         // Different schema types are never compatible; report that only once.
         if level.is_backward() && (reasons.is_empty() || old.kind() == candidate.parsed.kind()) {
-            reasons.extend(candidate.parsed.problems_reading(&old));
+            reasons.extend(candidate.parsed.problems_reading(&old).map_err(too_complex)?);
         }
         if !reasons.is_empty() {
             let mut text: String = version.schema.text.chars().take(SHOWN_MAX).collect();

@@ -9,14 +9,13 @@ use std::rc::Rc;
 
 use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, NamedType, Symbols, Types};
 use super::write;
+use crate::ComparisonLimit;
 
 /// The work limit: each comparison of a type, field or symbol is one step.
 const MAX_STEPS: usize = 1_000_000;
 
 /// This many bytes of problem text count as one step.
 const BYTES_PER_STEP: usize = 32;
-
-const TOO_MUCH: &str = "the schemas are too large or nest too deeply to be compared";
 
 /// The maximum number of path segments; each nested record adds three. Recursive types whose cycles have different
 /// lengths nest deeper than either schema does.
@@ -38,10 +37,20 @@ struct ResolutionProblem {
     detail: String,
 }
 
+/// Why a comparison ended early.
+enum AbortReason {
+    Limit(ComparisonLimit),
+    /// A reader's field matches several fields of the writer.
+    Ambiguous(String),
+}
+
 type ResolutionProblems = Rc<Vec<ResolutionProblem>>;
 
 /// Returns the reasons why `reader` cannot read data written with `writer`, with `%s` placeholders for their names.
-pub(super) fn problems(reader: (&Types, AvroTypeId), writer: (&Types, AvroTypeId)) -> Vec<String> {
+pub(super) fn problems(
+    reader: (&Types, AvroTypeId),
+    writer: (&Types, AvroTypeId),
+) -> Result<Vec<String>, ComparisonLimit> {
     problems_scanning(SCANNED_BRANCHES_MAX, reader, writer)
 }
 
@@ -49,7 +58,7 @@ fn problems_scanning(
     scanned_max: usize,
     reader: (&Types, AvroTypeId),
     writer: (&Types, AvroTypeId),
-) -> Vec<String> {
+) -> Result<Vec<String>, ComparisonLimit> {
     let mut check = ResolutionCheck {
         reader: reader.0,
         writer: writer.0,
@@ -61,8 +70,11 @@ fn problems_scanning(
         steps: 0,
     };
     match check.pair(reader.1, writer.1) {
-        Ok(problems) => problems.iter().map(ResolutionProblem::message).collect(),
-        Err(reason) => vec![format!("Unexpected exception during compatibility check: {reason}")],
+        Ok(problems) => Ok(problems.iter().map(ResolutionProblem::message).collect()),
+        Err(AbortReason::Limit(limit)) => Err(limit),
+        Err(AbortReason::Ambiguous(reason)) => {
+            Ok(vec![format!("Unexpected exception during compatibility check: {reason}")])
+        }
     }
 }
 
@@ -119,19 +131,23 @@ impl<'a> BranchIndex<'a> {
 }
 
 impl ResolutionCheck<'_> {
-    fn spend(&mut self, steps: usize) -> Result<(), String> {
+    fn spend(&mut self, steps: usize) -> Result<(), AbortReason> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps > MAX_STEPS { Err(TOO_MUCH.to_owned()) } else { Ok(()) }
+        if self.steps > MAX_STEPS {
+            Err(AbortReason::Limit(ComparisonLimit::Steps(MAX_STEPS)))
+        } else {
+            Ok(())
+        }
     }
 
     /// Compares two types at the current path.
-    fn pair(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, String> {
+    fn pair(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, AbortReason> {
         self.spend(1)?;
         if let Some(known) = self.known.get(&(reader, writer)) {
             return Ok(known.clone().unwrap_or_default());
         }
         if self.path_segments.len() >= MAX_DEPTH {
-            return Err(TOO_MUCH.to_owned());
+            return Err(AbortReason::Limit(ComparisonLimit::Depth(MAX_DEPTH)));
         }
         self.known.insert((reader, writer), None);
         let problems = self.fresh(reader, writer)?;
@@ -148,7 +164,7 @@ impl ResolutionCheck<'_> {
         step: &str,
         reader: AvroTypeId,
         writer: AvroTypeId,
-    ) -> Result<ResolutionProblems, String> {
+    ) -> Result<ResolutionProblems, AbortReason> {
         self.path_segments.push(step.to_owned());
         let problems = self.pair(reader, writer);
         self.path_segments.pop();
@@ -156,7 +172,7 @@ impl ResolutionCheck<'_> {
     }
 
     /// Compares two types as if they were whole schemas.
-    fn apart(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<bool, String> {
+    fn apart(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<bool, AbortReason> {
         // The outer path still counts towards the depth limit.
         let depth = self.path_segments.len();
         self.path_segments.push(String::new());
@@ -165,7 +181,7 @@ impl ResolutionCheck<'_> {
         good
     }
 
-    fn fresh(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, String> {
+    fn fresh(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, AbortReason> {
         let (to, from) = (self.reader.get(reader), self.writer.get(writer));
         match (&to.kind, &from.kind) {
             (AvroKind::Array(to), AvroKind::Array(from)) => self.within("items", *to, *from),
@@ -245,7 +261,7 @@ impl ResolutionCheck<'_> {
         &mut self,
         branches: impl Iterator<Item = &'b AvroTypeId>,
         writer: AvroTypeId,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, AbortReason> {
         for branch in branches {
             if self.apart(*branch, writer)? {
                 return Ok(true);
@@ -278,7 +294,7 @@ impl ResolutionCheck<'_> {
         to: &[AvroField],
         from: &[AvroField],
         writer: AvroTypeId,
-    ) -> Result<Vec<ResolutionProblem>, String> {
+    ) -> Result<Vec<ResolutionProblem>, AbortReason> {
         self.spend(to.len() + from.len())?;
         let mut all = Vec::new();
         let places: HashMap<&str, AvroTypeId> =
@@ -302,12 +318,12 @@ impl ResolutionCheck<'_> {
                 }
                 _ => {
                     let text = write::write(self.writer, writer, Default::default(), false);
-                    return Err(format!(
+                    return Err(AbortReason::Ambiguous(format!(
                         "Reader record field {} type:{} pos:{at} matches multiple fields in writer record schema {}",
                         field.name,
                         capitals(of),
                         text.unwrap_or_default()
-                    ));
+                    )));
                 }
             }
             self.path_segments.pop();

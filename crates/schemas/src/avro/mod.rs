@@ -36,7 +36,7 @@ use serde_json::Value;
 
 use self::parse::AvroParser;
 use self::types::{AvroKind, AvroTypeId, Types};
-use crate::{InvalidSchema, JsonForm, ReferencedSchema, SchemaMismatch};
+use crate::{ComparisonLimit, InvalidSchema, JsonForm, ReferencedSchema, SchemaMismatch};
 
 /// An Apache Avro schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -111,7 +111,7 @@ impl AvroSchema {
         sample::sample(&self.0.types, self.0.root)
     }
 
-    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Result<Vec<String>, ComparisonLimit> {
         compare::problems((&self.0.types, self.0.root), (&writer.0.types, writer.0.root))
     }
 

@@ -22,7 +22,7 @@ fn misfit(text: &str, reason: &str) {
 }
 
 fn problems(reader: &str, writer: &str) -> Vec<String> {
-    read(reader).expect(reader).problems_reading(&read(writer).expect(writer))
+    read(reader).expect(reader).problems_reading(&read(writer).expect(writer)).expect("within the limits")
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn problems_use_the_wording_of_other_registries() {
     ];
     assert_eq!(problems(reader, writer), expected);
     let [reader, writer] = [reader, writer].map(|text| read(text).unwrap());
-    let back = reader.problems_read_by(&writer);
+    let back = reader.problems_read_by(&writer).expect("within the limits");
     assert!(back[0].contains("expected: R"), "{back:?}");
     assert!(back[1].contains("The old schema is missing a type inside a union"), "{back:?}");
 }
@@ -237,8 +237,8 @@ fn ring(length: usize) -> String {
 fn deep_nesting_is_rejected_without_recursion() {
     rejected(&ring(10_000), "nest deeper");
     // Pairs from cycles of 31 and 37 nest 31 times 37 levels deep.
-    let found = problems(&ring(31), &ring(37));
-    assert!(found[0].contains("nest too deeply"), "{found:?}");
+    let found = read(&ring(31)).unwrap().problems_reading(&read(&ring(37)).unwrap());
+    assert_eq!(found, Err(crate::ComparisonLimit::Depth(1000)));
 }
 
 #[test]

@@ -198,7 +198,7 @@ impl<'a> ModelBuilder<'a> {
             for word in ["if", "then", "else"] {
                 self.optional(location, object.get(word))?;
             }
-            parts.push(Constraint::Conditional(()));
+            parts.push(Constraint::Conditional);
         }
         Ok(match parts.len() {
             0 => Constraint::Anything,

@@ -12,6 +12,7 @@ use super::messages;
 use super::model::{
     AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, StringRules,
 };
+use crate::ComparisonLimit;
 
 /// The work limit: each comparison of a schema pair, property or value is one step.
 const MAX_STEPS: usize = 2_000_000;
@@ -40,7 +41,7 @@ type JsonProblems = Rc<Vec<JsonProblem>>;
 
 /// Returns the reasons why values that match `old` may not match `new`, with `%s` placeholders for the names of the new
 /// and the old schema.
-pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Vec<String> {
+pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Result<Vec<String>, ComparisonLimit> {
     let mut check = JsonComparison {
         model,
         known: HashMap::new(),
@@ -49,15 +50,19 @@ pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Vec<String> {
         bad: HashMap::new(),
         fingerprints: Fingerprints::default(),
         depth: 0,
+        is_too_deep: false,
         steps: 0,
     };
     loop {
         let found = check.pair(old, new);
+        if check.is_too_deep {
+            return Err(ComparisonLimit::Depth(MAX_DEPTH));
+        }
         if check.steps >= MAX_STEPS {
-            return vec!["the schemas are too large or nest too deeply to be compared".to_owned()];
+            return Err(ComparisonLimit::Steps(MAX_STEPS));
         }
         if !check.was_wrong() {
-            return found.iter().map(|problem| messages::message(problem.name, &problem.path)).collect();
+            return Ok(found.iter().map(|problem| messages::message(problem.name, &problem.path)).collect());
         }
         check.again();
     }
@@ -75,6 +80,7 @@ struct JsonComparison<'a> {
     bad: HashMap<(RuleId, RuleId), JsonProblems>,
     fingerprints: Fingerprints,
     depth: usize,
+    is_too_deep: bool,
     steps: usize,
 }
 
@@ -148,6 +154,7 @@ impl JsonComparison<'_> {
             return known.clone();
         }
         if self.steps >= MAX_STEPS || self.depth >= MAX_DEPTH {
+            self.is_too_deep |= self.depth >= MAX_DEPTH;
             self.steps = MAX_STEPS;
             return JsonProblems::default();
         }
@@ -184,7 +191,7 @@ impl JsonComparison<'_> {
             (_, Constraint::Anything) | (Constraint::Nothing, _) => {}
             (Constraint::Null, Constraint::Null)
             | (Constraint::Boolean, Constraint::Boolean)
-            | (Constraint::Conditional(_), Constraint::Conditional(_)) => {}
+            | (Constraint::Conditional, Constraint::Conditional) => {}
             (Constraint::Number(old), Constraint::Number(new)) => numbers(&mut found, old, new),
             (Constraint::Text(old), Constraint::Text(new)) => texts(&mut found, old, new),
             (Constraint::List(old), Constraint::List(new)) => self.lists(&mut found, old, new),

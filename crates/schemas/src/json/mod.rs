@@ -24,7 +24,7 @@ use self::canonical::CanonicalJson;
 use self::documents::SchemaDocuments;
 use self::model::Model;
 use self::validate::JsonValidator;
-use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
+use crate::{ComparisonLimit, InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
 
 /// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -74,13 +74,13 @@ impl JsonSchema {
         sample::sample(&self.0.documents)
     }
 
-    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Result<Vec<String>, ComparisonLimit> {
         // The models were already built during parsing, but rebuilding them is cheaper than keeping them in memory.
         let mut model = Model::default();
         let old = build::build(&writer.0.documents, &mut model);
         match (old, build::build(&self.0.documents, &mut model)) {
             (Ok(old), Ok(new)) => compare::problems(&model, old, new),
-            (Err(error), _) | (_, Err(error)) => vec![error.0],
+            (Err(error), _) | (_, Err(error)) => Ok(vec![error.0]),
         }
     }
 

@@ -43,7 +43,7 @@ pub(super) enum Constraint {
     Const(Value),
     Not(RuleId),
     /// `if`, `then` and `else`. They are not compared.
-    Conditional(()),
+    Conditional,
     Group(Combinator, Vec<RuleId>),
 }
 

@@ -19,7 +19,7 @@ fn found(old: &Value, new: &Value) -> Vec<String> {
         let (_, rest) = message.split_once(start).unwrap();
         rest.split_once(end).unwrap().0.to_owned()
     };
-    let messages = new.problems_reading(&old);
+    let messages = new.problems_reading(&old).expect("within the limits");
     messages
         .iter()
         .map(|message| format!("{} {}", part(message, "Type:\"", "\""), part(message, "'#/", "'")))
@@ -163,7 +163,7 @@ fn deep_nesting_is_rejected_without_recursion() {
         json!({"$ref": "#/definitions/d0", "definitions": all})
     };
     let long = read(&chain(150), &[]).unwrap();
-    assert!(long.problems_reading(&long).is_empty());
+    assert!(long.problems_reading(&long).expect("within the limits").is_empty());
     let longer = read(&chain(1000), &[]).unwrap();
-    assert!(longer.problems_reading(&longer)[0].contains("nest too deeply"));
+    assert_eq!(longer.problems_reading(&longer), Err(crate::ComparisonLimit::Depth(200)));
 }

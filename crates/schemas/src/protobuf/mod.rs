@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::{InvalidSchema, ReferencedSchema, SchemaMismatch};
+use crate::{ComparisonLimit, InvalidSchema, ReferencedSchema, SchemaMismatch};
 use compare::ComparedSchema;
 use file::ProtoFile;
 use names::NameResolver;
@@ -75,14 +75,12 @@ impl ProtobufSchema {
         BASE64.encode(self.descriptor_of("default", &self.file))
     }
 
-    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Result<Vec<String>, ComparisonLimit> {
         let (before, after) = (writer.names(), self.names());
         let writer = ComparedSchema { file: &writer.file, names: &before };
         let reader = ComparedSchema { file: &self.file, names: &after };
-        match compare::compare(writer, reader) {
-            Some(differences) => differences.iter().map(ToString::to_string).collect(),
-            None => vec!["the schemas are too large or nest too deeply to be compared".to_owned()],
-        }
+        let differences = compare::compare(writer, reader).ok_or(ComparisonLimit::Pairs)?;
+        Ok(differences.iter().map(ToString::to_string).collect())
     }
 
     fn names(&self) -> NameResolver<'_> {

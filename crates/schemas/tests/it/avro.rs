@@ -168,7 +168,7 @@ proptest! {
             prop_assert_eq!(again.as_deref(), Some(schema.canonical()));
             let normal = read(&schema.normalized()).map(|again| again.normalized());
             prop_assert_eq!(normal, Some(schema.normalized()));
-            prop_assert!(schema.problems_reading(&schema).is_empty());
+            prop_assert!(schema.problems_reading(&schema).expect("within the limits").is_empty());
             let sample = schema.sample();
             prop_assert_eq!(schema.encode(&sample).and_then(|bytes| schema.decode(&bytes)), Ok(sample));
         }
@@ -245,7 +245,7 @@ fn apache_avro_gives_the_same_results() {
             }
         }
 
-        let found = schema.problems_reading(&old);
+        let found = schema.problems_reading(&old).expect("within the limits");
         let expected: Vec<&str> = response.collect();
         if expected == ["refused"] {
             // A reader field matches two writer fields.

@@ -56,7 +56,7 @@ fn problems_of_a_type_are_not_copied_into_every_pair_that_uses_it() {
             json!({"type": "record", "name": format!("{letter}{at}"), "fields": [{"name": "x", "type": of(at)}]})
         })))
     };
-    assert!(!wide('a').problems_reading(&wide('b')).is_empty());
+    assert!(!wide('a').problems_reading(&wide('b')).expect("within the limits").is_empty());
 }
 
 #[test]
@@ -86,7 +86,9 @@ fn a_long_uri_is_not_repeated_for_every_reference() {
 fn a_repeated_type_is_built_once() {
     let types = each(50_000, |_| json!("object"));
     let schema = json!({"type": types, "properties": entries(5_000, |at| (format!("p{at}"), json!({})))});
-    assert!(json_schema(&schema).problems_reading(&json_schema(&schema)).is_empty());
+    assert!(
+        json_schema(&schema).problems_reading(&json_schema(&schema)).expect("within the limits").is_empty()
+    );
 }
 
 #[test]
@@ -100,18 +102,18 @@ fn long_chains_of_references_are_followed_once() {
         json_schema(&json!({"definitions": chain, "type": "object", "properties": users}))
     };
     let (text, number) = (with(json!({"type": "string"})), with(json!({"type": "number"})));
-    assert!(text.problems_reading(&text).is_empty());
-    assert!(!text.problems_reading(&number).is_empty());
+    assert!(text.problems_reading(&text).expect("within the limits").is_empty());
+    assert!(!text.problems_reading(&number).expect("within the limits").is_empty());
     // A reference cycle imposes no constraints.
     let ring = with(json!({"$ref": "#/definitions/d0"}));
-    assert!(ring.problems_reading(&text).is_empty());
+    assert!(ring.problems_reading(&text).expect("within the limits").is_empty());
 }
 
 #[test]
 fn large_enums_are_not_compared_by_linear_search() {
     let values = |first: usize| json_schema(&json!({"enum": each(100_000, |at| json!(first + at))}));
-    assert!(values(0).problems_reading(&values(0)).is_empty());
-    assert!(!values(1).problems_reading(&values(0)).is_empty());
+    assert!(values(0).problems_reading(&values(0)).expect("within the limits").is_empty());
+    assert!(!values(1).problems_reading(&values(0)).expect("within the limits").is_empty());
 }
 
 #[test]
@@ -123,7 +125,9 @@ fn long_names_around_many_problems_are_not_repeated_for_each() {
             |inner, _| json!({"type": "object", "properties": {"n".repeat(100_000): inner}}),
         )
     };
-    let problems = json_schema(&nested("string")).problems_reading(&json_schema(&nested("number")));
+    let problems = json_schema(&nested("string"))
+        .problems_reading(&json_schema(&nested("number")))
+        .expect("within the limits");
     let bytes: usize = problems.iter().map(String::len).sum();
     assert!(!problems.is_empty() && bytes < 4 << 20, "{bytes} bytes");
 }
@@ -134,7 +138,7 @@ fn not_every_pattern_is_tried_on_every_name() {
     let names = entries(1_000, |at| (format!("p{at}"), json!({})));
     let old = json_schema(&json!({"type": "object", "properties": names}));
     let new = json_schema(&json!({"type": "object", "patternProperties": patterns}));
-    assert!(!new.problems_reading(&old).is_empty());
+    assert!(new.problems_reading(&old).is_err());
     assert!(new.encode(&names).is_err());
 }
 
@@ -150,7 +154,7 @@ fn loops_of_different_lengths_do_not_fill_the_stack() {
             (0..length).map(|at| json!({"name": format!("f{at}"), "type": each(at)})).collect();
         avro(&json!({"type": "record", "name": "All", "fields": fields}))
     };
-    let _ = records(38).problems_reading(&records(39));
+    assert!(records(38).problems_reading(&records(39)).is_err());
     let objects = |length: usize| {
         let definitions = entries(length, |at| {
             let next = format!("#/definitions/d{}", (at + 1) % length);
@@ -158,7 +162,7 @@ fn loops_of_different_lengths_do_not_fill_the_stack() {
         });
         json_schema(&json!({"$ref": "#/definitions/d0", "definitions": definitions}))
     };
-    let _ = objects(100).problems_reading(&objects(101));
+    assert!(objects(100).problems_reading(&objects(101)).is_err());
 }
 
 #[test]

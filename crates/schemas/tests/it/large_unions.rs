@@ -14,7 +14,7 @@ fn check(kind: SchemaType, union: fn(Vec<Value>) -> Value, branch: Branch, [narr
     };
     let all = |of: &str| (0..BRANCHES).map(|at| branch(at, of)).collect::<Vec<_>>();
     let old = parse(all(narrow));
-    let problems = |branches| parse(branches).problems_reading(&old);
+    let problems = |branches| parse(branches).problems_reading(&old).expect("within the limits");
 
     let mut added = all(narrow);
     added.insert(BRANCHES / 2, branch(BRANCHES, narrow));

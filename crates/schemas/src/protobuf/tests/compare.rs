@@ -5,7 +5,7 @@ use super::{parsed, with_files};
 /// Returns the kinds of the differences, with their paths.
 fn problems(messages: [&str; 2]) -> Vec<String> {
     let [writer, reader] = messages.map(|messages| parsed(&format!("syntax = \"proto3\"; {messages}")));
-    short(&reader.problems_reading(&writer))
+    short(&reader.problems_reading(&writer).expect("within the limits"))
 }
 
 fn short(problems: &[String]) -> Vec<String> {
@@ -80,8 +80,14 @@ fn incompatible_changes_are_reported() {
 #[test]
 fn required_fields_cannot_be_added_or_removed() {
     let (without, with) = (parsed("message M {}"), parsed("message M { required string s = 1; }"));
-    assert_eq!(short(&with.problems_reading(&without)), ["REQUIRED_FIELD_ADDED #/M/1"]);
-    assert_eq!(short(&without.problems_reading(&with)), ["REQUIRED_FIELD_REMOVED #/M/1"]);
+    assert_eq!(
+        short(&with.problems_reading(&without).expect("within the limits")),
+        ["REQUIRED_FIELD_ADDED #/M/1"]
+    );
+    assert_eq!(
+        short(&without.problems_reading(&with).expect("within the limits")),
+        ["REQUIRED_FIELD_REMOVED #/M/1"]
+    );
 }
 
 #[test]
@@ -89,7 +95,7 @@ fn a_change_in_an_import_is_reported_at_the_fields_that_use_it() {
     let text = "syntax = \"proto3\"; import \"n.proto\"; message M { other.N n = 1; string s = 2; }";
     let file = |kind| format!("syntax = \"proto3\"; package other; message N {{ N n = 1; {kind} i = 2; }}");
     let [writer, reader] = ["int32", "double"].map(|kind| with_files(text, &[("n.proto", &file(kind))]));
-    let mut problems = short(&reader.problems_reading(&writer));
+    let mut problems = short(&reader.problems_reading(&writer).expect("within the limits"));
     problems.sort();
     let expected = [
         "FIELD_NAMED_TYPE_CHANGED #/M/1",
@@ -97,7 +103,7 @@ fn a_change_in_an_import_is_reported_at_the_fields_that_use_it() {
         "FIELD_SCALAR_KIND_CHANGED #/N/2",
     ];
     assert_eq!(problems, expected);
-    assert_eq!(short(&writer.problems_reading(&writer)), [""; 0]);
+    assert_eq!(short(&writer.problems_reading(&writer).expect("within the limits")), [""; 0]);
 }
 
 #[test]
@@ -107,7 +113,7 @@ fn a_field_can_be_added_to_thousands() {
             let fields = (1..=count).map(|number| format!("M f{number} = {number};")).collect::<String>();
             parsed(&format!("syntax = 'proto3'; message M {{ {open} {fields} {close} }}"))
         });
-        assert_eq!(short(&reader.problems_reading(&writer)), [""; 0]);
+        assert_eq!(short(&reader.problems_reading(&writer).expect("within the limits")), [""; 0]);
     }
 }
 
@@ -122,8 +128,5 @@ fn exceeding_the_limits_is_not_reported_as_a_difference() {
         let fields = (1..=400).map(|n| format!("p{}.T f{n} = {n};", n / step % 20)).collect::<String>();
         with_files(&format!("syntax = 'proto3'; message M {{ {fields} }}"), &files)
     });
-    assert_eq!(
-        reader.problems_reading(&writer),
-        ["the schemas are too large or nest too deeply to be compared"]
-    );
+    assert_eq!(reader.problems_reading(&writer), Err(crate::ComparisonLimit::Pairs));
 }

@@ -30,7 +30,7 @@ proptest! {
             prop_assert_eq!(again.canonical(), schema.canonical());
             prop_assert_eq!(parsed(&schema.normalized()).normalized(), schema.normalized());
             prop_assert_eq!(parsed(&schema.serialized()).normalized(), schema.normalized());
-            prop_assert!(schema.problems_reading(&schema).is_empty());
+            prop_assert!(schema.problems_reading(&schema).expect("within the limits").is_empty());
             let _ = schema.decode(&value);
         }
     }

@@ -13,7 +13,7 @@ fn a_descriptor_is_equivalent_to_the_text() {
         sent.canonical()
     );
     assert!(sent.canonical().contains("option map_entry = true;"), "{}", sent.canonical());
-    assert_eq!(sent.problems_reading(&schema), [""; 0]);
+    assert_eq!(sent.problems_reading(&schema).expect("within the limits"), [""; 0]);
 }
 
 #[test]
