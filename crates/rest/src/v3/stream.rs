@@ -1,7 +1,8 @@
 //! Streaming produce: each JSON value in the body is a record, and gets a report in the response, in the same order.
 //!
 //! The records that have arrived are produced as one batch, and reported at once. As in Confluent's proxy, the status is
-//! 200 whatever happens to them. A problem that ends the stream is its last report.
+//! 200 whatever happens to them. A problem that ends the stream is its last report. Only a request of known length can
+//! fail as a whole: if nothing was written because the topic is forbidden, unknown or unavailable.
 
 use std::future::poll_fn;
 use std::ops::ControlFlow;
@@ -75,7 +76,7 @@ pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
             .body::<V3ProduceRequest>("A record. Any number may follow, for as long as the request is open")
             .streams_body()
             .responds::<V3ProduceResponse>("The result for each record, as soon as it is written or rejected")
-            .refuses(404, "Unknown cluster id")
+            .refuses(404, "Unknown cluster id, or the topic does not exist")
             .refuses(422, "The body is empty (42206)"),
         respond,
     )
@@ -105,6 +106,8 @@ async fn respond(
         unwritten: JsonValues::default(),
         batch_bytes: if is_one_piece { BODY_BYTES_MAX } else { BATCH_BYTES_MIN },
         reported: 0,
+        has_written: false,
+        topic_error: None,
         lines: Vec::new(),
     };
     if is_one_piece {
@@ -119,6 +122,9 @@ async fn respond(
     if progress.is_break() && stream.body_end == Some(Ok(())) {
         if stream.lines.is_empty() {
             return Err(error(422, 42_206, "the body is empty: send a record"));
+        }
+        if let Some(problem) = stream.topic_error.filter(|_| is_one_piece && !stream.has_written) {
+            return Err(problem);
         }
         return Ok(([content_type], stream.lines).into_response());
     }
@@ -163,6 +169,9 @@ struct ProduceStream {
     batch_bytes: usize,
     /// The number of records that have a report, which is the index of the next.
     reported: u64,
+    has_written: bool,
+    /// The first error that is not the fault of its record.
+    topic_error: Option<ApiError>,
     /// Reports that are not queued yet.
     lines: Vec<u8>,
 }
@@ -299,9 +308,17 @@ impl ProduceStream {
         for result in write_all(&self.cluster, &self.topic, read).await {
             match result {
                 Ok(place) => {
+                    self.has_written = true;
                     self.report(&V3ProduceResponse { error_code: 200, message: None, place: Some(place) });
                 }
-                Err(problem) => self.report_error(&problem, ""),
+                Err(problem) => {
+                    self.report_error(&problem, "");
+                    if matches!(problem.status().as_u16(), 403 | 404 | 500..) {
+                        let message = shortened(&problem.body().message);
+                        let status = problem.status().as_u16();
+                        self.topic_error.get_or_insert_with(|| error(status, number_of(&problem), message));
+                    }
+                }
             }
         }
         self.cluster.client = client_of(&self.requester);

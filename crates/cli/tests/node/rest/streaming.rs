@@ -260,6 +260,8 @@ fn a_stream_is_authorized_audited_and_counted_throughout() {
     let mut secured = Secured::start(&flags);
     secured.admin(&["topic", "create", "t"]);
     let open = |secured: &Secured| ProduceStream::open_as(&secured.node, &basic("alice"), CHUNKED);
+    let ordinary = secured.post("alice", &path_of(&secured.node, &basic("admin")), &json!({}));
+    assert_eq!((ordinary.status, &ordinary.json()["error_code"]), (403, &json!(40_301)));
     let mut stream = open(&secured);
     assert_eq!(stream.produce("{}")["error_code"], 40_301);
     assert_eq!(secured.get("alice", "/topics").status, 429);
