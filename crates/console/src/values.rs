@@ -177,6 +177,10 @@ pub(crate) fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
 
 /// Formats bytes for display: JSON is pretty-printed, text is unchanged, and anything else becomes hexadecimal.
 pub(crate) fn readable(bytes: &[u8]) -> (DisplayFormat, Cow<'_, str>) {
+    if let Some(json) = with_escaped_controls(bytes) {
+        let (format, text) = readable(json.as_bytes());
+        return (format, Cow::Owned(text.into_owned()));
+    }
     let is_plain = |text: &&str| !text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
     let Some(text) = std::str::from_utf8(bytes).ok().filter(is_plain) else {
         let mut hex = String::with_capacity(bytes.len().min(HEX_BYTES_MAX) * 3);
@@ -194,6 +198,25 @@ pub(crate) fn readable(bytes: &[u8]) -> (DisplayFormat, Cow<'_, str>) {
         return (DisplayFormat::Text, Cow::Borrowed(text));
     }
     (DisplayFormat::Json, lay_out(text).map_or(Cow::Borrowed(text), Cow::Owned))
+}
+
+/// Escapes the control characters that JSON allows in its strings, U+007F to U+009F. Decoded Avro bytes have them.
+/// Returns `None` if there are none, or if this is neither JSON nor its beginning.
+fn with_escaped_controls(bytes: &[u8]) -> Option<String> {
+    let is_allowed = |c: char| ('\u{7f}'..='\u{9f}').contains(&c);
+    let text = std::str::from_utf8(bytes).ok().filter(|text| text.contains(is_allowed))?;
+    if serde_json::from_str::<serde::de::IgnoredAny>(text).is_err_and(|error| !error.is_eof()) {
+        return None;
+    }
+    let mut json = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_allowed(c) {
+            json.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            json.push(c);
+        }
+    }
+    Some(json)
 }
 
 /// Pretty-prints valid JSON, one member or element per line. Returns `None` if the result would be too long.

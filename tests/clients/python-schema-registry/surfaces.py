@@ -14,6 +14,7 @@ import uuid
 from dataclasses import dataclass, field
 from decimal import Decimal
 from html.parser import HTMLParser
+from urllib.parse import urlencode
 
 import pytest
 import requests
@@ -22,8 +23,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 SEED = int(os.environ.get("ROUND_TRIP_SEED", "1"))
 
-WRITERS = ["cli", "v1", "v2", "v3"]
-READERS = ["cli", "v1", "tail", "v2", "search"]
+WRITERS = ["cli", "v1", "v2", "v3", "console"]
+READERS = ["cli", "v1", "tail", "v2", "search", "console"]
 
 # These use the JSON encoding that the format defines, as Confluent's REST proxy does. The others use the readable form.
 STANDARD = {"v2", "v3"}
@@ -143,7 +144,7 @@ class Topic:
     def http(self, method, path, body=None, content_type="application/json", accept="*/*"):
         data = None if body is None else (body if isinstance(body, str) else dumps(body)).encode()
         headers = {"accept": accept} | ({} if body is None else {"content-type": content_type})
-        response = self.session.request(method, f"http://{self.bootstrap}{path}", data=data, headers=headers, timeout=60)
+        response = self.session.request(method, f"http://{self.bootstrap}{path}", data=data, headers=headers, timeout=60, allow_redirects=False)
         response.encoding = "utf-8"
         if response.status_code in (400, 422):
             raise Rejected(response.text)
@@ -178,6 +179,11 @@ class Topic:
             if report["error_code"] != 200:
                 assert str(report["error_code"]).startswith(("400", "422")), report
                 raise Rejected(report["message"])
+
+    def write_console(self, id, values):
+        for value in values:
+            form = urlencode({"value": dumps(value), "value_as": f"schema:{id}"})
+            self.http("POST", f"/console/topics/{self.name}/produce", form, "application/x-www-form-urlencoded")
 
     def records(self):
         """Returns the bytes of all values, as a Kafka client gets them."""
