@@ -6,7 +6,7 @@ use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{ApiError, Path, Query, Requester};
 use chronik_rest::client_of;
-use chronik_schema_registry::parse_value;
+use chronik_schemas::parse_stored_value;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -104,9 +104,9 @@ fn json_lines(topic: &str, records: &[PageRecord]) -> String {
         let mut line = JsonRecord::new(topic, place, headers(record));
         for (name, content) in [("key", &record.key), ("value", &record.value)] {
             let meaning = content.as_ref().and_then(|content| content.meaning.as_ref());
-            match meaning
-                .and_then(|meaning| Some((meaning.schema_id, parse_value(meaning.json.as_bytes()).ok()?)))
-            {
+            match meaning.and_then(|meaning| {
+                Some((meaning.schema_id, parse_stored_value(meaning.json.as_bytes()).ok()?))
+            }) {
                 Some((schema_id, json)) => line.add_meaning(name, schema_id, json),
                 None => line.add(name, content.as_ref().map(|content| &*content.bytes)),
             }

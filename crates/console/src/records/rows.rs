@@ -76,8 +76,8 @@ impl RecordRow {
             ..Self::default()
         };
         let is_unparsed = value.is_none() && record.value.is_some_and(|raw| raw.len() > PARSED_BYTES_MAX);
-        let json =
-            value.or_else(|| chronik_schemas::parse_value(record.value.filter(|_| !is_unparsed)?).ok());
+        let json = value
+            .or_else(|| chronik_schemas::parse_stored_value(record.value.filter(|_| !is_unparsed)?).ok());
         let cell = |column: &String| match column.strip_prefix("headers.") {
             Some(name) => Some(line(
                 record.headers.find_last(name.as_bytes())?.value.unwrap_or(b"null"),
