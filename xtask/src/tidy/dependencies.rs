@@ -245,7 +245,7 @@ const BANNED: &[&str] = &["openssl-sys", "openssl-src", "aws-lc-sys", "aws-lc-rs
 /// TLS.
 pub const OPENSSL_FEATURE: &str = "chronik-bench/tls";
 
-/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, and about 40 for schemas.
+/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, and about 65 for schemas.
 const MAX_CRATES_PER_BUILD: usize = 420;
 
 pub fn check_dependencies(metadata: &Metadata) -> Vec<String> {

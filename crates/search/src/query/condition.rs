@@ -223,18 +223,18 @@ pub(crate) fn has_phrase<'a>(mut positions: impl Iterator<Item = &'a [u32]>, slo
         }
         let mut costs = vec![i64::MAX; next.len()];
         // One sweep finds the best predecessor on the left, and a mirrored one on the right.
-        for sign in [1, -1] {
-            let index = |step: usize, count: usize| if sign > 0 { step } else { count - 1 - step };
+        for direction in [1, -1] {
+            let index = |step: usize, count: usize| if direction > 0 { step } else { count - 1 - step };
             let (mut passed, mut best) = (0, i64::MAX / 2);
             for step in 0..next.len() {
                 let at = index(step, next.len());
                 let Some((position, cost)) = next.get(at).zip(costs.get_mut(at)) else { break };
-                let wanted = sign * (i64::from(*position) - 1);
+                let wanted = direction * (i64::from(*position) - 1);
                 while passed < ends.len()
                     && let Some((end, spent)) = ends.get(index(passed, ends.len()))
-                    && sign * end <= wanted
+                    && direction * end <= wanted
                 {
-                    best = best.min(spent - sign * end);
+                    best = best.min(spent - direction * end);
                     passed += 1;
                 }
                 *cost = (*cost).min(best + wanted);
