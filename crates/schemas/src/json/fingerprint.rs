@@ -8,17 +8,25 @@ use super::model::{Constraint, Model, RuleId};
 /// The levels of a subschema that are hashed: enough to reach the `const` of a property that identifies a variant.
 const DEPTH: u8 = 5;
 
+/// The hashes of a subschema.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Fingerprint {
+    pub(super) structure: u64,
+    /// Only its constants, which usually identify a variant even if its other properties change.
+    pub(super) constants: u64,
+}
+
 /// A cache, so that each rule is hashed at most once per depth.
 #[derive(Default)]
-pub(super) struct Fingerprints(HashMap<(RuleId, u8), u64>);
+pub(super) struct Fingerprints(HashMap<(RuleId, u8), Fingerprint>);
 
 impl Fingerprints {
-    pub(super) fn of(&mut self, model: &Model, rules: &[RuleId]) -> Vec<u64> {
+    pub(super) fn of(&mut self, model: &Model, rules: &[RuleId]) -> Vec<Fingerprint> {
         rules.iter().map(|rule| self.hash(model, *rule, DEPTH)).collect()
     }
 
-    fn hash(&mut self, model: &Model, rule: RuleId, depth: u8) -> u64 {
-        let Some(below) = depth.checked_sub(1) else { return 0 };
+    fn hash(&mut self, model: &Model, rule: RuleId, depth: u8) -> Fingerprint {
+        let Some(below) = depth.checked_sub(1) else { return Fingerprint::default() };
         let (rule, constraint) = model.get(rule);
         if let Some(known) = self.0.get(&(rule, depth)) {
             return *known;
@@ -44,10 +52,16 @@ impl Fingerprints {
             }
             _ => Vec::new(),
         };
+        let is_constant = matches!(constraint, Constraint::Const(_))
+            || matches!(constraint, Constraint::Enum(values) if values.len() == 1);
+        let mut constants = if is_constant { hasher.finish() } else { 0 };
         for child in children {
-            self.hash(model, child, below).hash(&mut hasher);
+            let child = self.hash(model, child, below);
+            child.structure.hash(&mut hasher);
+            constants = constants.wrapping_add(child.constants);
         }
-        self.0.insert((rule, depth), hasher.finish());
-        hasher.finish()
+        let fingerprint = Fingerprint { structure: hasher.finish(), constants };
+        self.0.insert((rule, depth), fingerprint);
+        fingerprint
     }
 }

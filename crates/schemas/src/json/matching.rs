@@ -3,23 +3,32 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
+use super::fingerprint::Fingerprint;
+
 /// Returns whether each of `few` can have a partner of its own among `many`. Members are given by their fingerprints,
 /// which only decide the order of the tests. `fits` tests a pair of indexes.
-pub(super) fn covers(few: &[u64], many: &[u64], mut fits: impl FnMut(usize, usize) -> bool) -> bool {
-    let mut alike: HashMap<u64, VecDeque<usize>> = HashMap::new();
-    for (other, fingerprint) in many.iter().enumerate() {
-        alike.entry(*fingerprint).or_default().push_back(other);
-    }
+pub(super) fn covers(
+    few: &[Fingerprint],
+    many: &[Fingerprint],
+    mut fits: impl FnMut(usize, usize) -> bool,
+) -> bool {
     let mut matching =
         Matching { free: (0..many.len()).collect(), partners: HashMap::new(), size: many.len() };
-    let mut unmatched = Vec::new();
-    for (one, fingerprint) in few.iter().enumerate() {
-        match alike.get_mut(fingerprint).and_then(VecDeque::pop_front).filter(|other| fits(one, *other)) {
-            Some(other) => matching.pair(one, other),
-            None => unmatched.push(one),
+    let mut unmatched: Vec<_> = few.iter().enumerate().collect();
+    let hashes: [fn(&Fingerprint) -> u64; 2] = [|it| it.structure, |it| it.constants];
+    for hash in hashes {
+        let mut alike: HashMap<u64, VecDeque<usize>> = HashMap::new();
+        for (other, fingerprint) in many.iter().enumerate().filter(|(other, _)| matching.free.contains(other))
+        {
+            alike.entry(hash(fingerprint)).or_default().push_back(other);
         }
+        unmatched.retain(|(one, fingerprint)| {
+            let likely = alike.get_mut(&hash(fingerprint)).and_then(VecDeque::pop_front);
+            let partner = likely.filter(|other| fits(*one, *other));
+            partner.inspect(|other| matching.pair(*one, *other)).is_none()
+        });
     }
-    unmatched.into_iter().all(|one| matching.augment(one, &mut fits))
+    unmatched.into_iter().all(|(one, _)| matching.augment(one, &mut fits))
 }
 
 struct Matching {
@@ -83,7 +92,12 @@ mod tests {
             let fits = |one: usize, other: usize| graph >> (one * 4 + other) & 1 == 1;
             let expected = covers_by_force(0, 0, &fits);
             for many in [[0, 1, 2, 3], [3, 2, 1, 0], [1, 1, 1, 1], [7, 7, 7, 7]] {
-                assert_eq!(covers(&[0, 1, 2], &many, fits), expected, "{graph:012b} {many:?}");
+                let print = |structure| Fingerprint { structure, constants: structure % 2 };
+                assert_eq!(
+                    covers(&[0, 1, 2].map(print), &many.map(print), fits),
+                    expected,
+                    "{graph:012b} {many:?}"
+                );
             }
         }
     }

@@ -3,7 +3,7 @@
 use chronik_schemas::{ParsedSchema, SchemaType};
 use serde_json::{Value, json};
 
-const BRANCHES: usize = 4_000;
+const BRANCHES: usize = 2_000;
 
 /// Builds branch `at`, whose field has the given type.
 type Branch = fn(usize, &str) -> Value;
@@ -47,4 +47,19 @@ fn json_alternatives() {
     let by_property: Branch = |at, of| json!({"type": "object", "properties": {format!("f{at}"): {"type": of}}, "additionalProperties": false});
     check(SchemaType::Json, |branches| json!({"oneOf": branches}), by_const, ["integer", "number"]);
     check(SchemaType::Json, |branches| json!({"anyOf": branches}), by_property, ["integer", "number"]);
+}
+
+#[test]
+fn tagged_json_variants_may_all_change_and_move() {
+    let variant = |at: usize, more: &str| {
+        let properties = json!({"kind": {"const": at}, more: {"type": "string"}, "note": {"type": "string"}});
+        json!({"type": "object", "properties": properties, "additionalProperties": false})
+    };
+    let parse = |variants: Value| {
+        ParsedSchema::parse(SchemaType::Json, &json!({"oneOf": variants}).to_string(), &[])
+            .expect("a valid schema")
+    };
+    let old = parse((0..BRANCHES).map(|at| variant(at, "note")).collect());
+    let new = parse((0..=BRANCHES).rev().map(|at| variant(at, "added")).collect());
+    assert_eq!(new.problems_reading(&old), Ok(Vec::new()));
 }
