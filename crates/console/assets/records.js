@@ -4,6 +4,7 @@
 import { copy, element, enhance, enhanceAll, isSignedOut, pageOf, textAt } from './dom.js';
 
 const LIVE_ROWS = 200;
+const LIVE_RECONNECTS = 10;
 
 /** The running search, if any. @type {AbortController | null} */
 let search = null;
@@ -117,7 +118,7 @@ function followLive(button) {
     const query = new URLSearchParams(/** @type {[string, string][]} */ ([...new FormData(button.form)]));
     const isFiltered = ['q', 'text', 'key'].some((name) => query.get(name)?.trim());
     const address = `${button.dataset.live}?${query}`;
-    let [count, matches, hasGap] = [0, 0, false];
+    let [count, matches, reconnects, hasGap] = [0, 0, 0, false];
     const showCounts = () => {
       const received = `${count.toLocaleString('en')} ${count === 1 ? 'record' : 'records'} received`;
       const omitted = matches > rows.querySelectorAll('.record').length ? '; not all are shown' : '';
@@ -125,14 +126,20 @@ function followLive(button) {
       const counts = isFiltered ? `${matches.toLocaleString('en')} of ${received} matched` : received;
       status.textContent = `${count ? counts : 'Waiting for records'}${omitted}${gap}.`;
     };
-    source = new EventSource(address);
-    source.addEventListener('open', showCounts);
-    source.addEventListener('failure', (event) => report(/** @type {MessageEvent<string>} */ (event).data));
-    source.addEventListener('error', () => {
-      hasGap = true;
-      if (source?.readyState !== EventSource.CLOSED) return report('The connection was lost. Reconnecting.');
+    const end = (/** @type {string} */ cause) => {
       stop();
       status.textContent = 'Not following.';
+      report(cause);
+    };
+    source = new EventSource(address);
+    source.addEventListener('open', showCounts);
+    source.addEventListener('failure', (event) => end(/** @type {MessageEvent<string>} */ (event).data));
+    source.addEventListener('error', () => {
+      hasGap = true;
+      const isRejected = source?.readyState === EventSource.CLOSED;
+      if (!isRejected && ++reconnects <= LIVE_RECONNECTS) return report('The connection was lost. Reconnecting.');
+      end('The connection was lost.');
+      if (!isRejected) return;
       // An event source does not reveal why it was rejected.
       const request = new AbortController();
       load(address, request.signal).catch((error) => report(request.signal.aborted ? 'The connection failed.' : error.message));
@@ -141,6 +148,7 @@ function followLive(button) {
     source.addEventListener('message', (event) => {
       /** @type {LiveUpdate} */
       const update = JSON.parse(event.data);
+      reconnects = 0;
       report(update.problems.join(' '));
       if (update.count === 0) return;
       count += update.count;

@@ -273,7 +273,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             let began = Instant::now();
             for batch in chronik_records::Batches::new(&read.bytes).flatten() {
                 for record in batch.records(64 << 20)?.iter().flatten() {
-                    hits += u64::from(matcher.matches(0, &record, TypedParts::default()));
+                    hits += u64::from(matcher.evaluate(0, &record, TypedParts::default()).is_match);
                 }
             }
             spent += began.elapsed();

@@ -1,25 +1,23 @@
 //! The searchable content of a record. The index and the matcher both read records through [`visit`], so they agree on
-//! every field and its type.
+//! every field and its type. Nothing is truncated here: the index applies its own limits.
 
 use chronik_config::{FieldType, SearchSchema};
-use chronik_records::Record;
+use chronik_records::{Header, Record};
 use serde_json::Value;
 use tantivy::DateTime;
 
 use crate::decimal::Decimal;
-use crate::fields::{HEADERS_ROOT, VALUE_ROOT, WORD_BYTES_MAX, key_term};
+use crate::fields::{HEADERS_ROOT, VALUE_ROOT};
 use crate::json::{BorrowedJson, JsonEntries};
 use crate::time;
 
-/// The maximum nesting depth of objects. Deeper values are indexed as words of the record's value.
-const DEPTH_MAX: usize = 8;
-/// The indexed prefix of a long text: 1 MiB.
-pub(crate) const TEXT_BYTES_MAX: usize = 1 << 20;
+/// The maximum nesting depth of objects in the index. Deeper values are indexed as words of the record's value.
+pub(crate) const DEPTH_MAX: usize = 8;
 /// A string without whitespace, up to this length, is indexed as a keyword.
 const ONE_WORD_BYTES_MAX: usize = 64;
 /// A string with whitespace, up to this length, is indexed both as a keyword and as full text.
 const FEW_WORDS_BYTES_MAX: usize = 32;
-/// The maximum length of a field name.
+/// The maximum length of a field name in the index.
 pub(crate) const NAME_BYTES_MAX: usize = 256;
 
 /// The key and value of a record, decoded by [`searchable_value`](crate::searchable_value).
@@ -34,14 +32,18 @@ pub struct TypedParts<'a> {
 /// One searchable piece of a record.
 #[derive(Clone, Copy)]
 pub(crate) enum RecordPiece<'a> {
-    /// The whole key, as a term.
-    Key(&'a str),
+    /// The whole key.
+    Key(&'a [u8]),
     /// Text in the key.
     KeyWords(&'a str),
     /// Text in the value that has no field of its own.
     Words(&'a str),
     /// One value of a field or header, with its path from the root.
     Field(&'a str, FieldValue<'a>),
+    /// The same, for a field that the index cannot hold by name. Its text is also passed as `Words`.
+    UnindexedField(&'a str, FieldValue<'a>),
+    /// The value is JSON beyond the parser's limits, and is passed as `Words`.
+    Unparsed,
 }
 
 /// A scalar, by the type that it is searched as.
@@ -65,13 +67,12 @@ pub(crate) enum FieldValue<'a> {
 impl<'a> FieldValue<'a> {
     /// Returns the text that a prefix of a number or a time is compared with.
     pub(crate) fn spelling(&self) -> Option<&'a str> {
-        let text = match *self {
-            FieldValue::Number(number) => number.text,
-            FieldValue::Date(_, text) => text?,
-            FieldValue::DateText(_, text) => text,
-            FieldValue::String { .. } | FieldValue::Bool(_) => return None,
-        };
-        Some(text).filter(|text| text.len() <= WORD_BYTES_MAX)
+        match *self {
+            FieldValue::Number(number) => Some(number.text),
+            FieldValue::Date(_, text) => text,
+            FieldValue::DateText(_, text) => Some(text),
+            FieldValue::String { .. } | FieldValue::Bool(_) => None,
+        }
     }
 
     /// Returns a keyword such as `order-4711`, whose words only a query without a field finds.
@@ -85,34 +86,35 @@ impl<'a> FieldValue<'a> {
     }
 }
 
-/// Passes each searchable piece of a record to `found`.
-pub(crate) fn visit(
+/// Returns whether the index can hold a path. It gives some characters a meaning of their own.
+pub(crate) fn is_indexable(path: &str) -> bool {
+    path.len() <= NAME_BYTES_MAX && !path.bytes().any(|byte| matches!(byte, 0 | 1 | b'\\'))
+}
+
+/// Passes each searchable piece of a record's key and value, and of `headers`, to `found`.
+pub(crate) fn visit<'a>(
     record: &Record<'_>,
+    headers: impl Iterator<Item = Header<'a>>,
     decoded: TypedParts<'_>,
     schema: &SearchSchema,
     found: &mut dyn FnMut(RecordPiece<'_>),
 ) {
-    let mut reader = PieceReader {
-        schema,
-        found,
-        path: String::with_capacity(64),
-        has_schema: decoded.value.is_some(),
-        room: TEXT_BYTES_MAX,
-    };
+    let mut reader =
+        PieceReader { schema, found, path: String::with_capacity(64), has_schema: decoded.value.is_some() };
     if let Some(key) = record.key {
         reader.key(key, decoded.key);
     }
-    let value = decoded.value.map(BorrowedJson::of).or_else(|| plain(record.value?));
+    let value = decoded.value.map(BorrowedJson::of).or_else(|| plain(record.value?, reader.found));
     reader.path.push_str(VALUE_ROOT);
     match value {
         Some(BorrowedJson::Object(entries)) => reader.object(&entries, 0),
-        Some(BorrowedJson::Str(text)) => (reader.found)(RecordPiece::Words(indexed_prefix(&text))),
+        Some(BorrowedJson::Str(text)) => (reader.found)(RecordPiece::Words(&text)),
         Some(other) => reader.words_of(&other, false),
         None => {}
     }
     reader.has_schema = false;
     reader.path.replace_range(.., HEADERS_ROOT);
-    for header in record.headers.to_copy() {
+    for header in headers {
         if let (Ok(name), Some(Ok(value))) = (str::from_utf8(header.key), header.value.map(str::from_utf8)) {
             reader.entry(name, &BorrowedJson::Str(value.into()), 0);
         }
@@ -120,11 +122,17 @@ pub(crate) fn visit(
 }
 
 /// Reads a value that has no schema as a JSON object, or else as text. Returns `None` if it is binary.
-fn plain(bytes: &[u8]) -> Option<BorrowedJson<'_>> {
+fn plain<'a>(bytes: &'a [u8], found: &mut dyn FnMut(RecordPiece<'_>)) -> Option<BorrowedJson<'a>> {
     let text = str::from_utf8(bytes).ok()?;
-    let is_object = text.trim_ascii_start().starts_with('{') && !chronik_http::has_too_many_values(bytes);
-    let object = is_object.then(|| serde_json::from_str(text).ok()).flatten();
-    Some(object.unwrap_or(BorrowedJson::Str(text.into())))
+    if text.trim_ascii_start().starts_with('{') {
+        match (!chronik_http::has_too_many_values(bytes)).then(|| serde_json::from_str(text)) {
+            Some(Ok(object)) => return Some(object),
+            // serde_json has no error category for its depth limit.
+            Some(Err(error)) if !error.to_string().starts_with("recursion limit") => {}
+            _ => found(RecordPiece::Unparsed),
+        }
+    }
+    Some(BorrowedJson::Str(text.into()))
 }
 
 struct PieceReader<'a> {
@@ -134,20 +142,18 @@ struct PieceReader<'a> {
     path: String,
     /// Whether the current field was decoded with a schema.
     has_schema: bool,
-    /// The bytes that remain for text without a field of its own.
-    room: usize,
 }
 
 impl PieceReader<'_> {
     fn key(&mut self, bytes: &[u8], decoded: Option<&Value>) {
-        (self.found)(RecordPiece::Key(&key_term(bytes)));
+        (self.found)(RecordPiece::Key(bytes));
         if let Some(decoded) = decoded.map(BorrowedJson::of) {
             if let Some(text) = decoded.as_text() {
-                (self.found)(RecordPiece::Key(&key_term(text.as_bytes())));
+                (self.found)(RecordPiece::Key(text.as_bytes()));
             }
             self.words_of(&decoded, true);
         } else if let Ok(text) = str::from_utf8(bytes) {
-            (self.found)(RecordPiece::KeyWords(indexed_prefix(text)));
+            (self.found)(RecordPiece::KeyWords(text));
         }
     }
 
@@ -161,40 +167,28 @@ impl PieceReader<'_> {
         let length = self.path.len();
         self.path.push('.');
         self.path.push_str(name);
-        let values = match value {
-            BorrowedJson::Array(items) => items.as_slice(),
-            value => std::slice::from_ref(value),
-        };
-        for value in values {
-            match value {
-                BorrowedJson::Object(entries) if depth < DEPTH_MAX => self.object(entries, depth + 1),
-                leaf => self.leaf(leaf),
-            }
-        }
+        self.value(value, depth);
         self.path.truncate(length);
     }
 
-    fn leaf(&mut self, value: &BorrowedJson<'_>) {
+    fn value(&mut self, value: &BorrowedJson<'_>, depth: usize) {
+        match value {
+            BorrowedJson::Array(items) => items.iter().for_each(|item| self.value(item, depth)),
+            BorrowedJson::Object(entries) => self.object(entries, depth + 1),
+            scalar => self.leaf(scalar, depth),
+        }
+    }
+
+    fn leaf(&mut self, value: &BorrowedJson<'_>, depth: usize) {
         let declared = match self.path.split_once('.') {
             Some((VALUE_ROOT, name)) => self.schema.of(name),
             _ => FieldType::Auto,
         };
-        // The index's paths give these characters a meaning of their own.
-        let is_usable =
-            self.path.len() <= NAME_BYTES_MAX && !self.path.bytes().any(|byte| matches!(byte, 0 | 1 | b'\\'));
-        let Some(text) = value.as_text().filter(|_| is_usable) else {
-            // Too deep, a nested array or an unusable name: only the words are indexed.
-            if declared == FieldType::Auto || declared != FieldType::None && !is_usable {
-                self.words_of(value, false);
-            }
-            return;
-        };
+        let Some(text) = value.as_text() else { return };
         let text = &*text;
-        let string = |is_keyword, is_text| {
-            Some(FieldValue::String { text: indexed_prefix(text), is_keyword, is_text })
-        };
+        let string = |is_keyword, is_text| Some(FieldValue::String { text, is_keyword, is_text });
         let typed = match (declared, value) {
-            (FieldType::None, _) => None,
+            (FieldType::None, _) => return,
             (FieldType::Auto, BorrowedJson::Str(_)) => Some(inferred(text, self.has_schema)),
             (FieldType::Boolean, _) | (FieldType::Auto, BorrowedJson::Bool(_)) => {
                 text.parse().ok().map(FieldValue::Bool)
@@ -205,8 +199,14 @@ impl PieceReader<'_> {
             (FieldType::Keyword, _) => string(true, false),
             (FieldType::Date, _) => declared_date(text, matches!(value, BorrowedJson::Str(_))),
         };
-        if let Some(typed) = typed {
-            (self.found)(RecordPiece::Field(&self.path, typed));
+        let is_indexed = depth <= DEPTH_MAX && is_indexable(&self.path);
+        match typed {
+            Some(typed) if is_indexed => (self.found)(RecordPiece::Field(&self.path, typed)),
+            Some(typed) => (self.found)(RecordPiece::UnindexedField(&self.path, typed)),
+            None => {}
+        }
+        if !is_indexed {
+            (self.found)(RecordPiece::Words(text));
         }
     }
 
@@ -217,8 +217,7 @@ impl PieceReader<'_> {
                 entries.iter().for_each(|(_, value)| self.words_of(value, is_key))
             }
             scalar => {
-                let Some(text) = scalar.as_text().filter(|text| text.len() < self.room) else { return };
-                self.room -= text.len() + 1;
+                let Some(text) = scalar.as_text() else { return };
                 (self.found)(if is_key { RecordPiece::KeyWords(&text) } else { RecordPiece::Words(&text) });
             }
         }
@@ -236,7 +235,7 @@ fn inferred(text: &str, has_schema: bool) -> FieldValue<'_> {
     }
     let has_space = text.contains(char::is_whitespace);
     let is_keyword = text.len() <= if has_space { FEW_WORDS_BYTES_MAX } else { ONE_WORD_BYTES_MAX };
-    FieldValue::String { text: indexed_prefix(text), is_keyword, is_text: has_space || !is_keyword }
+    FieldValue::String { text, is_keyword, is_text: has_space || !is_keyword }
 }
 
 /// Reads a field of the type `date`: a full or partial date, or a number of milliseconds.
@@ -254,13 +253,4 @@ fn date<'a>(nanos: i128, text: &'a str, spelling: Option<&'a str>) -> FieldValue
         Ok(nanos) => FieldValue::Date(DateTime::from_timestamp_nanos(nanos), spelling),
         Err(_) => FieldValue::DateText(nanos, text),
     }
-}
-
-/// Returns the indexed prefix of a text.
-fn indexed_prefix(text: &str) -> &str {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.get(..end).unwrap_or_default()
 }

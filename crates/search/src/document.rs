@@ -8,14 +8,19 @@ use tantivy::DateTime;
 use tantivy::schema::Field;
 
 use crate::arena::{ArenaDocument, ArenaNode, ArenaObject, DocumentArena, PendingIndexBytes};
-use crate::content::{self, FieldValue, RecordPiece, TEXT_BYTES_MAX, TypedParts};
+use crate::content::{self, FieldValue, NAME_BYTES_MAX, RecordPiece, TypedParts};
 use crate::decimal::{Decimal, integer_term};
-use crate::fields::{IndexFields, tags};
+use crate::fields::{
+    IndexFields, WORD_BYTES_MAX, indexed_word, key_term, lowercase, markers, prefix_of, split_words, tags,
+};
 use crate::time;
 
 /// The maximum number of JSON fields and headers that are indexed by name, per topic. The values of further fields are
 /// indexed as words of the record's value.
 pub(crate) const PATHS_MAX: usize = 256;
+
+/// The indexed prefix of a long text: 1 MiB.
+const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// Bit flags for the value types that a field has had.
 pub(crate) mod kinds {
@@ -58,8 +63,34 @@ pub(crate) struct DocumentBuilder<'a> {
     keywords: ArenaObject,
     typed: ArenaObject,
     text: ArenaObject,
-    /// The bytes that remain for the current record's fields beyond [`PATHS_MAX`].
-    room: usize,
+    budget: RecordBudget,
+}
+
+/// The bytes that remain for the current record's content outside named fields.
+struct RecordBudget {
+    key_words: usize,
+    value_words: usize,
+    paths: usize,
+    /// Some content was omitted.
+    is_exceeded: bool,
+}
+
+impl RecordBudget {
+    const FULL: Self = Self {
+        key_words: TEXT_BYTES_MAX,
+        value_words: TEXT_BYTES_MAX,
+        paths: TEXT_BYTES_MAX,
+        is_exceeded: false,
+    };
+
+    /// Returns the part of a text that fits one of the budgets, and deducts it.
+    fn spend<'t>(&mut self, which: fn(&mut Self) -> &mut usize, text: &'t str) -> Option<&'t str> {
+        let room = which(self);
+        let part = prefix_of(text, *room);
+        *room = room.saturating_sub(part.len() + 1);
+        self.is_exceeded |= part.len() < text.len();
+        Some(part).filter(|part| !part.is_empty())
+    }
 }
 
 impl<'a> DocumentBuilder<'a> {
@@ -74,7 +105,7 @@ impl<'a> DocumentBuilder<'a> {
             keywords: ArenaObject::default(),
             typed: ArenaObject::default(),
             text: ArenaObject::default(),
-            room: 0,
+            budget: RecordBudget::FULL,
         }
     }
 
@@ -99,13 +130,24 @@ impl<'a> DocumentBuilder<'a> {
         self.arena.add(fields.partition, ArenaNode::U64(u64::from(partition.unsigned_abs())));
         self.arena.add(fields.offset, ArenaNode::I64(record.offset));
         self.arena.add(fields.timestamp, ArenaNode::Date(time));
-        self.room = TEXT_BYTES_MAX;
-        content::visit(record, decoded, self.schema, &mut |piece| match piece {
-            RecordPiece::Key(term) => self.add_text(fields.key, term),
-            RecordPiece::KeyWords(text) => self.add_text(fields.parts, text),
-            RecordPiece::Words(text) => self.add_text(fields.value, text),
+        self.budget = RecordBudget::FULL;
+        let mut headers = 0;
+        let indexed_headers = record.headers.to_copy().inspect(|_| headers += 1);
+        content::visit(record, indexed_headers, decoded, self.schema, &mut |piece| match piece {
+            RecordPiece::Key(key) => self.add_text(fields.key, &key_term(key)),
+            RecordPiece::KeyWords(text) => {
+                if let Some(text) = self.budget.spend(|it| &mut it.key_words, text) {
+                    self.add_text(fields.parts, text);
+                }
+            }
+            RecordPiece::Words(text) => self.add_words(text),
             RecordPiece::Field(path, value) => self.add_field(path, value),
+            RecordPiece::UnindexedField(path, _) => self.add_exists(path),
+            RecordPiece::Unparsed => self.budget.is_exceeded = true,
         });
+        if self.budget.is_exceeded || headers < record.headers.len() {
+            self.add_marker(markers::PARTIAL, "");
+        }
         self.arena.add_object(fields.exact, &mut self.exact);
         self.arena.add_object(fields.keywords, &mut self.keywords);
         self.arena.add_object(fields.typed, &mut self.typed);
@@ -118,14 +160,51 @@ impl<'a> DocumentBuilder<'a> {
         self.arena.add(field, text);
     }
 
+    fn add_words(&mut self, text: &str) {
+        if let Some(text) = self.budget.spend(|it| &mut it.value_words, text) {
+            self.add_text(self.fields.value, text);
+        }
+    }
+
+    fn add_marker(&mut self, marker: char, text: &str) {
+        let name = self.arena.text(markers::ROOT);
+        self.add_term(name, marker, |term| term.push_str(text));
+    }
+
+    /// Makes `field:*` find a field that has no term of its own, and the objects around it.
+    fn add_exists(&mut self, path: &str) {
+        if let Some(path) = self.budget.spend(|it| &mut it.paths, prefix_of(path, NAME_BYTES_MAX + 1)) {
+            self.add_marker(markers::EXISTS, path);
+        }
+    }
+
+    fn add_keyword(&mut self, name: ArenaNode, text: &str, mut node: ArenaNode) {
+        // Lowercasing at most doubles the length.
+        if text.len() > WORD_BYTES_MAX / 2
+            && let lower = lowercase(text)
+            && lower.len() > WORD_BYTES_MAX
+        {
+            node = self.arena.text(indexed_word(&lower));
+            self.add_marker(markers::LONG_KEYWORD, "");
+        }
+        self.keywords.push(name, node);
+    }
+
     fn add_field(&mut self, path: &str, value: FieldValue<'_>) {
-        let Some(name) = self.name(path, kinds_of(&value)) else { return self.add_as_words(value) };
+        let Some(name) = self.name(path, kinds_of(&value)) else {
+            self.add_exists(path);
+            return self.add_as_words(value);
+        };
         match value {
-            FieldValue::String { text, is_keyword, is_text } => {
+            FieldValue::String { text: whole, is_keyword, is_text } => {
+                let text = prefix_of(whole, TEXT_BYTES_MAX);
+                self.budget.is_exceeded |= text.len() < whole.len();
                 let node = self.arena.text(text);
                 if is_keyword {
                     self.exact.push(name, node);
-                    self.keywords.push(name, node);
+                    self.add_keyword(name, text, node);
+                } else if split_words(text).next().is_none() {
+                    self.add_exists(path);
                 }
                 if is_text {
                     self.text.push(name, node);
@@ -149,7 +228,7 @@ impl<'a> DocumentBuilder<'a> {
             }
         }
         if let Some(text) = value.spelling() {
-            let lowercase = text.chars().map(|letter| letter.to_ascii_lowercase());
+            let lowercase = indexed_word(text).chars().map(|letter| letter.to_ascii_lowercase());
             self.add_term(name, tags::SPELLING, |term| term.extend(lowercase));
         }
     }
@@ -169,9 +248,8 @@ impl<'a> DocumentBuilder<'a> {
             FieldValue::Bool(value) => Some(if value { "true" } else { "false" }),
             other => other.spelling(),
         };
-        if let Some(text) = text.filter(|text| text.len() < self.room) {
-            self.room -= text.len() + 1;
-            self.add_text(self.fields.value, text);
+        if let Some(text) = text {
+            self.add_words(text);
         }
     }
 

@@ -10,19 +10,20 @@ use chronik_records::Batches;
 use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 use tantivy::aggregation::{AggContextParams, AggregationLimitsGuard, DistributedAggregationCollector};
-use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, TermSetQuery};
+use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, TermQuery, TermSetQuery};
+use tantivy::schema::IndexRecordOption;
 use tantivy::{DateTime, TantivyError, Term};
 
 use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
-use crate::document::{PATHS_MAX, Paths, kinds};
+use crate::document::{Paths, kinds};
 use crate::engine::Engine;
-use crate::fields::{EXACT, HEADERS_ROOT, tokenizers};
+use crate::fields::{EXACT, HEADERS_ROOT, markers, tokenizers};
 use crate::hits::HitReader;
 use crate::host::{HostError, SearchHost};
 use crate::page::aggregation_problem;
 use crate::problem::{Problem, ProblemKind};
 use crate::prune::{OffsetQuery, OffsetSelection};
-use crate::query::{Ast, Compiler, QueryDeadline, TimeLimitedQuery};
+use crate::query::{Ast, Compiler, QueryDeadline, QueryTarget, TimeLimitedQuery};
 use crate::schemas::TopicSchemaCache;
 use crate::shard::{
     HitOrder, Indexed, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRecordsResponse,
@@ -105,9 +106,31 @@ impl Engine {
                 )));
             }
         }
+        let is_on_content =
+            |_: &Ast, target: &QueryTarget| !target.is_attribute() && *target != QueryTarget::Key;
+        if request.order.is_by_position()
+            && request.query.find(&is_on_content).is_some()
+            && self.count_marked(&snapshot, request, markers::PARTIAL)? > 0
+        {
+            let message = "The index holds only the beginning of some very large records, so it may miss matches in them.";
+            response.problems.push(ProblemKind::RecordsSkipped.with(message.to_owned()));
+        }
         let until = (began + Duration::from_millis(request.timeout_ms)).max(Instant::now() + READING_MIN);
         self.add_records(&id, request, found, until, &mut response);
         Ok(response)
+    }
+
+    /// Counts the records that have one of the [`markers`].
+    fn count_marked(
+        &self,
+        snapshot: &IndexSnapshot,
+        request: &ShardRequest,
+        marker: char,
+    ) -> Result<usize, ShardError> {
+        let compiler =
+            Compiler { fields: &self.fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
+        let marked = TermQuery::new(compiler.marker(marker, ""), IndexRecordOption::Basic);
+        marked.count(&snapshot.searcher).map_err(|error| ShardError::Failed(error.to_string()))
     }
 
     /// Builds the query with all its filters.
@@ -121,17 +144,11 @@ impl Engine {
         let fields = &self.fields;
         let compiler = Compiler { fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
         let query = compiler.compile(&request.query).map_err(|error| ShardError::Query(error.to_string()))?;
-        // Such a field matches as words of the value, which is approximate, and has no ranges.
-        let is_unserved = |clause: &Ast, target: &_| {
-            (request.order.is_by_position() || matches!(clause, Ast::Range(..)))
-                && compiler.is_beyond_limit(target)
-        };
-        if let Some(path) = request.query.find(&is_unserved).and_then(|target| target.path()) {
-            response.problems.push(ProblemKind::FieldNotIndexed.with(format!(
-                "{} is not among the {PATHS_MAX} fields that the index holds by name; list the fields to search in \
-                 the topic setting search.schema, followed by *:none",
-                field_name(&path)
-            )));
+        // A lookup of a key's latest record compares the whole key itself.
+        if request.order != HitOrder::Offset {
+            let has_long_keywords = self.count_marked(snapshot, request, markers::LONG_KEYWORD)? > 0;
+            let exceeded = compiler.exceeded_limit(&request.query, has_long_keywords);
+            response.problems.extend(exceeded.map(|message| ProblemKind::FieldNotIndexed.with(message)));
         }
         let mut parts: Vec<(Occur, Box<dyn Query>)> = Vec::new();
         let mut filter = |query: Box<dyn Query>| {

@@ -22,7 +22,7 @@ use tantivy::schema::{
     TextFieldIndexing, TextOptions,
 };
 use tantivy::tokenizer::{
-    LowerCaser, RawTokenizer, RemoveLongFilter, TextAnalyzer, Token, TokenStream, Tokenizer, TokenizerManager,
+    LowerCaser, RawTokenizer, TextAnalyzer, Token, TokenStream, Tokenizer, TokenizerManager,
 };
 
 /// The first characters of the terms in `typed`.
@@ -36,6 +36,18 @@ pub(crate) mod tags {
     pub(crate) const SPELLING: char = 's';
 }
 
+/// The first characters of the terms that describe what the index lacks of a record.
+pub(crate) mod markers {
+    /// Their path in `typed`.
+    pub(crate) const ROOT: &str = "m";
+    /// Precedes the path of a field that has no term of its own.
+    pub(crate) const EXISTS: char = 'e';
+    /// A keyword was truncated.
+    pub(crate) const LONG_KEYWORD: char = 'k';
+    /// Text, headers or fields were omitted.
+    pub(crate) const PARTIAL: char = 'p';
+}
+
 /// The position of a text's first word. It exceeds the maximum slop, so no phrase spans two values of a field.
 const FIRST_POSITION: u32 = 101;
 
@@ -45,7 +57,7 @@ const WORDS: &str = "chronik_words";
 const ONE_WORD: &str = "chronik_one_word";
 /// The tokenizer that keeps the whole text as one unchanged token.
 const RAW: &str = "raw";
-/// Longer words are not indexed.
+/// Longer words and keywords are indexed by their beginning: see [`indexed_word`].
 pub(crate) const WORD_BYTES_MAX: usize = 255;
 /// The indexed prefix of a long key.
 pub(crate) const KEY_BYTES_MAX: usize = 512;
@@ -110,17 +122,11 @@ impl IndexFields {
 pub(crate) fn tokenizers() -> TokenizerManager {
     let manager = TokenizerManager::default();
     manager.register(WORDS, WordTokenizer::default());
-    manager.register(
-        ONE_WORD,
-        TextAnalyzer::builder(RawTokenizer::default())
-            .filter(RemoveLongFilter::limit(WORD_BYTES_MAX + 1))
-            .filter(LowerCaser)
-            .build(),
-    );
+    manager.register(ONE_WORD, TextAnalyzer::builder(RawTokenizer::default()).filter(LowerCaser).build());
     manager
 }
 
-/// Splits a text at non-alphanumeric characters. Returns the position, byte offset and text of each indexed word.
+/// Splits a text at non-alphanumeric characters. Returns the position, byte offset and text of each word.
 pub(crate) fn split_words(text: &str) -> WordSplitter<'_> {
     WordSplitter { text, at: 0, position: FIRST_POSITION }
 }
@@ -136,16 +142,23 @@ impl<'a> Iterator for WordSplitter<'a> {
     type Item = (u32, usize, &'a str);
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let start = self.at + self.text.get(self.at..)?.find(char::is_alphanumeric)?;
-            let word = self.text.get(start..)?.split(|letter: char| !letter.is_alphanumeric()).next()?;
-            let position = self.position;
-            (self.at, self.position) = (start + word.len(), position.saturating_add(1));
-            if word.len() <= WORD_BYTES_MAX {
-                return Some((position, start, word));
-            }
-        }
+        let start = self.at + self.text.get(self.at..)?.find(char::is_alphanumeric)?;
+        let word = self.text.get(start..)?.split(|letter: char| !letter.is_alphanumeric()).next()?;
+        let position = self.position;
+        (self.at, self.position) = (start + word.len(), position.saturating_add(1));
+        Some((position, start, word))
     }
+}
+
+/// Returns the shortest prefix that has at least this many bytes, or else the whole text.
+pub(crate) fn prefix_of(text: &str, bytes: usize) -> &str {
+    (bytes..text.len()).find_map(|end| text.get(..end)).unwrap_or(text)
+}
+
+/// Truncates a lowercase word to just over [`WORD_BYTES_MAX`]. Compared with a word, prefix or bound within that limit,
+/// the result behaves like the whole word.
+pub(crate) fn indexed_word(word: &str) -> &str {
+    prefix_of(word, WORD_BYTES_MAX + 1)
 }
 
 /// Passes the words of [`split_words`] to the index, in lowercase.
@@ -172,7 +185,7 @@ impl TokenStream for WordTokens<'_> {
         self.token.position = position as usize;
         (self.token.offset_from, self.token.offset_to) = (start, start + word.len());
         self.token.text.clear();
-        self.token.text.push_str(&lowercase(word));
+        self.token.text.push_str(indexed_word(&lowercase(word)));
         true
     }
 
@@ -216,7 +229,12 @@ pub(crate) fn lower_cases(text: &str) -> Vec<String> {
 /// Converts a key to a term. A non-UTF-8 key is hex-encoded, with a leading zero. Keys with the same indexed prefix
 /// share a term, so an exact lookup must compare the records.
 pub(crate) fn key_term(key: &[u8]) -> Cow<'_, str> {
-    let part = key.get(..KEY_BYTES_MAX).unwrap_or(key);
+    key_text(key, KEY_BYTES_MAX)
+}
+
+/// Like [`key_term`], with another limit.
+pub(crate) fn key_text(key: &[u8], bytes_max: usize) -> Cow<'_, str> {
+    let part = key.get(..bytes_max).unwrap_or(key);
     match std::str::from_utf8(part) {
         Ok(text) => Cow::Borrowed(text),
         // The truncation may split a character.

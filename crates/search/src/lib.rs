@@ -55,7 +55,7 @@ pub use engine::SearchOptions;
 pub use gather::Search;
 pub use host::{Bounds, CommittedBatches, HostError, SearchHost, TopicInfo};
 pub use locate::{Coverage, LocateRequest, Located, RecordPosition};
-pub use matcher::RecordMatcher;
+pub use matcher::{MatchResult, RecordMatcher};
 #[doc(hidden)]
 pub use probe::Probe;
 pub use typed::searchable_value;

@@ -1,5 +1,5 @@
 //! Evaluates a query on single records, for scans and live views. The verdict is the one that the index gives, except
-//! that the matcher has no limit on the number of named fields.
+//! that the matcher has none of its limits on fields, headers and the length of words, texts and keys.
 
 use std::ops::{Bound, RangeBounds};
 
@@ -9,7 +9,7 @@ use chronik_records::Record;
 
 use crate::api::{bad, parse_query};
 use crate::content::{self, FieldValue, RecordPiece, TypedParts};
-use crate::fields::{VALUE_ROOT, WORD_BYTES_MAX, lower_cases, lowercase, split_words};
+use crate::fields::{VALUE_ROOT, key_text, lower_cases, lowercase, split_words};
 use crate::gather::{Search, now_ms};
 use crate::query::{
     Ast, CompileError, QueryTarget, RangeCondition, TermRange, WordCondition, attribute_range, has_phrase,
@@ -26,6 +26,15 @@ pub struct RecordMatcher {
     schema: SearchSchema,
     root: Verdict,
     clauses: Vec<ContentClause>,
+}
+
+/// The result of testing a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MatchResult {
+    /// The record matches.
+    pub is_match: bool,
+    /// The query names a field, but the value is JSON beyond the parser's limits, and was searched only as text.
+    pub is_partial: bool,
 }
 
 /// How the results of the clauses combine.
@@ -105,16 +114,18 @@ impl RecordMatcher {
     }
 
     /// Tests a record, in time linear in its size.
-    pub fn matches(&self, partition: i32, record: &Record<'_>, decoded: TypedParts<'_>) -> bool {
-        let mut satisfied = vec![false; self.clauses.len()];
+    pub fn evaluate(&self, partition: i32, record: &Record<'_>, decoded: TypedParts<'_>) -> MatchResult {
+        let (mut satisfied, mut is_partial) = (vec![false; self.clauses.len()], false);
         if !self.clauses.is_empty() {
-            content::visit(record, decoded, &self.schema, &mut |piece| {
+            content::visit(record, record.headers, decoded, &self.schema, &mut |piece| {
                 for (clause, is_satisfied) in self.clauses.iter().zip(&mut satisfied) {
                     *is_satisfied = *is_satisfied || clause.accepts(piece);
+                    is_partial |=
+                        matches!((piece, &clause.target), (RecordPiece::Unparsed, QueryTarget::Json(_)));
                 }
             });
         }
-        self.root.holds(partition, record, &satisfied)
+        MatchResult { is_match: self.root.holds(partition, record, &satisfied), is_partial }
     }
 
     fn compile(&mut self, ast: &Ast, now_ms: i64) -> Result<Verdict, CompileError> {
@@ -163,10 +174,9 @@ impl RecordMatcher {
                 (target, ContentTest::Word(WordCondition::new(target, text, *slop)?))
             }
             Ast::Prefix(target, text) => (target, ContentTest::Prefix(text.clone(), lower_cases(text))),
-            Ast::Fuzzy(target, text, distance) => match text.to_lowercase() {
-                lower if lower.len() > WORD_BYTES_MAX => return Ok(Verdict::Always(false)),
-                lower => (target, ContentTest::Fuzzy(text.clone(), lower, *distance)),
-            },
+            Ast::Fuzzy(target, text, distance) => {
+                (target, ContentTest::Fuzzy(text.clone(), text.to_lowercase(), *distance))
+            }
         };
         self.clauses.push(ContentClause { target: target.clone(), path: target.path(), test });
         Ok(Verdict::Clause(self.clauses.len() - 1))
@@ -197,7 +207,9 @@ impl ContentClause {
     fn accepts(&self, piece: RecordPiece<'_>) -> bool {
         let test = &self.test;
         match (&self.target, piece) {
-            (QueryTarget::Any | QueryTarget::Key, RecordPiece::Key(term)) => test.accepts_key(term),
+            (QueryTarget::Any | QueryTarget::Key, RecordPiece::Key(key)) => {
+                test.accepts_key(&key_text(key, usize::MAX))
+            }
             (QueryTarget::Any, RecordPiece::KeyWords(text))
             | (QueryTarget::Any | QueryTarget::Value, RecordPiece::Words(text)) => test.accepts_text(text),
             (QueryTarget::Any, RecordPiece::Field(_, value)) => {
@@ -206,7 +218,7 @@ impl ContentClause {
             (QueryTarget::Value, RecordPiece::Field(path, value)) => {
                 path.starts_with(VALUE_ROOT) && test.accepts_value(value)
             }
-            (_, RecordPiece::Field(path, value)) => {
+            (_, RecordPiece::Field(path, value) | RecordPiece::UnindexedField(path, value)) => {
                 let below = self.path.as_deref().and_then(|wanted| path.strip_prefix(wanted));
                 let is_named = |below: &str| {
                     below.is_empty() || matches!(test, ContentTest::Exists) && below.starts_with('.')
@@ -231,18 +243,16 @@ impl ContentTest {
     }
 
     fn accepts_value(&self, value: FieldValue<'_>) -> bool {
-        let (times, is_exists) = match self {
-            ContentTest::Word(wanted) => (wanted.times.as_ref(), false),
-            ContentTest::Range(wanted) => (wanted.times.as_ref(), false),
-            other => (None, matches!(other, ContentTest::Exists)),
+        let times = match self {
+            ContentTest::Word(wanted) => wanted.times.as_ref(),
+            ContentTest::Range(wanted) => wanted.times.as_ref(),
+            _ => None,
         };
         match (self, value) {
-            (_, FieldValue::String { text, is_keyword, is_text }) => {
-                is_keyword
-                    && (is_exists || text.len() <= WORD_BYTES_MAX && self.accepts_keyword(&lowercase(text)))
-                    || is_text && self.accepts_text(text)
-            }
             (ContentTest::Exists, _) => true,
+            (_, FieldValue::String { text, is_keyword, is_text }) => {
+                is_keyword && self.accepts_keyword(&lowercase(text)) || is_text && self.accepts_text(text)
+            }
             (ContentTest::Prefix(..), _) => {
                 value.spelling().is_some_and(|text| self.accepts_keyword(&lowercase(text)))
             }

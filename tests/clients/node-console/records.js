@@ -79,6 +79,19 @@ test('the live view applies the query', async (context) => {
   assert.deepEqual((await page.locator('td[data-label=n]').allTextContents()).sort(), ['998', '999'])
 })
 
+test('the live view ends when its topic is deleted', async (context) => {
+  const broker = await bootstrap()
+  const topic = unique('deleted')
+  chronik(broker, ['topic', 'create', topic])
+  const page = await open(context, `http://${broker}`)
+  await page.goto(`/console/topics/${topic}/records`)
+  await page.getByRole('button', { name: 'Follow live' }).click()
+  await page.getByText('Waiting for records').waitFor()
+  await fetch(`http://${broker}/v1/topics/${topic}`, { method: 'DELETE' })
+  await page.getByText(`Topic ${topic} was deleted.`).waitFor()
+  await page.getByText('Not following.').waitFor()
+})
+
 test('the live view keeps up with a fast producer', async (context) => {
   const broker = await bootstrap()
   const topic = unique('live')

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_base::{Chunk, NodeId, Timestamp};
+use chronik_base::{Chunk, ErrorCode, NodeId, Timestamp};
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{FetchPartition, PartitionData};
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -32,8 +32,14 @@ pub struct PartitionFailure {
 
 impl PartitionFailure {
     fn of_code(code: i16) -> Self {
-        let refused = ClientError::Refused { what: "the request".to_owned(), code, message: None };
-        Self { code: Some(code), reason: refused.to_string() }
+        let reason = match ErrorCode::from_code(code) {
+            Some(error @ ErrorCode::TopicAuthorizationFailed) => {
+                format!("not authorized to read the topic ({error})")
+            }
+            Some(error) => format!("the leader returned {error}"),
+            None => format!("the leader returned error code {code}"),
+        };
+        Self { code: Some(code), reason }
     }
 
     fn without_code(reason: impl ToString) -> Self {

@@ -27,6 +27,8 @@ pub(super) struct RecordDecoder {
     schemas: [HashMap<SchemaName, Option<Arc<ParsedSchema>>>; 2],
     /// A value named a schema, but could not be decoded.
     pub(super) has_undecoded: bool,
+    /// A value was JSON beyond the parser's limits, so its fields were not searched.
+    pub(super) has_unparsed: bool,
 }
 
 impl RecordDecoder {
@@ -38,6 +40,7 @@ impl RecordDecoder {
             runtime: Handle::current(),
             schemas: Default::default(),
             has_undecoded: false,
+            has_unparsed: false,
         }
     }
 
@@ -98,7 +101,9 @@ impl RecordFilter {
         let (key, value) =
             (decoder.decode(record, RecordPart::Key), decoder.decode(record, RecordPart::Value));
         let decoded = TypedParts { key: key.as_ref(), value: value.as_ref() };
-        self.matcher.matches(partition, record, decoded) && self.has_text(record, decoded)
+        let result = self.matcher.evaluate(partition, record, decoded);
+        decoder.has_unparsed |= result.is_partial;
+        result.is_match && self.has_text(record, decoded)
     }
 
     fn has_text(&self, record: &Record<'_>, decoded: TypedParts<'_>) -> bool {
@@ -106,7 +111,7 @@ impl RecordFilter {
         let has = |bytes: &[u8]| bytes.utf8_chunks().any(|chunk| chunk.valid().contains(&self.text));
         self.text.is_empty()
             || record.key.into_iter().chain(record.value).any(has)
-            || record.headers.to_copy().any(|header| has(header.key) || header.value.is_some_and(has))
+            || { record.headers }.any(|header| has(header.key) || header.value.is_some_and(has))
             || decoded.key.into_iter().chain(decoded.value).any(|json| json.to_string().contains(&self.text))
     }
 }

@@ -25,6 +25,9 @@ const STEP_TIME: Duration = Duration::from_secs(2);
 /// A step gives up on the partitions that it has not read from by then.
 const STEP_TIME_MAX: Duration = Duration::from_secs(20);
 
+const UNPARSED: &str = "The fields of some values were not searched: their JSON has more than 1,000,000 values or \
+                        127 levels. A query without a field name searches their text.";
+
 /// A topic, as a principal reads it.
 pub(super) struct TopicAccess<'a> {
     pub(super) console: &'a Console,
@@ -152,6 +155,7 @@ impl TopicAccess<'_> {
         step.remaining = merge.remaining();
         step.searched = query.searched.min(step.total - ahead) + (ahead - step.remaining);
         step.has_undecoded = query.has_undecoded || decoder.has_undecoded;
+        step.index.warnings.extend(decoder.has_unparsed.then(|| UNPARSED.to_owned()));
         step.problems.extend(merge.failures());
         // An unreadable partition keeps its position, so a later step can continue it.
         let cursor = |position: &dyn Fn(i32) -> Option<i64>| {

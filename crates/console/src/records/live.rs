@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::ErrorCode;
-use chronik_client::{Client, FetchedPartition, LATEST, PartitionFetch, ReadOptions};
+use chronik_client::{Client, FetchedPartition, LATEST, PartitionFailure, PartitionFetch, ReadOptions};
 use chronik_http::axum::extract::{RawQuery, State};
+use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::{ApiError, InProgress, Path, Requester};
 use chronik_rest::{ENDED, Events, client_of, refusal};
@@ -90,7 +91,8 @@ pub(super) async fn follow(
 }
 
 impl LiveTail {
-    /// Sends events until the client disconnects or is no longer authorized.
+    /// Sends events until the client disconnects. If it is no longer authorized, or the topic is deleted, one
+    /// `failure` event ends the stream.
     async fn send(mut self, events: Sender<Event>) {
         let failure = |text: &str| Event::default().event("failure").data(text.replace(['\r', '\n'], " "));
         loop {
@@ -98,10 +100,23 @@ impl LiveTail {
                 let _ = events.send(failure(ENDED)).await;
                 return;
             }
-            let event = match self.read().await {
-                Ok(update) => Event::default().json_data(&update).unwrap_or_default(),
-                Err(error) => failure(&error.body().message),
+            let update = match self.read().await {
+                Ok(update) => update,
+                Err(error) if matches!(error.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) => {
+                    let message = match error.status() {
+                        StatusCode::FORBIDDEN => {
+                            format!("You are no longer authorized to read topic {}.", self.topic)
+                        }
+                        _ => format!("Topic {} was deleted.", self.topic),
+                    };
+                    let _ = events.send(failure(&message)).await;
+                    return;
+                }
+                Err(error) => {
+                    LiveUpdate { problems: vec![error.body().message.clone()], ..LiveUpdate::default() }
+                }
             };
+            let event = Event::default().json_data(&update).unwrap_or_default();
             // Sent even without records, to detect a disconnected client.
             if events.send(event).await.is_err() {
                 return;
@@ -120,7 +135,7 @@ impl LiveTail {
         for (partition, end) in ends {
             match end {
                 Ok(end) => self.positions.extend([(partition, end)]),
-                Err(failure) => problems.extend([(partition, failure.reason)]),
+                Err(failure) => problems.extend([(partition, temporary(failure)?)]),
             }
         }
         Ok(problems)
@@ -144,7 +159,7 @@ impl LiveTail {
                     if failure.code == Some(ErrorCode::OffsetOutOfRange.code()) {
                         self.positions.insert(partition, None);
                     }
-                    problems.insert(partition, failure.reason);
+                    problems.insert(partition, temporary(failure)?);
                 }
             }
         }
@@ -159,6 +174,14 @@ impl LiveTail {
         self.positions.extend(positions);
         Ok(update)
     }
+}
+
+/// Returns the reason of a failure that may pass, and an error for a denial.
+fn temporary(failure: PartitionFailure) -> Result<String, ApiError> {
+    if failure.code == Some(ErrorCode::TopicAuthorizationFailed.code()) {
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", failure.reason));
+    }
+    Ok(failure.reason)
 }
 
 /// The work of one event.

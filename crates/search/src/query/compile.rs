@@ -20,8 +20,10 @@ use super::forward::Forward;
 use super::near::SloppyPhraseQuery;
 use super::target::QueryTarget;
 use crate::decimal::{float_term, integer_term};
-use crate::document::{PATHS_MAX, Paths, kinds};
-use crate::fields::{EXACT, IndexFields, VALUE_ROOT, WORD_BYTES_MAX, lower_cases, tags};
+use crate::document::{Paths, kinds};
+use crate::fields::{
+    EXACT, IndexFields, VALUE_ROOT, WORD_BYTES_MAX, indexed_word, key_term, lower_cases, markers, tags,
+};
 
 type Compiled = Result<Box<dyn Query>, CompileError>;
 /// Queries of which any may match.
@@ -64,9 +66,9 @@ impl Compiler<'_> {
         }
     }
 
-    /// Returns whether a field may be beyond the path limit, and so indexed only as words of the value.
-    pub(crate) fn is_beyond_limit(&self, target: &QueryTarget) -> bool {
-        self.paths.len() >= PATHS_MAX && target.path().is_some_and(|path| !self.paths.contains_key(&path))
+    /// Returns the term of one of the [`markers`].
+    pub(crate) fn marker(&self, marker: char, text: &str) -> Term {
+        self.typed_term(markers::ROOT, marker, text)
     }
 
     fn clauses(&self, clauses: &Clauses) -> Compiled {
@@ -117,7 +119,7 @@ impl Compiler<'_> {
                 std::iter::once(value).chain(paths.filter(is_in_value)).collect()
             }
             QueryTarget::Key => vec![IndexedField::Key],
-            _ if self.is_beyond_limit(target) => vec![value],
+            _ if self.field_limit(target).is_some() => vec![value],
             _ => {
                 let known = self.paths.get_key_value(&target.path().ok_or_else(CompileError::not_text)?);
                 known.map(|(path, bits)| IndexedField::Path(path, *bits)).into_iter().collect()
@@ -128,7 +130,7 @@ impl Compiler<'_> {
 
     fn phrase_at(&self, field: IndexedField<'_>, wanted: &WordCondition) -> Alternatives {
         let (path, bits) = match field {
-            IndexedField::Key => return vec![equals(Term::from_field_text(self.fields.key, &wanted.key))],
+            IndexedField::Key => return vec![equals(self.key(&wanted.key))],
             IndexedField::Words(field) => {
                 return in_order(wanted, |word| Term::from_field_text(field, word)).into_iter().collect();
             }
@@ -136,7 +138,9 @@ impl Compiler<'_> {
         };
         let mut terms = Vec::new();
         if bits & kinds::WORD != 0 {
-            terms.extend(wanted.keywords.iter().map(|text| str_term(self.fields.keywords, path, text)));
+            terms.extend(
+                wanted.keywords.iter().map(|text| str_term(self.fields.keywords, path, indexed_word(text))),
+            );
         }
         if bits & kinds::NUMBER != 0 {
             terms.extend(wanted.number.iter().map(|term| self.typed_term(path, tags::NUMBER, term)));
@@ -153,15 +157,20 @@ impl Compiler<'_> {
         any
     }
 
+    fn key(&self, text: &str) -> Term {
+        Term::from_field_text(self.fields.key, &key_term(text.as_bytes()))
+    }
+
     fn typed_term(&self, path: &str, tag: char, text: &str) -> Term {
         str_term(self.fields.typed, path, &format!("{tag}{text}"))
     }
 
     fn prefix_at(&self, field: IndexedField<'_>, text: &str) -> Alternatives {
-        let lower = lower_cases(text);
+        let forms = lower_cases(text);
+        let lower: Vec<&str> = forms.iter().map(|form| indexed_word(form)).collect();
         let mut terms = Vec::new();
         match field {
-            IndexedField::Key => terms.push(Term::from_field_text(self.fields.key, text)),
+            IndexedField::Key => terms.push(self.key(text)),
             IndexedField::Words(field) => {
                 terms.extend(lower.iter().map(|text| Term::from_field_text(field, text)))
             }
@@ -288,7 +297,10 @@ impl Compiler<'_> {
         // Every record has the other parts.
         let Some(path) = target.path() else { return Box::new(AllQuery) };
         let below = format!("{path}.");
-        let mut any: Alternatives = Vec::new();
+        let mut any = vec![
+            equals(self.marker(markers::EXISTS, &path)),
+            starts_with(self.marker(markers::EXISTS, &below)),
+        ];
         for (path, bits) in
             self.paths.iter().filter(|(known, _)| **known == path || known.starts_with(&below))
         {
@@ -299,7 +311,7 @@ impl Compiler<'_> {
                 any.push(starts_with(str_term(self.fields.text, path, "")));
             }
         }
-        either(any)
+        Box::new(ConstScoreQuery::new(either(any), 1.0))
     }
 }
 
@@ -317,7 +329,7 @@ fn equals(term: Term) -> Box<dyn Query> {
 
 /// Builds a query for the words of a text, in sequence.
 fn in_order(wanted: &WordCondition, term: impl Fn(&str) -> Term) -> Option<Box<dyn Query>> {
-    let mut terms: Vec<Term> = wanted.words.iter().map(|word| term(word)).collect();
+    let mut terms: Vec<Term> = wanted.words.iter().map(|word| term(indexed_word(word))).collect();
     let scored = |term| Box::new(TermQuery::new(term, IndexRecordOption::WithFreqs)) as Box<dyn Query>;
     match (terms.len(), wanted.slop) {
         (0 | 1, _) => terms.pop().map(scored),

@@ -4,7 +4,7 @@ use std::ops::{Bound, Range, RangeBounds};
 
 use super::target::QueryTarget;
 use crate::decimal::{DIGITS_MAX, Decimal};
-use crate::fields::{WORD_BYTES_MAX, key_term, lower_cases, words};
+use crate::fields::{WORD_BYTES_MAX, lower_cases, words};
 use crate::time;
 
 /// Why a syntactically valid query cannot be executed.
@@ -89,7 +89,7 @@ impl WordCondition {
             return Err(CompileError::long_number(text));
         }
         Ok(Self {
-            key: key_term(text.as_bytes()).into_owned(),
+            key: text.to_owned(),
             keywords: lower_cases(text),
             words: words(text).into_iter().map(|(word, _)| word).collect(),
             slop,

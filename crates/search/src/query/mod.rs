@@ -7,6 +7,7 @@ mod condition;
 mod deadline;
 mod forward;
 mod highlight;
+mod limits;
 mod near;
 mod parse;
 mod target;

@@ -322,7 +322,9 @@ async fn fields_beyond_the_path_limit_remain_searchable() {
     assert_eq!(count(&node, "needle7").await, 1);
     // The field is beyond the path limit, but its value is still found.
     assert_eq!(count(&node, "needle399").await, 1);
-    assert_eq!(count(&node, "field399:needle399").await, 1);
+    assert_eq!(count(&node, "field399:*").await, 1);
+    let response = node.run_search(query("field399:needle399")).await;
+    assert_eq!((response.count, response.problem_codes), (1, vec!["field_not_indexed".to_owned()]));
     let known = node.search.engine.as_ref().unwrap().shared.topic(&fake.id()).unwrap();
     assert!(known.snapshot.unwrap().state.paths.len() <= crate::document::PATHS_MAX);
 }

@@ -6,7 +6,7 @@ use chronik_schemas::{ParsedSchema, SchemaType, frame};
 
 use super::model::{Random, seeds};
 use super::*;
-use crate::{LocateRequest, RecordMatcher, SearchHost, TypedParts, searchable_value};
+use crate::{Coverage, LocateRequest, RecordMatcher, SearchHost, TypedParts, searchable_value};
 
 const AVRO: &str = r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": ["null", "int", "long", "string"]},
     {"name": "b", "type": {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}},
@@ -160,11 +160,8 @@ fn scan(fake: &Fake, avro: &ParsedSchema, matcher: &RecordMatcher) -> Vec<(i32, 
             for record in batch.records(usize::MAX).unwrap().iter().flatten() {
                 let decode = |part| searchable_value(avro, &record.written_by(part)?.bytes);
                 let (key, value) = (decode(RecordPart::Key), decode(RecordPart::Value));
-                if matcher.matches(
-                    partition,
-                    &record,
-                    TypedParts { key: key.as_ref(), value: value.as_ref() },
-                ) {
+                let decoded = TypedParts { key: key.as_ref(), value: value.as_ref() };
+                if matcher.evaluate(partition, &record, decoded).is_match {
                     found.push((partition, record.offset));
                 }
             }
@@ -202,6 +199,10 @@ async fn the_matcher_agrees_with_the_index() {
                 node.search.matcher("logs", &query).unwrap_or_else(|error| panic!("{query}: {error:?}"));
             let request = LocateRequest { query, limit: 1000, ..LocateRequest::default() };
             let located = node.search.positions("logs", &request).await.unwrap();
+            if matches!(located.coverage[&0], Coverage::Unavailable(_)) {
+                assert!(request.query.len() > 255, "seed {seed}: {}", request.query);
+                continue;
+            }
             let mut indexed: Vec<_> = located.positions.iter().map(|at| (at.partition, at.offset)).collect();
             indexed.sort_unstable();
             assert_eq!(scan(&fake, &avro, &matcher), indexed, "seed {seed}: {}", request.query);
@@ -224,4 +225,77 @@ async fn the_matcher_rejects_what_the_index_rejects() {
     assert!(RecordMatcher::new(&format!("\"{}\"", "a ".repeat(257)), "").is_err());
     assert!(RecordMatcher::new(" * ", "").unwrap().matches_all());
     assert!(!RecordMatcher::new("a", "").unwrap().matches_all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_finds_what_is_beyond_the_limits_of_the_index() {
+    let avro = ParsedSchema::parse(SchemaType::Avro, AVRO, &[]).unwrap();
+    let (fake, token, name, key) =
+        (Fake::new(2, "id:keyword"), "t".repeat(300), "n".repeat(300), "k".repeat(600));
+    let nested = |levels| format!("{}\"deep\"{}", "{\"a\":".repeat(levels), "}".repeat(levels));
+    let values = [
+        json!({"tok": token}).to_string(),
+        json!({"tok": format!("{token}u")}).to_string(),
+        nested(12),
+        json!({"line": "-".repeat(100), "grid": [[7]], "id": "i-".repeat(150), "o": {&name: 1}}).to_string(),
+    ];
+    for (index, value) in values.iter().enumerate() {
+        fake.add(0, Some(&format!("{key}{index}")), Some(value), 1);
+    }
+    let node = Node::start(&fake);
+    node.find("").await;
+    let scanned = |text: &str| -> Vec<i64> {
+        scan(&fake, &avro, &node.search.matcher("logs", text).unwrap()).into_iter().map(|at| at.1).collect()
+    };
+    let locate = async |text: &str| {
+        let request = LocateRequest { query: text.to_owned(), limit: 10, ..LocateRequest::default() };
+        node.search.positions("logs", &request).await.unwrap()
+    };
+    let deep = ["a"; 12].join(".");
+    for (text, offsets) in [
+        ("tok:*", &[0, 1][..]),
+        ("tok:ttt*", &[0, 1]),
+        (&format!("tok:{}", &token[..255]), &[]),
+        ("a.a:*", &[2]),
+        (&format!("{deep}:*"), &[2]),
+        ("line:* grid:7 id:i-i* o:*", &[3]),
+    ] {
+        assert_eq!(scanned(text), offsets, "{text}");
+        let located = locate(text).await;
+        assert!(
+            matches!(located.coverage[&0], Coverage::Indexed { .. }) && located.warnings.is_empty(),
+            "{text}"
+        );
+        assert_eq!(located.positions.iter().map(|at| at.offset).collect::<Vec<_>>(), offsets, "{text}");
+    }
+    for (text, offset) in [
+        (format!("tok:{token}"), 0),
+        (format!("{token}u*"), 1),
+        (format!("{deep}:deep"), 2),
+        (format!("key:{key}2"), 2),
+        (format!("id:{}", "i-".repeat(150)), 3),
+        (format!("o.{name}:1"), 3),
+    ] {
+        assert_eq!(scanned(&text), [offset], "{text}");
+        assert!(matches!(locate(&text).await.coverage[&0], Coverage::Unavailable(_)), "{text}");
+        let response = node.run_search(query(&text)).await;
+        assert_eq!(response.problem_codes, ["field_not_indexed"], "{text}");
+        assert!(response.hits.iter().any(|hit| hit.record.offset == offset), "{text}");
+    }
+
+    let mut headers = vec![(&b"h"[..], Some(&b"x"[..])); 12_000];
+    headers.push((b"last", Some(b"x")));
+    fake.add_with(0, None, None, 1, &headers);
+    node.until(&query(""), |response| response.count == 5).await;
+    assert_eq!(scanned("headers.last:*"), [4]);
+    assert!(locate("headers.last:*").await.warnings[0].contains("only the beginning"));
+
+    fake.add(1, None, Some(&nested(200)), 1);
+    let read = fake.read(&fake.id(), 1, 0, usize::MAX).unwrap();
+    let records = Batches::new(&read.bytes).flatten().next().unwrap().records(usize::MAX).unwrap();
+    let record = records.iter().flatten().next().unwrap();
+    for (text, is_match) in [("a:*", false), ("deep", true)] {
+        let result = RecordMatcher::new(text, "").unwrap().evaluate(1, &record, TypedParts::default());
+        assert_eq!((result.is_match, result.is_partial), (is_match, !is_match), "{text}");
+    }
 }
