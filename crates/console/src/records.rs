@@ -8,6 +8,7 @@ mod cursor;
 mod files;
 mod filter;
 mod find;
+mod hints;
 mod index;
 mod live;
 mod merge;
@@ -102,7 +103,14 @@ async fn show(
                 partition_count,
                 requested_end: query::partitions(&form, partition_count)?.end,
             };
-            (StatusCode::OK, results.render())
+            let hints = match results.has_no_matches() {
+                // The results are shown even if the records for the hints cannot be read.
+                true => {
+                    hints::for_no_matches(&access, &form, query.partitions.clone()).await.unwrap_or_default()
+                }
+                false => Markup::default(),
+            };
+            (StatusCode::OK, results.render(&hints))
         }
         Err(error) => {
             let body = error.body();

@@ -41,6 +41,8 @@ pub(super) struct IndexState {
     all: Option<Located>,
     /// The number of matches in the indexed offsets.
     pub(super) total: Option<u64>,
+    /// The number of offsets that `total` does not cover.
+    pub(super) unindexed: u64,
     pub(super) warnings: Vec<String>,
 }
 
@@ -97,6 +99,11 @@ impl IndexReader<'_> {
         }
         let ends = logs.keys().filter_map(|partition| Some((*partition, indexed_to(&located, *partition)?)));
         self.state.ends = ends.collect();
+        let unindexed = logs.iter().map(|(partition, log)| {
+            let end = self.state.ends.get(partition).copied().unwrap_or(log.start);
+            log.end.abs_diff(end.clamp(log.start, log.end))
+        });
+        self.state.unindexed = unindexed.fold(0, u64::saturating_add);
         self.state.total = Some(located.total);
         self.state.warnings = std::mem::take(&mut located.warnings);
         self.state.all = Some(located).filter(has_all);

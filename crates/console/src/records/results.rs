@@ -8,13 +8,13 @@ use maud::{Markup, html};
 use super::cursor::PARTITIONS_MAX;
 use super::find::SearchStep;
 use super::merge::Direction;
-use super::query::{COLUMNS_MAX, QueryLink, RecordQuery};
+use super::query::{COLUMNS_MAX, QueryLink, RecordQuery, StartPosition};
 use super::reader::PartitionProblems;
 use super::selection::RecordSelection;
 use super::{files, rows};
 use crate::form::Form;
 use crate::page::prose;
-use crate::values::number;
+use crate::values::{number, signed, time_of};
 
 /// The most causes that are listed for unreadable partitions.
 const CAUSES_MAX: usize = 5;
@@ -55,6 +55,31 @@ impl SearchResults<'_> {
         self.is_complete() && self.query.is_first_page
     }
 
+    /// Returns whether a query has searched up to the end of the readable partitions, without a match.
+    pub(super) fn has_no_matches(&self) -> bool {
+        let step = self.step;
+        self.is_filtered
+            && self.query.is_first_page
+            && step.rows.is_empty()
+            && !step.is_paused
+            && step.searched > 0
+    }
+
+    fn readable_partitions(&self) -> usize {
+        self.query.partitions.clone().filter(|partition| !self.step.problems.contains_key(partition)).count()
+    }
+
+    fn is_unreadable(&self) -> bool {
+        self.step.rows.is_empty() && self.readable_partitions() == 0
+    }
+
+    /// Returns the number of matches that the index counted, if that says more than this page's progress does.
+    fn indexed_matches(&self) -> Option<u64> {
+        let step = self.step;
+        let is_superseded = self.has_all() || self.is_complete() && step.index.unindexed > 0;
+        step.index.total.filter(|_| step.used_index && !step.is_paused && !is_superseded)
+    }
+
     fn selection(&self) -> RecordSelection {
         let mut selection = RecordSelection::default();
         selection.extend(self.step.rows.iter().map(|row| (row.partition, row.offset)));
@@ -64,6 +89,14 @@ impl SearchResults<'_> {
     fn headline(&self) -> String {
         let rows = self.step.rows.len() as u64;
         let (one, many) = if self.is_filtered { ("match", "matches") } else { ("record", "records") };
+        if self.is_unreadable() {
+            return "No records could be read".to_owned();
+        }
+        if let Some(all) = self.indexed_matches().filter(|all| *all > rows && self.step.index.unindexed == 0)
+        {
+            let scope = if self.step.problems.is_empty() { "" } else { " in the readable partitions" };
+            return format!("Showing {} of {}{scope}", number(rows), count(all, one, many));
+        }
         let qualifier = match self.step {
             _ if self.has_all() => "",
             step if step.is_paused => " so far",
@@ -76,7 +109,10 @@ impl SearchResults<'_> {
     /// States what was covered.
     fn coverage(&self) -> String {
         let (step, partitions) = (self.step, &self.query.partitions);
-        let readable = partitions.clone().filter(|partition| !step.problems.contains_key(partition)).count();
+        if self.is_unreadable() {
+            return String::new();
+        }
+        let readable = self.readable_partitions();
         let scope = match partitions.len() {
             all if readable < all => {
                 format!("{} of {}", number(readable as u64), count(all as u64, "partition", "partitions"))
@@ -87,6 +123,20 @@ impl SearchResults<'_> {
         let total = count(step.total, "offset", "offsets");
         if !self.is_filtered {
             return format!("The log has {total} in {scope}.");
+        }
+        if let Some(matches) = self.indexed_matches() {
+            let is_whole = step.problems.is_empty() && partitions.end == self.requested_end;
+            return match step.index.unindexed {
+                0 => format!(
+                    "Searched {}{total} in {scope}, with the index.",
+                    if is_whole { "all " } else { "" }
+                ),
+                unindexed => format!(
+                    "The index covers {} of {total} in {scope}, and has {}. The rest is scanned page by page.",
+                    number(step.total.saturating_sub(unindexed)),
+                    count(matches, "match", "matches")
+                ),
+            };
         }
         let method = match (step.used_index, step.used_scan) {
             (true, true) => ", with the index and a scan of what it has not covered yet",
@@ -107,10 +157,30 @@ impl SearchResults<'_> {
         if !unsearched.is_empty() {
             text += &format!(" Not searched: {}.", unsearched.join(" and "));
         }
-        if let Some(matches) = step.index.total.filter(|total| *total > step.rows.len() as u64) {
-            text += &format!(" The indexed records have {}.", count(matches, "match", "matches"));
-        }
         text
+    }
+
+    /// States how a start time was read, and whether the start lies beyond the newest record.
+    fn start_note(&self) -> Markup {
+        let step = self.step;
+        let is_beyond = step.total > 0 && step.searched + step.remaining == 0 && step.rows.is_empty();
+        let records = if step.problems.is_empty() { "records" } else { "readable records" };
+        let newest = QueryLink::first_page(self.form).without(|name, _| matches!(name, "from" | "at"));
+        let newest = html! { a href=(newest.href()) { "Show the newest records" } };
+        let zone = "A time without a zone is read as UTC.";
+        html! {
+            @match self.query.start {
+                _ if !self.query.is_first_page => {},
+                StartPosition::Time(time) if is_beyond => {
+                    p { "There are no " (records) " at or after " (time_of(time)) ". " (zone) " " (newest) }
+                },
+                StartPosition::Time(time) => { p.hint { "Starting at " (time_of(time)) ". " (zone) } },
+                StartPosition::Offset(offset) if is_beyond => {
+                    p { "There are no " (records) " at or after offset " (signed(offset)) ". " (newest) }
+                },
+                _ => {},
+            }
+        }
     }
 
     /// Links to the next step in the same direction.
@@ -210,7 +280,7 @@ impl SearchResults<'_> {
         }
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self, hints: &Markup) -> Markup {
         let step = self.step;
         html! {
             section #results data-state=(self.state()) {
@@ -227,6 +297,8 @@ impl SearchResults<'_> {
                 }
                 div #found {
                     (self.notes())
+                    (self.start_note())
+                    (hints)
                     (self.columns())
                     (rows::table(self.topic, &step.rows, &self.query.columns))
                     div.record-status {
@@ -290,8 +362,32 @@ mod tests {
             partition_count,
             requested_end,
         }
-        .render()
+        .render(&Markup::default())
         .0
+    }
+
+    #[test]
+    fn nothing_is_counted_if_nothing_could_be_read() {
+        let step = SearchStep { problems: [(2, "offline".to_owned())].into(), ..SearchStep::default() };
+        let page = render("partition=2", 3, &step);
+        assert!(page.contains(">No records could be read</strong>. <span></span>"), "{page}");
+        assert!(page.contains("Cannot read partition 2: offline."), "{page}");
+    }
+
+    #[test]
+    fn a_page_of_indexed_matches_reports_what_the_index_searched() {
+        let mut step = SearchStep { total: 5_000, searched: 108, remaining: 4_892, ..SearchStep::default() };
+        (step.used_index, step.index.total) = (true, Some(2_500));
+        step.rows.resize(50, rows::RecordRow::default());
+        let page = render("q=a", 3, &step);
+        assert!(page.contains(">Showing 50 of 2,500 matches</strong>. <span>Searched all 5,000 "), "{page}");
+        step.index.unindexed = 10;
+        let page = render("q=a", 3, &step);
+        assert!(
+            page.contains("covers 4,990 of 5,000 offsets in 3 partitions, and has 2,500 matches."),
+            "{page}"
+        );
+        assert!(!page.contains("Searched all") && !page.contains("Not searched"), "{page}");
     }
 
     #[test]

@@ -103,6 +103,11 @@ impl RecordRow {
         row
     }
 
+    /// Returns whether the record has the field of the column with this index.
+    pub(super) fn has_cell(&self, column: usize) -> bool {
+        self.cells.get(column).is_some_and(Option::is_some)
+    }
+
     pub(super) fn render(&self, topic: &str, columns: &[String]) -> Markup {
         html! {
             tr.record {

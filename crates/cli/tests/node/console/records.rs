@@ -115,6 +115,7 @@ async fn pages_merge_partitions_by_time_with_and_without_the_index() {
         let expected: Vec<_> = (0..3_600).rev().filter(|n| has_all || n % 10 != 0).map(address).collect();
         let first = page(&node, &format!("?limit=500&{query}"));
         assert_eq!(first.contains("with the index."), query == "q=-rest:0", "{first}");
+        assert_eq!(first.contains(">Showing 500 of 3,240 matches<"), query == "q=-rest:0", "{first}");
         let (older, last) = walk(&node, first, ">Older<");
         assert_eq!(older.concat(), expected, "{query}");
         let (mut newer, _) = walk(&node, last, ">Newer<");
@@ -152,12 +153,43 @@ fn an_offline_partition_is_named_and_the_others_are_shown() {
             assert!(
                 found.contains("2 matches in the readable partitions") && found.contains("2 of 3 partitions")
             );
+            let alone = page(&nodes[0], &format!("?partition={offline}"));
+            assert!(alone.contains("No records could be read") && !alone.contains("0 offsets"), "{alone}");
             assert_eq!(get(&nodes[0], &format!("{RECORDS}/{offline}/0")).status, 503);
             break;
         }
         assert!(Instant::now() < deadline, "{found}");
         std::thread::sleep(Duration::from_millis(100));
     }
+}
+
+#[test]
+fn an_empty_page_explains_itself() {
+    let node = Node::start(&["--ephemeral"]);
+    ok(&node, &["topic", "create", "t", "--partitions", "1"]);
+    produce(&node, &[], "{\"orderId\":4711,\"status\":\"SHIPPED\"}\n".to_owned());
+    for (typed, corrected) in [
+        ("status%3DSHIPPED", ">status:SHIPPED</a>"),
+        ("4%2C711", ">4711</a>"),
+        ("order_id:4711", ">orderId:4711</a>"),
+    ] {
+        let empty = page(&node, &format!("?q={typed}"));
+        assert_eq!(rows(&page(&node, &link(&empty, corrected))), [(0, 0)], "{typed}");
+    }
+    let unknown = page(&node, "?q=stauts:SHIPPED");
+    let hint =
+        "no field <code>stauts</code>. Their fields include <code>orderId</code>, <code>status</code>.";
+    assert!(unknown.contains(hint), "{unknown}");
+    let absent = page(&node, "?q=status:NEW+offset:0");
+    assert!(!absent.contains("no field") && !absent.contains("Did you mean"), "{absent}");
+    for (start, text) in
+        [("time&at=2200-01-01+19:43", ">2200-01-01 19:43:00 UTC<"), ("offset&at=1", "offset 1.")]
+    {
+        let beyond = page(&node, &format!("?from={start}"));
+        assert!(beyond.contains("There are no records at or after ") && beyond.contains(text), "{beyond}");
+        assert_eq!(rows(&page(&node, &link(&beyond, ">Show the newest records<"))), [(0, 0)]);
+    }
+    assert!(page(&node, "?from=time&at=2001-01-01").contains("Starting at <time"));
 }
 
 #[test]
