@@ -1,6 +1,6 @@
 //! Consumer groups: listing, members, committed offsets and lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::NodeId;
 use chronik_protocol::Str;
@@ -95,6 +95,11 @@ pub struct GroupOffset {
 }
 
 impl GroupOffset {
+    /// Returns an unassigned partition without a committed offset, whose start and end offsets are unknown.
+    pub fn uncommitted((topic, partition): TopicPartition) -> Self {
+        Self { topic, partition, committed: None, start: None, end: None, lag: None, client_id: None }
+    }
+
     /// Returns the lag or, without a committed offset, its upper bound: all records of the partition. Returns `None` if
     /// the partition's offsets are unknown.
     pub fn unread(&self) -> Option<i64> {
@@ -149,12 +154,8 @@ impl GroupDescription {
         }
         let offset = |(key, client_id): (TopicPartition, Option<String>)| GroupOffset {
             committed: committed.get(&key).copied(),
-            start: None,
-            end: None,
-            lag: None,
             client_id,
-            topic: key.0,
-            partition: key.1,
+            ..GroupOffset::uncommitted(key)
         };
         Self {
             group: described.group_id.to_string(),
@@ -216,12 +217,43 @@ impl Client {
     /// # Errors
     /// Fails if the group does not exist or the request fails.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
+        self.with_lag(self.members_and_offsets(group).await?).await
+    }
+
+    /// Like [`Client::describe_group`], but with all partitions of the group's topics. Those without a committed offset
+    /// then count toward the lag even while no member is assigned to them.
+    ///
+    /// # Errors
+    /// Fails if the group does not exist or the request fails.
+    pub async fn describe_group_with_all_partitions(
+        &self,
+        group: &str,
+    ) -> Result<GroupDescription, ClientError> {
+        let mut description = self.members_and_offsets(group).await?;
+        let listed: BTreeSet<TopicPartition> = description.partitions().collect();
+        let mut names: Vec<&str> = listed.iter().map(|(topic, _)| topic.as_str()).collect();
+        names.dedup();
+        for topic in self.metadata(Some(&names), false).await?.topics {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let all = topic.partitions.iter().map(|partition| (name.to_owned(), partition.partition_index));
+            description.offsets.extend(all.filter(|key| !listed.contains(key)).map(GroupOffset::uncommitted));
+        }
+        description
+            .offsets
+            .sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+        self.with_lag(description).await
+    }
+
+    async fn members_and_offsets(&self, group: &str) -> Result<GroupDescription, ClientError> {
         let what = || format!("group {group}");
         let request = DescribeGroupsRequest { groups: vec![Str::from(group)], ..Default::default() };
         let response = self.send(To::Group(group), &request).await?;
         let described = response.groups.into_iter().next().unwrap_or_default();
         ClientError::check(described.error_code, described.error_message.as_deref(), what)?;
-        let mut description = GroupDescription::new(&described, &self.committed_offsets(group).await?);
+        Ok(GroupDescription::new(&described, &self.committed_offsets(group).await?))
+    }
+
+    async fn with_lag(&self, mut description: GroupDescription) -> Result<GroupDescription, ClientError> {
         let partitions: Vec<TopicPartition> = description.partitions().collect();
         let starts = self.offsets_at(&partitions, EARLIEST).await?;
         description.set_log_offsets(&starts, &self.offsets_at(&partitions, LATEST).await?);

@@ -103,6 +103,11 @@ function showCommand(form) {
     const command = words.filter((word, at) => at === 0 || isFilled(word)).map(fill).join(' --');
     // kafka-configs.sh has separate flags for default quotas.
     code.textContent = command.replace(/ --(user|client|ip) '\*'/g, ' --$1-defaults');
+    const isMissing = [...form.querySelectorAll('[required]')].some((field) => {
+      const word = `{${field.getAttribute('name')}}`;
+      return form.dataset.command?.includes(word) && !isFilled(word);
+    });
+    code.classList.toggle('incomplete', isMissing);
   };
   form.addEventListener('input', show);
   show();

@@ -108,9 +108,14 @@ fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
 
 fn user_deletion(user: &str, is_own: bool) -> Markup {
     let consequence = match is_own {
-        true => "This is your own user: your session ends, and you cannot authenticate again.".to_owned(),
+        true => {
+            "This is your own user: your session will end, and you will not be able to authenticate again."
+                .to_owned()
+        }
         false => {
-            format!("{user} can no longer authenticate with a password. The user's ACLs and quotas remain.")
+            format!(
+                "{user} will no longer be able to authenticate with a password. The user's ACLs and quotas will remain."
+            )
         }
     };
     let form = html! {
@@ -168,10 +173,10 @@ fn removal_of(acl: &AclBinding) -> Markup {
     let AclBinding { principal, operation, .. } = acl;
     let consequence = match acl.permission {
         Permission::Allow => {
-            format!("{principal} loses {operation} on {}, unless another ACL allows it.", acl.resource())
+            format!("{principal} will lose {operation} on {}, unless another ACL allows it.", acl.resource())
         }
         Permission::Deny => {
-            format!("{principal} gains {operation} on {} where another ACL allows it.", acl.resource())
+            format!("{principal} will gain {operation} on {} where another ACL allows it.", acl.resource())
         }
     };
     let form = html! {

@@ -13,7 +13,7 @@ use self::scan::{AuditFields, AuditRow, AuditScan, Positions, scan};
 use crate::form::{Form, bad};
 use crate::groups::in_path;
 use crate::page::{ConsolePage, MenuSection, PageError, error, page, prose};
-use crate::values::{time_from, time_of};
+use crate::values::{setting, time_from, time_of};
 use crate::{Console, SharedConsole};
 
 const PATH: &str = "/console/audit";
@@ -192,7 +192,7 @@ fn results(topic: &str, query: &Form, found: &AuditScan) -> Markup {
         @if found.foreign > 0 { p.at-risk { (count(found.foreign, "record is not an audit entry", "records are not audit entries")) "." } }
         @if !found.rows.is_empty() {
             div.scroll {
-                table.entries {
+                table.entries.stacked {
                     thead { tr { th { "Time" } th { "Principal" } th { "Request" } th { "Resource" } th { "Outcome" } th { "Change" } } }
                     tbody { @for entry in &found.rows { (row(topic, query, entry)) } }
                 }
@@ -220,21 +220,43 @@ fn row(topic: &str, query: &Form, row: &AuditRow) -> Markup {
     html! {
         tr {
             th scope="row" { a href={ "/console/topics/" (in_path(topic)) "/records/" (row.partition) "/" (row.offset) } { (time_of(row.timestamp)) } }
-            td { a href=(link(query, "principal", &entry.principal)) { (entry.principal) } small { (entry.host) } }
-            td { (entry.api) small { (entry.operation) ", node " (entry.node) } }
-            td {
+            td data-label="Principal" { a href=(link(query, "principal", &entry.principal)) { (entry.principal) } small { (entry.host) } }
+            td data-label="Request" { (entry.api) small { (entry.operation) ", node " (entry.node) } }
+            td data-label="Resource" {
                 @if !entry.resource.is_empty() { a href=(link(query, "resource", &entry.resource)) { (entry.resource) } }
                 small { (entry.resource_type) }
             }
-            td { span class=(class) { (entry.outcome) } @if let Some(error) = &entry.error { small { (error) } } }
-            td.change { (entry.change.as_deref().unwrap_or("–")) }
+            td data-label="Outcome" { span class=(class) { (entry.outcome) } @if let Some(error) = &entry.error { small { (error) } } }
+            td.change data-label="Change" { (with_units(entry.change.as_deref().unwrap_or("–"))) }
         }
     }
+}
+
+/// Adds the readable form to each duration and size in a summary: `retention.ms=259200000 (3 days)`.
+fn with_units(change: &str) -> String {
+    let annotate = |word: &str| {
+        let pair = word.trim_end_matches([',', ';', ' ']);
+        let (name, value) = pair.split_once('=')?;
+        let (shown, rest) = (setting(name, value), word.strip_prefix(pair)?);
+        // The same number with its unit adds nothing.
+        let is_same =
+            value.parse::<i64>().is_err() || shown.replace(',', "").split(' ').next() == Some(value);
+        (!is_same).then(|| format!("{pair} ({shown}){rest}"))
+    };
+    change.split_inclusive(' ').map(|word| annotate(word).unwrap_or_else(|| word.to_owned())).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_and_sizes_are_readable() {
+        assert_eq!(
+            with_units("partitions=6, retention.ms=259200000, segment.bytes=1048588, retention.bytes=-1"),
+            "partitions=6, retention.ms=259200000 (3 days), segment.bytes=1048588, retention.bytes=-1 (unlimited)"
+        );
+    }
 
     #[test]
     fn filters_select_entries() {

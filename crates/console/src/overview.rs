@@ -3,7 +3,7 @@
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
-use chronik_status::{ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, duration};
+use chronik_status::{Advice, ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, duration};
 use maud::{Markup, html};
 
 use crate::charts::{self, bytes_per_second, per_second};
@@ -134,7 +134,19 @@ pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -
     let local = others
         .flat_map(|(_, node)| &node.status.problems)
         .filter(|problem| problem.kind == ProblemKind::NotReady);
-    let mut all: Vec<&Problem> = status.problems.iter().collect();
+    // The status shows a failed node only after it has missed heartbeats.
+    let unfenced = status.brokers.iter().filter(|broker| !broker.fenced);
+    let failed = unfenced.filter_map(|broker| {
+        Some(Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::UnreachablePeer,
+            what: format!("node {} {}", broker.id, report.failure_of(broker.id)?),
+            action: "check that it is running: it will be fenced if it misses its heartbeats".to_owned(),
+            advice: Advice::Inspect,
+        })
+    });
+    let failed: Vec<Problem> = failed.collect();
+    let mut all: Vec<&Problem> = status.problems.iter().chain(&failed).collect();
     for problem in local {
         if !all.contains(&problem) {
             all.push(problem);
@@ -172,7 +184,11 @@ pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Markup {
 
 fn tiles(status: &ClusterStatus, report: &ClusterReport, rates: Option<&Rates>) -> Markup {
     let totals = &status.totals;
-    let live = status.brokers.iter().filter(|broker| !broker.fenced).count();
+    let live = status
+        .brokers
+        .iter()
+        .filter(|broker| !broker.fenced && report.failure_of(broker.id).is_none())
+        .count();
     let disks = report.nodes.values().filter_map(|node| node.disk());
     let least_free = disks.map(|(used, total)| total.saturating_sub(used)).min();
     html! {
@@ -210,10 +226,26 @@ fn restarts(report: &ClusterReport) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use chronik_status::Advice;
+    use chronik_status::BrokerStatus;
 
     use super::*;
     use crate::reports::NodeReport;
+
+    #[test]
+    fn a_cluster_with_an_unreachable_node_is_not_healthy() {
+        let brokers = [1, 2, 3].map(|id| BrokerStatus { id, ..BrokerStatus::default() }).into();
+        let status = ClusterStatus { brokers, ..ClusterStatus::default() };
+        let shown = |reason: &str| {
+            let report =
+                ClusterReport { missing: [(3, reason.to_owned())].into(), ..ClusterReport::default() };
+            html! { (cluster_problems(&status, &report)) (tiles(&status, &report, None)) }.into_string()
+        };
+        let killed = shown("is unreachable");
+        assert!(killed.contains("node 3 is unreachable") && killed.contains("2 of 3"), "{killed}");
+        assert!(!killed.contains("healthy"), "{killed}");
+        let upgrading = shown("runs an older version");
+        assert!(upgrading.contains("healthy") && upgrading.contains("3 of 3"), "{upgrading}");
+    }
 
     #[test]
     fn a_problem_of_another_nodes_disk_is_shown_with_its_command_as_code() {

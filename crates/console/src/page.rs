@@ -37,6 +37,17 @@ impl MenuSection {
         (MenuSection::Audit, "/console/audit", "Audit log"),
         (MenuSection::Nodes, "/console/nodes", "Nodes"),
     ];
+
+    /// Returns whether the section has anything to show to `requester`.
+    fn is_open_to(self, requester: &Requester) -> bool {
+        let on_cluster = |right| requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME);
+        match self {
+            Self::Nodes => on_cluster(Right::Describe),
+            Self::Access => on_cluster(Right::Describe) || on_cluster(Right::DescribeConfigs),
+            Self::Audit => !requester.rights.is_audit_topic_denied(),
+            Self::Overview | Self::Topics | Self::Groups | Self::Transactions | Self::Schemas => true,
+        }
+    }
 }
 
 /// Declares a page route.
@@ -58,6 +69,8 @@ pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
 pub(crate) struct ConsolePage {
     pub(crate) title: String,
     pub(crate) section: MenuSection,
+    /// The menu entries that the user can open.
+    menu: Vec<(MenuSection, &'static str, &'static str)>,
     pub(crate) user: Option<String>,
     pub(crate) body: Markup,
 }
@@ -71,20 +84,21 @@ impl ConsolePage {
     ) -> Self {
         let name = requester.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
-        Self { title: title.into(), section, user, body }
+        let menu = MenuSection::ALL.into_iter().filter(|(one, ..)| one.is_open_to(requester)).collect();
+        Self { title: title.into(), section, menu, user, body }
     }
 }
 
 impl IntoResponse for ConsolePage {
     fn into_response(self) -> Response {
-        let Self { title, section, user, body } = self;
+        let Self { title, section, menu, user, body } = self;
         whole(
             &title,
             &html! {
                 header {
                     a.home href="/console" { "Chronik" }
                     nav aria-label="Console" {
-                        @for (one, path, name) in MenuSection::ALL {
+                        @for (one, path, name) in menu {
                             a href=(path) aria-current=[(one == section).then_some("page")] { (name) }
                         }
                     }
@@ -133,13 +147,26 @@ pub(crate) fn command(command: &str) -> Markup {
     html! { p.actions { code.command { (command) } } }
 }
 
-/// Renders a message in which backticks mark code. A script adds a copy button to commands.
+/// Returns whether `code` is a command that runs as it is, unlike the name of a command or one with a placeholder.
+fn is_complete_command(code: &str) -> bool {
+    let words: Vec<&str> = code.split(' ').collect();
+    let has_placeholder = words.iter().any(|word| ["TOPIC", "ID@HOST:PORT", "NAME=VALUE"].contains(word));
+    let has_arguments = match words[..] {
+        ["chronik", "cluster", "status" | "lag" | "balance" | "rebalance", ..]
+        | ["chronik", _, "list", ..] => true,
+        ["chronik", _, verb, argument, ..] => !verb.starts_with('-') && !argument.starts_with('-'),
+        _ => false,
+    };
+    has_arguments && !has_placeholder
+}
+
+/// Renders a message in which backticks mark code. A script adds a copy button to complete commands.
 pub(crate) fn prose(text: &str) -> Markup {
     let is_balanced = text.matches('`').count().is_multiple_of(2);
     html! {
         @if is_balanced {
             @for (at, part) in text.split('`').enumerate() {
-                @if at % 2 == 0 { (part) } @else { code.command[part.starts_with("chronik ")] { (part) } }
+                @if at % 2 == 0 { (part) } @else { code.command[is_complete_command(part)] { (part) } }
             }
         } @else {
             (text)
@@ -152,7 +179,7 @@ pub(crate) fn error(message: &str) -> Markup {
     html! { p.error role="alert" { (prose(message)) } }
 }
 
-/// Hides a destructive form behind a first click, and states its consequence.
+/// Hides a destructive form behind a first click, and states its consequence in the future tense.
 pub(crate) fn confirm(summary: &str, consequence: &str, form: Markup) -> Markup {
     html! {
         details.confirm {
@@ -207,7 +234,20 @@ pub(crate) fn may_with_cluster(requester: &Requester, right: Right) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::prose;
+    use super::{is_complete_command, prose};
+
+    #[test]
+    fn only_complete_commands_can_be_copied() {
+        for code in ["chronik cluster status", "chronik acl list", "chronik acl allow User:a read --topic t"]
+        {
+            assert!(is_complete_command(code), "{code}");
+        }
+        for code in
+            ["chronik acl allow", "chronik topic create --search", "chronik topic elect TOPIC --unclean"]
+        {
+            assert!(!is_complete_command(code), "{code}");
+        }
+    }
 
     #[test]
     fn backticks_become_code_and_text_stays_text() {

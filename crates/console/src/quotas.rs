@@ -92,7 +92,7 @@ fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Markup {
         }
     };
     let consequence = format!(
-        "{}: the limit on {} is removed. A less specific quota may apply instead.",
+        "{}: the limit on {} will be removed. A less specific quota may apply instead.",
         in_words(entity),
         words_of(key)
     );

@@ -216,7 +216,7 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
             @if may_alter {
                 (confirm(
                     "Cancel reassignments",
-                    "Every partition that is being reassigned returns to its previous replicas. The data copied so far is deleted.",
+                    "Every partition that is being reassigned will return to its previous replicas. The data copied so far will be deleted.",
                     html! { form method="post" action="/console/moves/stop" { button.danger { "Cancel all reassignments" } } },
                 ))
             }

@@ -21,6 +21,9 @@ use crate::{Console, ConsoleBackend};
 /// How long a page waits for another node's report.
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 
+/// Why a node that is up may have no report.
+const OLDER_VERSION: &str = "runs an older version";
+
 /// The maximum number of topics in a report.
 pub(crate) const TOPICS_MAX: usize = 200;
 
@@ -130,7 +133,7 @@ fn reason(error: &CallError) -> String {
         CallError::TimedOut { .. } => format!("did not respond within {} ms", TIMEOUT.as_millis()),
         // An older node passes the call to search.
         CallError::Refused { problem, .. } if problem.starts_with("unsupported search request") => {
-            "runs an older version".to_owned()
+            OLDER_VERSION.to_owned()
         }
         CallError::Refused { problem, .. } => format!("rejected the request ({problem})"),
     }
@@ -175,6 +178,11 @@ impl ClusterReport {
             sum.records_per_second += activity.records_per_second;
         }
         topics
+    }
+
+    /// Returns why a node failed to report. An older version is no failure.
+    pub(crate) fn failure_of(&self, id: NodeId) -> Option<&str> {
+        self.missing.get(&id).map(String::as_str).filter(|reason| *reason != OLDER_VERSION)
     }
 
     /// Names the nodes that the figures omit.

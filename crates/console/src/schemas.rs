@@ -230,14 +230,14 @@ fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Markup {
         true => (
             format!("Delete {what} permanently"),
             "Permanently delete",
-            "This cannot be undone. Records that use a deleted schema can no longer be decoded, unless another subject has \
+            "This cannot be undone. Records that use a deleted schema will no longer be decodable, unless another subject has \
              the same schema.",
         ),
         false => (
             format!("Delete {what}"),
             "Soft-delete",
-            "Producers and compatibility checks no longer find a soft-deleted version. Existing records can still be \
-             decoded, and you can delete it permanently afterwards.",
+            "Producers and compatibility checks will no longer find a soft-deleted version. Existing records will remain \
+             decodable, and you can delete it permanently afterwards.",
         ),
     };
     let form = html! {

@@ -209,9 +209,9 @@ fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied
         }
         @if may_with_topic(requester, Right::Delete, topic) {
             @if can_be_emptied {
-                (confirm("Empty the topic", "All records are deleted. The topic remains, and its offsets continue.", destructive("empty", "Empty")))
+                (confirm("Empty the topic", "All records will be deleted. The topic will remain, and its offsets will continue.", destructive("empty", "Empty")))
             }
-            (confirm("Delete the topic", "The topic and all its records are deleted.", destructive("delete", "Delete")))
+            (confirm("Delete the topic", "The topic and all its records will be deleted.", destructive("delete", "Delete")))
         }
     }
 }

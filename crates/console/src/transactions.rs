@@ -99,7 +99,7 @@ fn abort_form(id: &str) -> Markup {
             button.danger { "Abort " (id) }
         }
     };
-    confirm("Abort", "The transaction's records are discarded, and its producer is fenced.", form)
+    confirm("Abort", "The transaction's records will be discarded, and its producer will be fenced.", form)
 }
 
 async fn abort(requester: Requester, form: Form) -> Result<Response, PageError> {

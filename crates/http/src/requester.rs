@@ -26,6 +26,11 @@ pub trait Rights: KafkaApi + ReadQuota {
     /// Authorizes `operation` on a resource that the request did not name, such as an entry in a listing.
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
 
+    /// Returns whether the node has an `audit.topic` that the principal may not read.
+    fn is_audit_topic_denied(&self) -> bool {
+        false
+    }
+
     /// Returns whether the authentication is no longer valid: the token or session has expired, or the user was deleted
     /// or changed password. Streaming responses then end.
     fn has_expired(&self) -> bool;

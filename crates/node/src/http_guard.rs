@@ -283,6 +283,14 @@ impl Rights for GrantedRights {
         self.on_behalf.sees(operation, kind, name)
     }
 
+    fn is_audit_topic_denied(&self) -> bool {
+        let config = self.broker.startup_config();
+        config
+            .audit_topic
+            .as_deref()
+            .is_some_and(|topic| !self.sees(Operation::Read, ResourceKind::Topic, topic))
+    }
+
     fn request_slot(&self) -> Result<Slot, NoSlot> {
         let max_per_principal = self.broker.startup_config().http_max_requests_per_principal;
         // http.max.connections limits the total.

@@ -33,6 +33,18 @@ function cells(row) {
 }
 
 /**
+ * Checks that no table needs horizontal scrolling at 400 px.
+ * @param {Page} page
+ */
+async function checkTablesFit(page) {
+  const before = page.viewportSize()
+  await page.setViewportSize({ width: 400, height: 800 })
+  const overflows = await page.locator('.scroll').evaluateAll((all) => all.map((one) => one.scrollWidth - one.clientWidth))
+  assert.equal(Math.max(...overflows), 0)
+  if (before) await page.setViewportSize(before)
+}
+
+/**
  * Sends a REST request, which must succeed.
  * @param {string} url
  * @param {string} method
@@ -76,6 +88,7 @@ test('why is this consumer behind: a stuck partition is found, and reset alone',
   assert.equal(await row.getByRole('link', { name: 'Next record' }).getAttribute('href'), `/console/topics/${topic}/records/1/4711`)
   await row.getByRole('link', { name: 'Skip it' }).click()
   await page.getByText('The group will skip 1 record, and consume 0 records again.').waitFor()
+  await checkTablesFit(page)
   await checkPage(page)
   await page.getByRole('button', { name: 'Reset offsets' }).click()
   await page.waitForURL(`**/console/groups/${group}`)
@@ -112,6 +125,8 @@ test('why is this consumer behind: a member that never committed', async (contex
   await page.getByText('never committed an offset in 6 partitions').waitFor()
   assert.equal(await tile(page, 'Lag').textContent(), 'up to 6,000')
   assert.match((await cells(page.locator('#partitions tbody tr').first()))[3] ?? '', /^\S+ \/?127\.0\.0\.1$/)
+  await page.getByText("To skip a record, stop the group's members first.").waitFor()
+  await checkTablesFit(page)
   await checkPage(page)
 })
 
@@ -123,7 +138,8 @@ test('who changed this: the audit log is filtered by resource', async (context) 
   const page = await open(context, origin)
   await page.goto('/console')
   await page.getByRole('link', { name: 'Audit log' }).click()
-  await reloadUntil(page, page.getByText('retention.ms=3600000'))
+  await reloadUntil(page, page.getByText('retention.ms=3600000 (1 hour)'))
+  await checkTablesFit(page)
   await checkPage(page)
   await page.getByLabel('Resource').fill(topic)
   await page.getByRole('button', { name: 'Filter' }).click()
@@ -202,6 +218,10 @@ test('a user who may only read some topics lands on them', async (context) => {
   await checkPage(page)
   await page.getByRole('link', { name: 'Browse orders-eu' }).click()
   await page.waitForURL('**/console/topics/orders-eu/records')
+  assert.equal(await page.getByRole('link', { name: /^(Nodes|Access)$/ }).count(), 0)
+  await page.goto('/console/nodes')
+  await page.getByText('chronik acl allow').waitFor()
+  assert.equal(await page.getByRole('button').count(), 0)
 })
 
 test('the CLI command quotes any group id', async (context) => {

@@ -53,7 +53,7 @@ pub(super) async fn show(
     RawQuery(raw): RawQuery,
 ) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
-    let group = client.describe_group(&id).await?;
+    let group = client.describe_group_with_all_partitions(&id).await?;
     let history = console.node.group_lags(client.coordinator(&id).await?, id.clone()).await;
     let oldest = oldest_unread(&client, &requester, &group).await;
     let may_reset = may_with_group(&requester, Right::Read, &id) && !group.offsets.is_empty();
@@ -193,6 +193,7 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     if let Some(worst) = group.offsets.iter().max_by_key(|offset| offset.unread())
         && let Some(unread) = worst.unread()
         && group.offsets.len() > 2
+        && worst.committed.is_some()
         && records >= 100
         && unread >= records / 10 * 8
     {
@@ -241,13 +242,15 @@ fn partitions(
         _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
     }
     let window = ListWindow { from: query.from };
+    // The coordinator accepts a reset only for an empty group.
+    let may_skip = may_reset && group.members.is_empty();
     let optional = |offset: Option<i64>| offset.map_or("–".to_owned(), signed);
     html! {
         h2 { "Partitions" }
         @if rows.is_empty() { p { "The group has no committed offsets and no assigned partitions." } }
         @else {
             div.scroll {
-                table.unbroken {
+                table.unbroken.stacked {
                     thead { tr {
                         (sort.heading("", "partition", "Partition", false))
                         (sort.heading("", "lag", "Lag", true))
@@ -262,14 +265,14 @@ fn partitions(
                             @let target = format!("?topic={}&partition={}", in_path(&offset.topic), offset.partition);
                             tr {
                                 th scope="row" { a href={ "/console/topics/" (in_path(&offset.topic)) } { (name) } }
-                                td.number { (LagSum::of(std::slice::from_ref(*offset))) }
-                                td.number { (record(offset).and_then(|(_, timestamp)| age_ms(timestamp)).map_or("–".to_owned(), duration)) }
-                                td {
+                                td.number data-label="Lag" { (LagSum::of(std::slice::from_ref(*offset))) }
+                                td.number data-label="Time lag" { (record(offset).and_then(|(_, timestamp)| age_ms(timestamp)).map_or("–".to_owned(), duration)) }
+                                td data-label="Member" {
                                     @if let Some(member) = owners.get(name.as_str()) { (member.client_id) " " small { (member.host) } }
                                     @else { span.hint { "unassigned" } }
                                 }
-                                td.number { (offset.committed.map_or("none".to_owned(), signed)) }
-                                td.number { (optional(offset.end)) }
+                                td.number data-label="Committed offset" { (offset.committed.map_or("none".to_owned(), signed)) }
+                                td.number data-label="End offset" { (optional(offset.end)) }
                                 td.links {
                                     @let next = record(offset).map(|(offset, _)| offset).or(next_offset(offset));
                                     @if let Some(next) = next.filter(|_| is_behind && may_read(requester, offset)) {
@@ -277,9 +280,8 @@ fn partitions(
                                             "Next record" span.unseen { " of " (name) }
                                         }
                                     }
-                                    @if may_reset && is_behind && offset.committed.is_some() {
-                                        @let after = next.unwrap_or(0).saturating_add(1);
-                                        a href={ (target) "&to=offset&value=" (after) "#reset" } { "Skip it" span.unseen { " in " (name) } }
+                                    @if let Some(next) = next.filter(|_| may_skip && is_behind && offset.committed.is_some()) {
+                                        a href={ (target) "&to=skip&value=" (next) "#reset" } { "Skip it" span.unseen { " in " (name) } }
                                     }
                                     @if may_reset { a href={ (target) "&to=earliest#reset" } { "Reset" span.unseen { " " (name) } } }
                                 }
@@ -292,6 +294,7 @@ fn partitions(
             p.hint {
                 "Time lag is the age of the oldest unread record. It needs Read on the topic, and is measured in the "
                 (OLDEST_MAX) " partitions with the largest lag."
+                @if may_reset && !may_skip { " To skip a record, stop the group's members first." }
             }
         }
     }
@@ -305,7 +308,7 @@ fn members(group: &GroupDescription) -> Markup {
         @if !group.members.is_empty() {
             h2 { "Members" }
             div.scroll {
-                table.sortable.unbroken {
+                table.sortable.unbroken.stacked {
                     thead { tr { th { "Client id" } th.number { "Lag" } th { "Host" } th { "Partitions" } th { "Instance id" } th { "Member id" } } }
                     tbody {
                         @for member in &group.members {
@@ -313,11 +316,11 @@ fn members(group: &GroupDescription) -> Markup {
                             @let lag = LagSum::of(&own);
                             tr {
                                 th scope="row" { (member.client_id) }
-                                td.number data-sort=(lag.records.unwrap_or(-1)) { @if own.is_empty() { "–" } @else { (lag) } }
-                                td { (member.host) }
-                                td data-sort=(member.partitions.len()) { (names(&member.partitions, 0)) }
-                                td { (member.instance_id.as_deref().unwrap_or("–")) }
-                                td { small { (member.id) } }
+                                td.number data-label="Lag" data-sort=(lag.records.unwrap_or(-1)) { @if own.is_empty() { "–" } @else { (lag) } }
+                                td data-label="Host" { (member.host) }
+                                td data-label="Partitions" data-sort=(member.partitions.len()) { (names(&member.partitions, 0)) }
+                                td data-label="Instance id" { (member.instance_id.as_deref().unwrap_or("–")) }
+                                td data-label="Member id" { small { (member.id) } }
                             }
                         }
                     }
@@ -334,7 +337,7 @@ fn delete_form(group: &str) -> Markup {
             button.danger { "Delete " (group) }
         }
     };
-    let consequence = "The group's committed offsets are deleted. Consumers that rejoin start according to auto.offset.reset.";
+    let consequence = "The group's committed offsets will be deleted. Consumers that rejoin will start according to auto.offset.reset.";
     confirm("Delete the group", consequence, form)
 }
 

@@ -18,10 +18,11 @@ use crate::values::{signed, time_from};
 /// The fields of a reset. Without `topic` or `partition`, it applies to all that have a committed offset.
 const FIELDS: [&str; 4] = ["topic", "partition", "to", "value"];
 
-const TARGETS: [(&str, &str); 5] = [
+const TARGETS: [(&str, &str); 6] = [
     ("earliest", "earliest"),
     ("latest", "latest"),
     ("offset", "a specific offset"),
+    ("skip", "past an offset (never rewinds)"),
     ("shift", "shift by a count (negative rewinds)"),
     ("time", "a timestamp"),
 ];
@@ -63,18 +64,23 @@ fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -
         count(moved.map(i64::unsigned_abs).fold(0, u64::saturating_add), "record", "records")
     };
     let shown = ListWindow::default().of(moves);
+    let is_selected = |topic: &str| {
+        target.text("partition").is_none() && target.text("topic").is_none_or(|name| name == topic)
+    };
+    let omitted =
+        group.offsets.iter().filter(|one| one.committed.is_none() && is_selected(&one.topic)).count();
     html! {
         div.preview {
             div.scroll {
-                table.unbroken {
+                table.unbroken.stacked {
                     thead { tr { th { "Partition" } th.number { "Current offset" } th.number { "New offset" } th.number { "Difference" } } }
                     tbody {
                         @for one in shown {
                             tr {
                                 th scope="row" { (one.topic) "-" (one.partition) }
-                                td.number { (one.before.map_or("none".to_owned(), signed)) }
-                                td.number { (signed(one.after)) }
-                                td.number { (difference(one).map_or("–".to_owned(), signed)) }
+                                td.number data-label="Current offset" { (one.before.map_or("none".to_owned(), signed)) }
+                                td.number data-label="New offset" { (signed(one.after)) }
+                                td.number data-label="Difference" { (difference(one).map_or("–".to_owned(), signed)) }
                             }
                         }
                     }
@@ -82,6 +88,9 @@ fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -
             }
             @if shown.len() < moves.len() { p.hint { "And " (count((moves.len() - shown.len()) as u64, "more partition", "more partitions")) "." } }
             p { "The group will skip " (total(1)) ", and consume " (total(-1)) " again." }
+            @if omitted > 0 {
+                p.at-risk { (count(omitted as u64, "partition", "partitions")) " without a committed offset will not be reset. Use Reset in a partition's row." }
+            }
             @if !group.members.is_empty() {
                 p.at-risk { "Stop the group's " (count(group.members.len() as u64, "member", "members")) " first: offsets can be reset only for an empty group." }
             }
@@ -101,6 +110,7 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
         "earliest" => MoveTo::Earliest,
         "latest" => MoveTo::Latest,
         "offset" => MoveTo::Offset(number()?),
+        "skip" => MoveTo::Offset(number()?.saturating_add(1)),
         "shift" => MoveTo::Shift(number()?),
         "time" => MoveTo::Time(time_from(target.text("value").unwrap_or_default())?),
         other => return Err(bad(format!("invalid offset reset target {other:?}")).into()),
@@ -122,7 +132,19 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
         )
         .into());
     }
-    Ok(client.plan_moves(&partitions, &committed, to).await?)
+    let mut moves = client.plan_moves(&partitions, &committed, to).await?;
+    if target.text("to") == Some("skip") {
+        // The group may have committed since the page was rendered.
+        moves.retain(|one| Some(one.after) > one.before);
+        if moves.is_empty() {
+            let offset = signed(number()?);
+            return Err(bad(format!(
+                "nothing to skip: the group has no unread record up to offset {offset}"
+            ))
+            .into());
+        }
+    }
+    Ok(moves)
 }
 
 pub(super) async fn reset(

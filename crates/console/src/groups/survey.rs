@@ -63,6 +63,46 @@ impl LagSum {
         }
         sum
     }
+
+    fn plus(self, other: Self) -> Self {
+        Self {
+            records: self.records.into_iter().chain(other.records).reduce(i64::saturating_add),
+            uncommitted: self.uncommitted + other.uncommitted,
+            unknown: self.unknown + other.unknown,
+        }
+    }
+}
+
+/// A topic as a group without any committed offset sees it.
+#[derive(Clone, Copy, Default)]
+struct UnreadTopic {
+    partitions: i32,
+    lag: LagSum,
+}
+
+impl UnreadTopic {
+    fn new(name: &str, partitions: i32, starts: &Offsets, ends: &Offsets) -> Self {
+        let lag_of = |partition| {
+            let key = (name.to_owned(), partition);
+            let (start, end) = (starts.get(&key).copied(), ends.get(&key).copied());
+            LagSum::of(&[GroupOffset { start, end, ..GroupOffset::uncommitted(key) }])
+        };
+        Self { partitions, lag: (0..partitions).map(lag_of).fold(LagSum::default(), LagSum::plus) }
+    }
+
+    /// Returns a group's lag in all partitions of the topic. It visits only the group's `offsets`, since many groups
+    /// may each have one offset in a large topic.
+    fn lag_with(self, offsets: &[GroupOffset]) -> LagSum {
+        let existing = offsets.iter().filter(|offset| (0..self.partitions).contains(&offset.partition));
+        let existing: Vec<_> =
+            existing.map(|offset| GroupOffset { committed: None, ..offset.clone() }).collect();
+        let covered = LagSum::of(&existing);
+        LagSum::of(offsets).plus(LagSum {
+            records: self.lag.records.map(|all| all.saturating_sub(covered.records.unwrap_or(0))),
+            uncommitted: self.lag.uncommitted.saturating_sub(covered.uncommitted),
+            unknown: self.lag.unknown.saturating_sub(covered.unknown),
+        })
+    }
 }
 
 /// Renders the words before a lag that includes partitions without a committed offset, or omits unknown ones.
@@ -192,9 +232,9 @@ impl GroupSurvey {
             gaps.push(format!("Groups may be missing, because partitions of {OFFSETS_TOPIC} are offline."));
         }
         gaps.sort();
-        let (starts, ends) = log_offsets(requester, &described).await;
+        let logs = log_offsets(requester, &described).await;
         let size = listed.len() + described.iter().map(|group| group.offsets.len()).sum::<usize>();
-        let groups = tokio::task::spawn_blocking(move || lags(listed, described, &starts, &ends));
+        let groups = tokio::task::spawn_blocking(move || lags(listed, described, &logs));
         Self { taken: Instant::now(), size, groups: groups.await.unwrap_or_default(), gaps }
     }
 }
@@ -233,8 +273,16 @@ impl NodeGroups {
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Returns the start and end offsets of the groups' partitions. A leader that does not respond costs only its own.
-async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> (Offsets, Offsets) {
+/// The partitions of the groups' topics.
+#[derive(Default)]
+struct LogOffsets {
+    partition_counts: Vec<(String, i32)>,
+    starts: Offsets,
+    ends: Offsets,
+}
+
+/// Returns the start and end offsets in the groups' topics. A leader that does not respond costs only its own.
+async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> LogOffsets {
     let mut topics: BTreeSet<&str> = BTreeSet::new();
     for group in groups {
         topics.extend(
@@ -247,17 +295,22 @@ async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> (Off
     }
     topics.retain(|topic| requester.rights.sees(Right::Describe, ResourceKind::Topic, topic));
     if topics.is_empty() {
-        return Default::default();
+        return LogOffsets::default();
     }
     let names: Vec<&str> = topics.into_iter().collect();
     let Ok(metadata) = client_of(requester).metadata(Some(&names), false).await else {
-        return Default::default();
+        return LogOffsets::default();
     };
     let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+    let mut partition_counts = Vec::new();
     for topic in &metadata.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        partition_counts.push((name.to_owned(), i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)));
         for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-            let name = topic.name.as_deref().unwrap_or_default().to_owned();
-            by_leader.entry(partition.leader_id).or_default().push((name, partition.partition_index));
+            by_leader
+                .entry(partition.leader_id)
+                .or_default()
+                .push((name.to_owned(), partition.partition_index));
         }
     }
     let mut calls = JoinSet::new();
@@ -273,7 +326,7 @@ async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> (Off
         starts.extend(its_starts);
         ends.extend(its_ends);
     }
-    (starts, ends)
+    LogOffsets { partition_counts, starts, ends }
 }
 
 fn is_same_topic(one: &GroupOffset, other: &GroupOffset) -> bool {
@@ -283,9 +336,11 @@ fn is_same_topic(one: &GroupOffset, other: &GroupOffset) -> bool {
 fn lags(
     mut listed: Vec<GroupSummary>,
     described: Vec<GroupDescription>,
-    starts: &Offsets,
-    ends: &Offsets,
+    LogOffsets { partition_counts, starts, ends }: &LogOffsets,
 ) -> Vec<GroupLag> {
+    let unread: HashMap<&str, UnreadTopic> = (partition_counts.iter())
+        .map(|(name, partitions)| (name.as_str(), UnreadTopic::new(name, *partitions, starts, ends)))
+        .collect();
     let mut described: HashMap<String, GroupDescription> =
         described.into_iter().map(|group| (group.group.clone(), group)).collect();
     listed.sort_by(|one, other| one.group.cmp(&other.group));
@@ -296,13 +351,16 @@ fn lags(
             return GroupLag { summary, members: None, total: LagSum::default(), topics: Vec::new() };
         };
         group.set_log_offsets(starts, ends);
-        let topics = group.offsets.chunk_by(is_same_topic);
-        let topics = topics.filter_map(|offsets| Some((offsets.first()?.topic.clone(), LagSum::of(offsets))));
+        let in_topic = |offsets: &[GroupOffset]| {
+            let name = offsets.first()?.topic.as_str();
+            Some((name.to_owned(), unread.get(name).copied().unwrap_or_default().lag_with(offsets)))
+        };
+        let topics: Vec<_> = group.offsets.chunk_by(is_same_topic).filter_map(in_topic).collect();
         GroupLag {
             summary,
             members: Some(group.members.len()),
-            total: LagSum::of(&group.offsets),
-            topics: topics.collect(),
+            total: topics.iter().map(|(_, lag)| *lag).fold(LagSum::default(), LagSum::plus),
+            topics,
         }
     };
     listed.into_iter().map(lag).collect()

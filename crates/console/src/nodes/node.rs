@@ -61,7 +61,7 @@ pub(super) async fn show(
                 Ok(report) => { (problems(&report.status.problems.iter().collect::<Vec<&Problem>>(), "This node reports no problems.")) }
                 Err(reason) => {
                     p.at-risk.missing { (title) " " (reason) ", so its charts are missing." }
-                    (problems(&status.problems.iter().collect::<Vec<&Problem>>(), "The cluster is healthy."))
+                    @if !status.problems.is_empty() { (problems(&status.problems.iter().collect::<Vec<&Problem>>(), "")) }
                 }
             }
             (tiles(&status, broker, report.as_ref().ok()))

@@ -158,9 +158,9 @@ fn reset_form(topic: &str, config: &Config) -> Markup {
     let consequence = match inherited(config) {
         Some(value) => {
             let loss = data_loss(name, now, &value).unwrap_or_default();
-            format!("The topic inherits the value {}. {loss}", setting(name, &value))
+            format!("The topic will inherit the value {}. {loss}", setting(name, &value))
         }
-        None => "The topic uses the default value.".to_owned(),
+        None => "The topic will use the default value.".to_owned(),
     };
     let form = html! {
         form method="post" action={ "/console/topics/" (topic) "/settings" } {
@@ -192,7 +192,7 @@ fn data_loss(name: &str, old: &str, new: &str) -> Option<String> {
             "Compaction will delete replaced records or tombstones sooner.".to_owned()
         }
         "unclean.leader.election.enable" if adds("true") => {
-            "An out-of-sync replica can become the leader, which loses acknowledged records.".to_owned()
+            "An out-of-sync replica will be able to become the leader, which loses acknowledged records.".to_owned()
         }
         _ => return None,
     };

@@ -72,6 +72,30 @@ fn the_lag_of_a_group_that_never_committed_is_not_zero_anywhere() {
     page_with(&node, "/console/groups/new", "<dt>Lag</dt><dd>19,995</dd>");
 }
 
+#[test]
+fn a_stopped_group_lags_in_all_partitions_and_a_skip_never_rewinds() {
+    let node = Node::start(&["--ephemeral"]);
+    ok(&node, &["topic", "create", "orders", "--partitions", "3"]);
+    produce(&node, "orders", "0", &"order\n".repeat(700));
+    produce(&node, "orders", "1", &"order\n".repeat(300));
+    let reset = |target: &str| {
+        post(&node, "/console/groups/billing/offsets", "", &format!("topic=orders&partition=1&{target}"))
+            .status
+    };
+    assert_eq!(reset("to=offset&value=288"), 303);
+    for path in ["/console", "/console/groups", "/console/topics/orders", "/console/groups/billing"] {
+        page_with(&node, path, "<small>up to</small> 712");
+    }
+    let page = page_with(&node, "/console/groups/billing", "to=skip&amp;value=288");
+    assert!(page.contains(">orders-0<") && page.contains(">orders-2<"), "{page}");
+    page_with(&node, "/console/groups/billing?to=latest", "2 partitions without a committed offset");
+
+    assert_eq!(reset("to=skip&value=297"), 303);
+    page_with(&node, "/console/groups/billing?topic=orders&partition=1&to=skip&value=288", "nothing to skip");
+    assert_eq!(reset("to=skip&value=288"), 400);
+    page_with(&node, "/console/groups/billing", "<small>up to</small> 702");
+}
+
 #[tokio::test]
 async fn the_overview_finds_the_largest_of_many_topics_and_groups() {
     let node = Node::start(&["--ephemeral"]);
@@ -123,6 +147,7 @@ fn a_node_that_hangs_is_named() {
         "{overview}"
     );
     assert!(!overview.contains("There are no consumer groups"), "{overview}");
+    assert!(overview.contains("2 of 3") && !overview.contains("is healthy"), "{overview}");
     page_with(&nodes[0], "/console/nodes/3", "The settings are missing");
     nodes[2].signal(Signal::CONT);
 }
