@@ -45,12 +45,14 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
             let code = if status == StatusCode::PAYLOAD_TOO_LARGE { "body_too_large" } else { "bad_body" };
             ApiError::new(status, code, rejection.body_text()).hint("send a smaller request")
         })?;
+        // Some editors and shells start a file with a byte order mark.
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         // serde would also accept an array in field order, which is never intended.
         if body.trim_ascii_start().starts_with(b"[") {
             return Err(bad_body("the body is an array: expected an object"));
         }
-        check_value_count(&body)?;
-        match axum::Json::from_bytes(&body) {
+        check_value_count(body)?;
+        match axum::Json::from_bytes(body) {
             Ok(axum::Json(value)) => Ok(Self(value)),
             // A client error: always 400, whether the syntax or the content is wrong.
             Err(rejection) => Err(bad_body(&rejection.body_text())),

@@ -1,6 +1,7 @@
 //! `/v1/topics/{topic}/records`: producing records, and tailing a topic.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use chronik_records::RecordPart;
 use chronik_schema_registry::{SchemaSelector, SubjectSchema};
 use chronik_schemas::JsonForm;
-use serde::{Deserialize, Serialize};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::client::{authorize_topic, client_of, refusal};
@@ -70,13 +72,40 @@ struct RecordToWrite {
     value: Value,
     /// The value as Base64-encoded bytes.
     value_base64: Option<String>,
-    /// Headers, by name.
-    #[serde(default)]
-    headers: BTreeMap<String, Option<String>>,
+    /// Headers, by name. A name may be repeated.
+    #[serde(default, deserialize_with = "all_headers")]
+    #[schemars(with = "BTreeMap<String, Option<String>>", extend("default" = {}))]
+    headers: Vec<RecordHeader>,
     /// The partition. By default it is derived from the key, as in Kafka's clients.
     partition: Option<i32>,
     /// Milliseconds since the Unix epoch; defaults to the current time.
     timestamp: Option<i64>,
+}
+
+type RecordHeader = (String, Option<String>);
+
+/// Deserializes headers, sorted by name. The values of a repeated name are all kept, in order.
+fn all_headers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RecordHeader>, D::Error> {
+    struct HeadersVisitor;
+
+    impl<'de> Visitor<'de> for HeadersVisitor {
+        type Value = Vec<RecordHeader>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
+            let mut headers: Self::Value = Vec::new();
+            while let Some(header) = entries.next_entry()? {
+                headers.push(header);
+            }
+            headers.sort_by(|(one, _), (other, _)| one.cmp(other));
+            Ok(headers)
+        }
+    }
+
+    deserializer.deserialize_map(HeadersVisitor)
 }
 
 impl Hash for RecordToWrite {
@@ -231,5 +260,19 @@ fn bytes(
         }
         (Value::String(text), None, None) => Ok(Some(Bytes::from(text.clone()))),
         (_, None, None) => Ok(Some(Bytes::from(value.to_string()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_header_keeps_all_its_values() {
+        let record: RecordToWrite =
+            serde_json::from_str(r#"{"headers":{"b":null,"a":"2","a":"1"}}"#).unwrap();
+        let expected = [("a", Some("2")), ("a", Some("1")), ("b", None)];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.map(Bytes::from)));
+        assert_eq!(record.into_new(0, None, None).unwrap().headers, expected);
     }
 }

@@ -27,12 +27,13 @@ pub struct InvalidJson {
     pub column: usize,
 }
 
-/// Parses a key or value that is about to be written. Numbers keep all their digits, and objects their order.
+/// Parses a key or value that is about to be written. Numbers keep all their digits, and objects their order. A
+/// leading byte order mark is skipped.
 ///
 /// # Errors
 /// The text is not JSON, nests deeper than 127 levels, has more than a million values, or repeats a key in an object.
 pub fn parse_value(json: &[u8]) -> Result<Value, InvalidJson> {
-    JsonParser::new(json, true).document()
+    JsonParser::new(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json), true).document()
 }
 
 /// Parses a key or value that is already in a topic. Like [`parse_value`], but the last value of a repeated key wins,
@@ -232,6 +233,7 @@ mod tests {
             assert_eq!(error(json), message);
         }
         assert!(parse_value(b"\"\xff\"").is_err());
+        assert_eq!(parse_value("\u{feff}true".as_bytes()), Ok(Value::Bool(true)));
     }
 
     #[test]

@@ -113,12 +113,13 @@ fn version_3_writes_by_schemas_however_they_are_named() {
         data.as_object_mut().unwrap().extend(named.as_object().unwrap().clone());
         assert_eq!(written(data), by("AVRO", "orders-value", 1), "{named}");
     }
-    // Clients that serialize their own records still work: the first value has the schema id, and the second is not an
-    // order.
-    assert_eq!(
-        (written(json!({ "data": "AAAAAAEAAA==" })), written(json!({ "data": "AQ==" }))),
-        (plain.clone(), plain)
-    );
+    // Clients that serialize their own records still work, because the value has the schema id.
+    assert_eq!(written(json!({ "data": "AAAAAAEAAA==" })), plain);
+    // Other data must fit the topic's schema, even if it is valid Base64.
+    let rejected = write(json!({ "data": "1234" })).1;
+    assert_eq!(rejected["error_code"], 400, "{rejected}");
+    assert!(rejected["message"].as_str().unwrap().contains(r#"set "type":"BINARY""#), "{rejected}");
+    assert_eq!(written(json!({ "type": "BINARY", "data": "1234" })), plain);
     let after_record =
         json!({ "type": "AVRO", "subject_name_strategy": "RECORD_NAME", "schema": ORDER, "data": order });
     assert_eq!(written(after_record), by("AVRO", "shop.Order", 1));

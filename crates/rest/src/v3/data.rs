@@ -192,8 +192,7 @@ impl Data {
     }
 
     /// Encodes untyped data with the topic's latest schema, as Confluent's proxy does. Clients may also rely on the
-    /// `BINARY` default, so that is the fallback if there is no schema, the bytes already carry a schema id, or the
-    /// data does not conform.
+    /// `BINARY` default, so that is the fallback if there is no schema, or the bytes already carry a schema id.
     async fn guessed(
         &self,
         latest: RequestedSchema,
@@ -206,7 +205,15 @@ impl Data {
         }
         match schemas.find(latest).await {
             Ok(schema) => match self.by_schema(&schema).await {
-                Err(_) if bytes.is_some() => self.plain(&DataInterpretation::Binary),
+                Err(EncodingProblem::Unfit(mismatch)) if bytes.is_some() => {
+                    let remedy = r#"to write Base64-encoded bytes without the schema, set "type":"BINARY""#;
+                    let subject = &schema.subject;
+                    Err(error(
+                        400,
+                        400,
+                        format!("the data does not match the schema of {subject}: {mismatch}; {remedy}"),
+                    ))
+                }
                 written => written.map_err(record_error),
             },
             Err(problem) if problem.is_missing() => self.plain(&DataInterpretation::Binary),

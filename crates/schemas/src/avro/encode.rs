@@ -212,7 +212,7 @@ impl AvroEncoder<'_> {
                 (Err(error), _) if self.limits.is_exhausted() => return Err(error),
                 (Err(error), Some(tag)) => fault = Some(error.within(tag)),
                 (Err(error), None) if Some(at) == only => fault = fault.or(Some(error)),
-                (Err(error), None) if self.is_only_type(branches, at) => fault = fault.or(Some(error)),
+                (Err(error), None) if self.is_only_type(branches, at, value) => fault = fault.or(Some(error)),
                 (Err(_), None) => {}
             }
         }
@@ -233,9 +233,9 @@ impl AvroEncoder<'_> {
     }
 
     /// Returns whether the union only makes the logical type at this index optional, so that its error is the cause.
-    fn is_only_type(&self, branches: &[AvroTypeId], at: usize) -> bool {
+    fn is_only_type(&self, branches: &[AvroTypeId], at: usize, value: &Value) -> bool {
         let is_as_expected = |(index, branch): (usize, &AvroTypeId)| match self.types.get(*branch) {
-            one if index == at => self.logical(one).is_some(),
+            one if index == at => self.logical_for(one, value).is_some(),
             one => matches!(one.kind, AvroKind::Null),
         };
         branches.len() <= 2 && branches.iter().enumerate().all(is_as_expected)
@@ -255,7 +255,9 @@ impl AvroEncoder<'_> {
     }
 
     fn bytes(&mut self, one: &AvroType, size: Option<usize>, value: &Value) -> Result<Vec<u8>, ValueFault> {
-        let logical = self.logical(one);
+        let logical = self.logical_for(one, value);
+        // In Avro's JSON encoding, a union's numeric branches take precedence over a decimal.
+        self.lose(OTHER_NOTATION, logical.is_some() && self.form == JsonForm::Standard);
         if let (Some(Logical::Decimal { .. } | Logical::BigDecimal), Value::String(text)) = (logical, value) {
             let has_leading_zero = matches!(text.as_bytes(), [b'0', next, ..] if *next != b'.');
             self.lose(OTHER_NOTATION, has_leading_zero || text.contains(['e', 'E']));
@@ -270,6 +272,16 @@ impl AvroEncoder<'_> {
     /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &AvroType) -> Option<Logical> {
         one.logical.filter(|_| self.form != JsonForm::Standard && !self.is_default)
+    }
+
+    /// Like [`Self::logical`], but a number is a decimal in every form. In Avro's JSON encoding, a string is its bytes.
+    fn logical_for(&self, one: &AvroType, value: &Value) -> Option<Logical> {
+        match one.logical {
+            Some(Logical::Decimal { .. } | Logical::BigDecimal) if value.is_number() && !self.is_default => {
+                one.logical
+            }
+            _ => self.logical(one),
+        }
     }
 
     fn text(&mut self, text: &str) {

@@ -39,6 +39,22 @@ fn logical(kind: &str, name: &str) -> String {
 }
 
 #[test]
+fn in_avros_json_encoding_a_decimal_is_its_bytes_or_a_number() {
+    let encode = |of: &str, value| field(of).encode_as(JsonForm::Standard, &json!({"f": parse(value)}));
+    let price = decimal(20, 2);
+    assert_eq!(encode(&price, "12.50"), Ok(vec![4, 0x04, 0xe2]));
+    assert_eq!(encode(&price, r#""12.50""#), Ok(b"\x0a12.50".to_vec()));
+    let optional = format!(r#"["null",{price}]"#);
+    for value in ["12.5", r#"{"bytes":12.5}"#] {
+        assert_eq!(encode(&optional, value), Ok(vec![2, 4, 0x04, 0xe2]));
+    }
+    for of in [&price, &optional] {
+        assert!(encode(of, "12.505").unwrap_err().0.contains("2 digits after the point"));
+    }
+    assert_eq!(encode(&format!(r#"[{price},"int","long"]"#), "5"), Ok(vec![2, 10]));
+}
+
+#[test]
 fn decimals_keep_every_digit() {
     kept(&decimal(20, 2), "1234567890123456.78", r#""1234567890123456.78""#);
     kept(&decimal(77, 38), r#""12.5""#, &format!(r#""12.5{}""#, "0".repeat(37)));

@@ -201,14 +201,25 @@ fn chain(length: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
 }
 
 #[test]
-fn validation_ends_in_reference_cycles() {
-    for ring in [json!({"$ref": "#"}), json!({"allOf": [{"$ref": "#"}, {"$ref": "#"}]})] {
-        assert_eq!(verdict(&ring, &json!([1])), "valid");
+fn a_reference_cycle_that_consumes_no_input_is_an_error() {
+    let root = json!({"$ref": "#"});
+    let twice = |next| json!({"allOf": [next, next]});
+    for ring in [
+        root.clone(),
+        json!({"not": root}),
+        json!({"if": root, "then": false}),
+        json!({"dependencies": {"a": root}}),
+        chain(100, twice, root.clone()),
+    ] {
+        assert_verdict(&ring, &json!({"a": 1}), "form a cycle");
     }
-    let mut ring = chain(40, |next| json!({"allOf": [next, next]}), json!({"$ref": "#"}));
-    assert_verdict(&ring, &json!(1), "too many steps");
-    ring["unevaluatedProperties"] = json!(false);
-    assert_verdict(&ring, &json!({"a": 1}), "references in a row");
+    assert_eq!(
+        verdict(&json!({"definitions": {"unused": {"$ref": "#/definitions/unused"}}}), &json!(1)),
+        "valid"
+    );
+    let mut closed = chain(70, twice, json!({"items": root}));
+    closed["unevaluatedProperties"] = json!(false);
+    assert_verdict(&closed, &json!({"a": 1}), "references in a row");
 }
 
 #[test]

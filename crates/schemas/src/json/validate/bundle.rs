@@ -6,10 +6,11 @@
 //! - Deep nesting and long paths move to `$defs`, because the compiler recurses and stores the path of each keyword.
 //! - Each subschema has a `type`, which is checked first, so that no subschema is applied without being metered.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use serde_json::{Map, Value, json};
 
+use super::ecma::{self, RegexEngine};
 use super::keywords;
 use crate::json::documents::{DocumentLocation, ReferenceIndex, ReferenceTarget, SchemaDocuments};
 use crate::json::draft::JsonSchemaDraft::{self, Four, Of2019, Of2020, Seven, Six};
@@ -26,7 +27,7 @@ const MAX_DISTANCES: usize = 200_000;
 const MAX_UNEVALUATED: usize = 5_000_000;
 
 /// The maximum length of a chain of references that stays at one value, in a schema with `unevaluated…` keywords. The
-/// compiler follows every such chain recursively, and takes exponential time in a cycle.
+/// compiler follows every such chain recursively.
 const MAX_UNEVALUATED_CHAIN: usize = 64;
 
 /// A subschema moves to `$defs` if its path exceeds this size. Each level counts as `LEVEL_BYTES` plus its name.
@@ -82,7 +83,7 @@ struct Bundler<'a> {
 }
 
 /// # Errors
-/// The schema exceeds a limit, or a reference cannot be resolved.
+/// The schema exceeds a limit, or a reference cannot be resolved or leads back to itself.
 pub(super) fn bundle(documents: &SchemaDocuments) -> Result<SchemaBundle<'_>, String> {
     let mut bundler = Bundler {
         documents,
@@ -111,7 +112,11 @@ pub(super) fn bundle(documents: &SchemaDocuments) -> Result<SchemaBundle<'_>, St
             "it has too many \"unevaluatedProperties\" and \"unevaluatedItems\" for its size".to_owned()
         );
     }
-    if bundler.unevaluated > 0 && has_long_chain(&definitions) {
+    let chain = longest_chain(&definitions).ok_or(
+        "its references form a cycle that applies to the same value forever; a recursive \"$ref\" must be within a \
+         property or an item",
+    )?;
+    if bundler.unevaluated > 0 && chain > MAX_UNEVALUATED_CHAIN {
         return Err(format!(
             "it has \"unevaluatedProperties\" or \"unevaluatedItems\", and more than {MAX_UNEVALUATED_CHAIN} \
              references in a row apply to the same value"
@@ -377,21 +382,38 @@ impl<'a> Bundler<'a> {
                         (if is_dependency { "dependentSchemas" } else { *word }, self.child(at, name, value)?)
                     }
                 };
-                out.entry(word).or_insert(Value::Null)[name] = value;
+                let siblings = out.entry(word).or_insert(Value::Null);
+                let name =
+                    if word == "patternProperties" { name_pattern(name, siblings) } else { name.clone() };
+                siblings[name] = value;
             }
         }
         Ok(())
     }
 }
 
-/// Returns whether references that stay at one value form a cycle, or a chain that exceeds the limit.
-fn has_long_chain(definitions: &Map<String, Value>) -> bool {
-    let mut links = Vec::new();
+/// Translates a pattern of `patternProperties`. If a sibling has the same translation, an alternative that never
+/// matches distinguishes the two.
+fn name_pattern(pattern: &str, siblings: &Value) -> String {
+    let (mut text, _) = ecma::translate(pattern, RegexEngine::Backtracking);
+    while siblings.get(&text).is_some() {
+        text = format!(r"{text}|[^\s\S]{}", siblings.as_object().map_or(0, Map::len));
+    }
+    text
+}
+
+/// Returns the length of the longest chain of references that stay at one value, or `None` if they form a cycle.
+fn longest_chain(definitions: &Map<String, Value>) -> Option<usize> {
+    let mut links: HashMap<&str, Vec<&str>> = HashMap::new();
+    let mut incoming: HashMap<&str, usize> = HashMap::new();
     for (name, definition) in definitions {
         let mut schemas = vec![definition];
         while let Some(schema) = schemas.pop() {
             let target = schema["$ref"].as_str().and_then(|reference| reference.strip_prefix("#/$defs/"));
-            links.extend(target.map(|target| (name.as_str(), target)));
+            if let Some(target) = target {
+                links.entry(name).or_default().push(target);
+                *incoming.entry(target).or_default() += 1;
+            }
             schemas.extend(["not", "if", "then", "else"].iter().filter_map(|word| schema.get(word)));
             schemas.extend(
                 ["allOf", "anyOf", "oneOf"].iter().filter_map(|word| schema[word].as_array()).flatten(),
@@ -399,12 +421,21 @@ fn has_long_chain(definitions: &Map<String, Value>) -> bool {
             schemas.extend(schema["dependentSchemas"].as_object().into_iter().flat_map(Map::values));
         }
     }
-    // Each round removes the first link of every chain.
-    for _ in 0..MAX_UNEVALUATED_CHAIN {
-        let targets: HashSet<&str> = links.iter().map(|(_, target)| *target).collect();
-        links.retain(|(source, _)| targets.contains(source));
+    // Each round removes the first link of every chain. The links of a cycle remain.
+    let mut starts: Vec<&str> = links.keys().copied().filter(|name| !incoming.contains_key(name)).collect();
+    let mut length = 0;
+    while !starts.is_empty() {
+        let targets = starts.iter().filter_map(|name| links.remove(name)).flatten();
+        let mut next = Vec::new();
+        for target in targets {
+            let count = incoming.entry(target).or_insert(1);
+            *count -= 1;
+            next.extend((*count == 0).then_some(target));
+        }
+        starts = next;
+        length += usize::from(!starts.is_empty());
     }
-    !links.is_empty()
+    links.is_empty().then_some(length)
 }
 
 fn is_schema(value: &Value) -> bool {

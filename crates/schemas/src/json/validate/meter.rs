@@ -14,6 +14,7 @@ use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, JsonNumber, Node, NodeIdentity, Object, SerdeJson};
 use serde_json::{Map, Number, Value};
 
+use super::patterns::{MatchCost, NAME_BACKTRACKS};
 use crate::json::decimal::JsonDecimal;
 
 /// The stack that a validation may use, in bytes. Threads have at least twice as much.
@@ -26,8 +27,8 @@ const BYTES_PER_STEP: usize = 16;
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     pub(super) steps: usize,
-    /// The extra steps for 16 bytes of a property name.
-    pub(super) name_steps: usize,
+    /// The extra cost of a property name.
+    pub(super) name_cost: MatchCost,
     /// The number of errors that may be created.
     pub(super) errors: usize,
 }
@@ -35,14 +36,19 @@ pub(super) struct Budget {
 /// What remains of the budget of this thread's validation.
 struct ValidationMeter {
     steps: Cell<usize>,
-    name_steps: Cell<usize>,
+    name_cost: Cell<MatchCost>,
     errors: Cell<usize>,
     stack_start: Cell<usize>,
 }
 
 thread_local! {
     static METER: ValidationMeter = const {
-        ValidationMeter { steps: Cell::new(0), name_steps: Cell::new(0), errors: Cell::new(0), stack_start: Cell::new(0) }
+        ValidationMeter {
+            steps: Cell::new(0),
+            name_cost: Cell::new(MatchCost::FREE),
+            errors: Cell::new(0),
+            stack_start: Cell::new(0),
+        }
     };
 }
 
@@ -53,7 +59,7 @@ thread_local! {
 pub(super) fn run<T>(budget: Budget, validate: impl FnOnce() -> T) -> Result<T, String> {
     METER.with(|meter| {
         meter.steps.set(budget.steps);
-        meter.name_steps.set(budget.name_steps);
+        meter.name_cost.set(budget.name_cost);
         meter.errors.set(budget.errors);
         meter.stack_start.set(stack_position());
     });
@@ -206,7 +212,9 @@ impl<'a> Object<'a, MeteredJson> for MeteredObject<'a> {
 
     fn members(&self) -> Self::MembersIter {
         self.0.iter().map(|(name, value)| {
-            spend(steps_of(name).saturating_mul(1 + METER.with(|meter| meter.name_steps.get())));
+            spend(steps_of(name));
+            let cost = METER.with(|meter| meter.name_cost.get());
+            cost.charge(name, NAME_BACKTRACKS, || "a name in \"patternProperties\"".to_owned());
             (name, MeteredValue(value))
         })
     }

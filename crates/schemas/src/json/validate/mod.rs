@@ -4,6 +4,7 @@
 //! cost of compiling a schema, and [`meter`] that of validating a value.
 
 mod bundle;
+mod ecma;
 mod keywords;
 mod meter;
 mod patterns;
@@ -18,7 +19,7 @@ use serde_json::Value;
 
 use self::bundle::SchemaBundle;
 use self::meter::{Budget, MeteredJson, MeteredValue};
-use self::patterns::CompiledPatterns;
+use self::patterns::{CompiledPatterns, MatchCost};
 use super::documents::SchemaDocuments;
 use crate::SchemaMismatch;
 use crate::json_text::short;
@@ -37,8 +38,8 @@ const COMPILER_STACK: usize = 32 << 20;
 #[derive(Debug)]
 pub(super) struct JsonValidator {
     validator: Validator<MeteredJson>,
-    /// The steps to match 16 bytes of a property name against `patternProperties`.
-    name_steps: usize,
+    /// The cost of matching a property name against `patternProperties`.
+    name_cost: MatchCost,
     /// The size of the longest property name in the schema, which an error may copy.
     longest_name: usize,
 }
@@ -59,11 +60,8 @@ impl JsonValidator {
     fn compile(documents: &SchemaDocuments) -> Result<Self, String> {
         let SchemaBundle { schema, patterns, name_patterns, longest_name } = bundle::bundle(documents)?;
         let patterns = CompiledPatterns::new(patterns)?;
-        let mut name_steps = 0;
-        for group in &name_patterns {
-            name_steps = name_steps.max(group.iter().map(|text| patterns.steps(text)).sum::<Result<_, _>>()?);
-        }
-        let engine = PatternOptions::fancy_regex().backtrack_limit(patterns::FEW_BACKTRACKS);
+        let name_cost = patterns.name_cost(&name_patterns)?;
+        let engine = PatternOptions::fancy_regex().backtrack_limit(patterns::NAME_BACKTRACKS);
         let options = jsonschema::options_for::<MeteredJson>()
             .offline()
             .with_pattern_options(engine)
@@ -72,13 +70,13 @@ impl JsonValidator {
             .with_keyword(keywords::NUMBER, |_, limits, _| keywords::number(limits))
             .with_keyword(keywords::PATTERN, move |_, text, _| keywords::pattern(&patterns, text));
         let validator = options.build(&schema).map_err(|error| invalid_keyword(&error))?;
-        Ok(Self { validator, name_steps, longest_name })
+        Ok(Self { validator, name_cost, longest_name })
     }
 
     /// Validates a value, whose text has `bytes` bytes.
     pub(super) fn check(&self, value: &Value, bytes: usize) -> Result<(), SchemaMismatch> {
         let steps = BASE_STEPS.saturating_add(bytes.saturating_mul(STEPS_PER_BYTE));
-        let budget = Budget { steps, name_steps: self.name_steps, errors: usize::MAX };
+        let budget = Budget { steps, name_cost: self.name_cost, errors: usize::MAX };
         let is_valid = meter::run(budget, || self.validator.is_valid(MeteredValue(value)));
         if is_valid.map_err(|reason| SchemaMismatch(format!("cannot validate the value: {reason}")))? {
             return Ok(());

@@ -1,7 +1,8 @@
 //! Compiles and matches the regular expressions of a schema, within limits.
 //!
 //! The engines report neither the size of an expression nor the work of a match, so each is tried with a small limit
-//! first, and is charged the limit that was enough.
+//! first, and is charged the limit that was enough. A backtracking match cannot be interrupted, so it is charged
+//! its worst case before it runs.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, Validator};
 use serde_json::{Value, json};
 
+use super::ecma::{self, BacktrackingCost, RegexEngine};
 use super::meter;
 use crate::json_text::short;
 
@@ -17,22 +19,64 @@ use crate::json_text::short;
 const MAX_PATTERNS: usize = 2_000;
 const MAX_BYTES: usize = 128 << 20;
 
-/// The size limits of a compiled expression in bytes, with the steps to match 16 bytes.
-const SIZES: [(usize, usize); 3] = [(16 << 10, 16), (256 << 10, 512), (10 << 20, 8192)];
+/// The size limits of a compiled expression in bytes, with the steps to match 16 bytes, and the factor for the cost of
+/// backtracking.
+const SIZES: [(usize, usize, usize); 4] =
+    [(16 << 10, 16, 1), (256 << 10, 512, 4), (1 << 20, 2048, 8), (10 << 20, 8192, 16)];
 
-/// The backtracking limits of expressions with lookaround or backreferences. Property names get only the first.
-pub(super) const FEW_BACKTRACKS: usize = 1_000;
+/// The backtracking limits of expressions with lookaround or backreferences. Property names have only one.
+pub(super) const NAME_BACKTRACKS: usize = 1_000;
 const MAX_BACKTRACKS: usize = 100_000;
-const BACKTRACKS_PER_STEP: usize = 32;
+const BACKTRACKS: [usize; 4] = [32, 1_000, 10_000, MAX_BACKTRACKS];
+
+/// The maximum number of bytes that one backtracking match may read in its worst case.
+const MAX_READS: usize = 64 << 20;
+const READS_PER_STEP: usize = 64;
 
 /// The patterns of a schema, or why they cannot be matched.
 pub(super) struct CompiledPatterns(HashMap<String, Result<Arc<CompiledPattern>, String>>);
 
-/// Validators for one pattern, with their steps per 16 bytes, in the order in which they are tried.
+/// Validators for one pattern.
 pub(super) struct CompiledPattern {
     /// The pattern, for messages.
     pub(super) quoted: String,
+    /// The validators with their backtracking limits, in the order in which they are tried.
     attempts: Vec<(Validator, usize)>,
+    cost: MatchCost,
+}
+
+/// The cost of matching a string against some patterns.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MatchCost {
+    /// The steps for 16 bytes.
+    steps: usize,
+    backtracking: BacktrackingCost,
+}
+
+impl MatchCost {
+    pub(super) const FREE: Self = Self { steps: 0, backtracking: BacktrackingCost { weight: 0, degree: 0 } };
+
+    /// Combines two costs, with their sum or their maximum.
+    fn combine(self, other: Self, with: fn(usize, usize) -> usize) -> Self {
+        let (one, two) = (self.backtracking, other.backtracking);
+        let backtracking =
+            BacktrackingCost { weight: with(one.weight, two.weight), degree: one.degree.max(two.degree) };
+        Self { steps: with(self.steps, other.steps), backtracking }
+    }
+
+    /// Charges the worst case of a match, or ends the validation if that is too much.
+    pub(super) fn charge(self, text: &str, backtracks: usize, pattern: impl FnOnce() -> String) {
+        let reads = self.backtracking.reads(text.len(), backtracks);
+        if reads > MAX_READS {
+            meter::abort(format!(
+                "a string of {} bytes is too long for {}, which needs backtracking; shorten the string, or remove \
+                 the pattern's lookarounds and backreferences",
+                text.len(),
+                pattern()
+            ));
+        }
+        meter::spend(meter::steps_of(text).saturating_mul(self.steps).saturating_add(reads / READS_PER_STEP));
+    }
 }
 
 impl CompiledPatterns {
@@ -44,13 +88,12 @@ impl CompiledPatterns {
         }
         let mut bytes = 0;
         let patterns = texts.into_iter().map(|text| {
-            let quoted = short(&text.into());
-            let pattern = match attempts(text, &mut bytes)? {
-                Some(attempts) => Ok(Arc::new(CompiledPattern { quoted, attempts })),
-                None => {
-                    Err(format!("the pattern {quoted} is too large, or not an ECMA-262 regular expression"))
-                }
-            };
+            let pattern = compile(text, &mut bytes)?.map(Arc::new).ok_or_else(|| {
+                format!(
+                    "the pattern {} is too large, or not an ECMA-262 regular expression",
+                    short(&text.into())
+                )
+            });
             Ok((text.to_owned(), pattern))
         });
         patterns.collect::<Result<_, _>>().map(Self)
@@ -60,17 +103,26 @@ impl CompiledPatterns {
         self.0.get(text).cloned().unwrap_or_else(|| Err("a pattern was not compiled".to_owned()))
     }
 
-    /// Returns the steps of the first attempt to match 16 bytes.
-    pub(super) fn steps(&self, text: &str) -> Result<usize, String> {
-        Ok(self.get(text)?.attempts.first().map_or(0, |(_, steps)| *steps))
+    /// Returns the cost of matching a name against the most expensive of these `patternProperties`.
+    pub(super) fn name_cost(&self, groups: &[Vec<&str>]) -> Result<MatchCost, String> {
+        let mut most = MatchCost::FREE;
+        for group in groups {
+            let mut sum = MatchCost::FREE;
+            for text in group {
+                sum = sum.combine(self.get(text)?.cost, usize::saturating_add);
+            }
+            most = most.combine(sum, usize::max);
+        }
+        Ok(most)
     }
 }
 
 impl CompiledPattern {
     /// Returns whether the pattern matches anywhere in a string. Ends the validation if that cannot be determined.
     pub(super) fn is_in(&self, string: &Value) -> bool {
-        for (validator, steps) in &self.attempts {
-            meter::spend(meter::steps_of(string.as_str().unwrap_or_default()).saturating_mul(*steps));
+        let text = string.as_str().unwrap_or_default();
+        for (validator, backtracks) in &self.attempts {
+            self.cost.charge(text, *backtracks, || format!("the pattern {}", self.quoted));
             match validator.validate(string) {
                 Err(error) if matches!(error.kind(), ValidationErrorKind::BacktrackLimitExceeded { .. }) => {}
                 result => return result.is_ok(),
@@ -84,7 +136,7 @@ impl CompiledPattern {
 }
 
 /// Compiles a pattern with the smallest size limit that is enough, if any, and adds the limits to `bytes`.
-fn attempts(text: &str, bytes: &mut usize) -> Result<Option<Vec<(Validator, usize)>>, String> {
+fn compile(source: &str, bytes: &mut usize) -> Result<Option<CompiledPattern>, String> {
     let mut reserve = |more: usize| {
         *bytes = bytes.saturating_add(more);
         if *bytes <= MAX_BYTES {
@@ -97,26 +149,38 @@ fn attempts(text: &str, bytes: &mut usize) -> Result<Option<Vec<(Validator, usiz
         let engine = PatternOptions::fancy_regex().size_limit(size).backtrack_limit(limit);
         jsonschema::options().with_pattern_options(engine).build(&json!({"pattern": text})).ok()
     };
-    for (size, steps) in SIZES {
+    let (linear_text, _) = ecma::translate(source, RegexEngine::Linear);
+    let (text, worst) = ecma::translate(source, RegexEngine::Backtracking);
+    for (size, steps, factor) in SIZES {
         // Alternatives of literals are compared one by one, and are not subject to the size limit.
-        let steps = steps + text.len() / 64;
+        let steps = steps + source.len() / 64;
+        let compiled = |attempts, worst: BacktrackingCost| {
+            let backtracking = BacktrackingCost { weight: worst.weight.saturating_mul(factor), ..worst };
+            CompiledPattern {
+                quoted: short(&source.into()),
+                attempts,
+                cost: MatchCost { steps, backtracking },
+            }
+        };
         reserve(size)?;
         let linear = jsonschema::options().with_pattern_options(PatternOptions::regex().size_limit(size));
-        if let Ok(validator) = linear.build(&json!({"pattern": text})) {
-            return Ok(Some(vec![(validator, steps)]));
+        if let Ok(validator) = linear.build(&json!({"pattern": linear_text})) {
+            // Word boundaries need backtracking only in `patternProperties`.
+            return Ok(Some(compiled(vec![(validator, 0)], worst.unwrap_or_default())));
         }
+        // The engine has extensions with unknown costs, which are not ECMA-262.
+        let Some(worst) = worst else { continue };
         // The limit applies to each part between groups. Without the outer group, leading lookaheads would be exempt.
-        let is_part =
-            |escape: &&str| escape.starts_with(|next: char| matches!(next, 'b' | 'B' | 'k' | '1'..='9'));
+        let is_part = |escape: &&str| escape.starts_with(|next: char| matches!(next, 'k' | '1'..='9'));
         let parts = 1 + text.matches(['(', ')']).count() + text.split('\\').filter(is_part).count();
         if size.saturating_mul(parts) > MAX_BYTES / 4 {
             break;
         }
-        if backtracking(&format!("(?:{text})"), size, FEW_BACKTRACKS).is_some() {
-            reserve(size * parts)?;
-            let attempt =
-                |limit| Some((backtracking(text, size, limit)?, steps + limit / BACKTRACKS_PER_STEP));
-            return Ok([FEW_BACKTRACKS, MAX_BACKTRACKS].into_iter().map(attempt).collect());
+        if backtracking(&format!("(?:{text})"), size, NAME_BACKTRACKS).is_some() {
+            reserve(2 * size * parts)?;
+            let attempt = |limit| Some((backtracking(&text, size, limit)?, limit));
+            let attempts: Option<_> = BACKTRACKS.into_iter().map(attempt).collect();
+            return Ok(attempts.map(|attempts| compiled(attempts, worst)));
         }
     }
     Ok(None)

@@ -66,6 +66,64 @@ fn patterns_are_matched() {
 }
 
 #[test]
+fn patterns_follow_ecma_262() {
+    for (pattern, matching, other) in [
+        (r"\bfoo\b", "éfooé", "afoo"),
+        (r"\Bfoo", "afoo", "éfoo"),
+        (r"(?!x)\bfoo\B", "éfooa", "fooé"),
+        (r"^[\b]\\b$", "\u{8}\\b", "b"),
+        (r"^[^]$", "\n", "ab"),
+        (r"a[]|b", "b", "a"),
+        (r"^\ud83d\ude00{2}$", "😀😀", "😀"),
+        (r"^[\ud83d\ude00-\ud83d\ude4f\u0041\u0042]+$", "😁AB", "C"),
+        (r"^[\w-.]+$", "a-b.c", "a,b"),
+        (r"^(?!-)[+-\d\s-x]+$", "+-1 x", ","),
+        (r"^{\w{2,}}\<\>$", "{ab}<>", "{a}<>"),
+    ] {
+        let of_string = |text| verdict(&json!({"pattern": pattern}), &json!(text));
+        assert_eq!(of_string(matching), "valid", "{pattern}");
+        assert!(of_string(other).contains("does not match"), "{pattern}: {}", of_string(other));
+        let of_name =
+            |name: &str| verdict(&json!({"patternProperties": {pattern: false}}), &json!({name: 1}));
+        assert!(of_name(matching).contains("is not allowed"), "{pattern}: {}", of_name(matching));
+        assert_eq!(of_name(other), "valid", "{pattern}");
+    }
+    // Both patterns have the same translation.
+    let twins = r#"{"patternProperties":{"[^]":{"minimum":1},"[\\s\\S]":{"maximum":2}}}"#;
+    assert_verdicts(&[(twins, r#"{"a":1}"#, r#"{"a":0}"#), (twins, r#"{"a":2}"#, r#"{"a":3}"#)]);
+}
+
+#[test]
+fn backtracking_is_charged_its_worst_case() {
+    for (pattern, size) in [
+        (r"^(?:(?=[a-z]*$)[a-z])*$", 20_000),
+        (r"(?=.*x)y", 900_000),
+        (r"^(?:(?=(?:(?=a*$)a)*$)a)*$", 1_000),
+        (r"^(?:(?:(?=a)()){60000}){60000}", 1),
+        (r"^(?=a)(?x)(?:(?=a*$)a) *$", 20_000),
+    ] {
+        let text = "a".repeat(size);
+        for (schema, value) in [
+            (json!({"not": {"pattern": pattern}}), json!(text)),
+            (json!({"patternProperties": {pattern: true}}), json!({&text: 1})),
+        ] {
+            let error = verdict(&schema, &value);
+            assert!(error.contains(&format!("{size} bytes is too long")), "{schema}: {error}");
+        }
+    }
+    for (pattern, text) in [
+        (r"^(?=.*[a-z])(?=.*[A-Z])(?=.*\d)(?!.*\s).{8,}$", "aB3".repeat(30_000)),
+        (r"^(?:(?!--).)*$", "a-".repeat(2_500)),
+        (r"(?<!a)b$", "a".repeat(4_000) + "cb"),
+        (r"^(?:(?=[a-z]*$)[a-z])*$", "a".repeat(1_000)),
+        (r"^(?=.{1,253}$)(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z]{2,}$", "node-1.".repeat(35) + "com"),
+        (r"\bend\b", "é ".repeat(100_000) + "end"),
+    ] {
+        assert_eq!(verdict(&json!({"pattern": pattern}), &json!(text)), "valid", "{pattern}");
+    }
+}
+
+#[test]
 fn a_pattern_that_cannot_be_matched_is_an_error_wherever_it_is() {
     let text = "a".repeat(40);
     for pattern in [r"^(a|a|aa)+\1(?=b)", "("] {
