@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::NodeId;
+use chronik_base::{ErrorCode, NodeId};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroup};
 use chronik_protocol::messages::list_groups::ListGroupsRequest;
@@ -352,8 +352,9 @@ impl Client {
         let results = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {
                 ClientError::check(partition.error_code, None, || {
-                    let index = partition.partition_index;
-                    format!("{}-{index} (cannot reset a group with active members)", topic.name)
+                    let has_members = partition.error_code == ErrorCode::UnknownMemberId.code();
+                    let cause = if has_members { " (cannot reset a group with active members)" } else { "" };
+                    format!("{}-{}{cause}", topic.name, partition.partition_index)
                 })
             })
         });

@@ -1,15 +1,19 @@
 //! The access page: lists and edits users, ACLs and quotas.
 
-use chronik_access::{CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind};
+use chronik_access::{
+    CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind, ScramMechanism,
+};
 use chronik_client::{AclBinding, AclBindingFilter, ClientError, ScramUsers, Secret};
+use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
-use chronik_http::{Requester, Routes};
+use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_cluster, page, page_form};
+use crate::values::{from_hexadecimal, hexadecimal};
 
 pub(crate) const PATH: &str = "/console/access";
 
@@ -106,6 +110,25 @@ fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
     }
 }
 
+/// Renders a hidden field for [`exact_value`]. Browsers change control characters, and [`Form`] trims whitespace, so
+/// such values are sent in hexadecimal.
+fn exact_field(name: &str, value: &str) -> Markup {
+    html! {
+        @if value.contains(char::is_control) || value.trim() != value {
+            input type="hidden" name={ (name) "_hex" } value=(hexadecimal(value.as_bytes()));
+        } @else {
+            input type="hidden" name=(name) value=(value);
+        }
+    }
+}
+
+/// Returns the value of an [`exact_field`].
+fn exact_value(form: &Form, name: &str) -> Result<String, ApiError> {
+    let Some(digits) = form.text(&format!("{name}_hex")) else { return form.needed(name).map(str::to_owned) };
+    let value = from_hexadecimal(digits).and_then(|bytes| String::from_utf8(bytes).ok());
+    value.ok_or_else(|| bad(format!("invalid {name}_hex: expected UTF-8 in hexadecimal")))
+}
+
 fn user_deletion(user: &str, is_own: bool) -> Markup {
     let consequence = match is_own {
         true => {
@@ -120,7 +143,7 @@ fn user_deletion(user: &str, is_own: bool) -> Markup {
     };
     let form = html! {
         form method="post" action="/console/access/users/delete" {
-            input type="hidden" name="name" value=(user);
+            (exact_field("name", user))
             button.danger { "Delete " (user) }
         }
     };
@@ -181,7 +204,7 @@ fn removal_of(acl: &AclBinding) -> Markup {
     };
     let form = html! {
         form method="post" action="/console/access/rules/delete" {
-            @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+            @for (name, value) in fields { (exact_field(name, &value)) }
             button.danger { "Remove the ACL" }
         }
     };
@@ -247,18 +270,18 @@ async fn create_acl(requester: Requester, form: Form) -> Result<Response, PageEr
 
 async fn delete_acl(requester: Requester, form: Form) -> Result<Response, PageError> {
     let code = |name: &str| Ok::<i8, PageError>(form.number(name)?.unwrap_or_default());
-    let name = form.needed("resource")?.to_owned();
+    let name = exact_value(&form, "resource")?;
     let is_prefixed = code("pattern")? == Pattern::PREFIXED;
     let kind = ResourceKind::from_code(code("kind")?)
         .ok_or_else(|| bad("the resource type is missing".to_owned()))?;
     let is_allowed = code("permission")? == Permission::Allow.code();
     let acl = AclBinding {
         permission: if is_allowed { Permission::Allow } else { Permission::Deny },
-        principal: form.needed("principal")?.to_owned(),
+        principal: exact_value(&form, "principal")?,
         operation: right_of(form.needed("operation")?)?,
         kind,
         pattern: if is_prefixed { Pattern::Prefixed(name) } else { Pattern::Literal(name) },
-        host: form.needed("host")?.to_owned(),
+        host: exact_value(&form, "host")?,
     };
     let filter = acl.as_filter();
     // A filter without a principal would match the same ACL of every principal.
@@ -281,13 +304,24 @@ async fn set_password(requester: Requester, form: Form) -> Result<Response, Page
     if password.expose().is_empty() {
         return Err(bad("password is required".to_owned()).into());
     }
-    client_of(&requester).set_password(form.needed("name")?, &password).await?;
+    let name = form.needed("name")?;
+    if name.contains(char::is_control) {
+        return Err(bad("the user name must not contain control characters".to_owned()).into());
+    }
+    client_of(&requester).set_password(name, &password).await?;
     Ok(go_to(PATH))
 }
 
 async fn delete_user(requester: Requester, form: Form) -> Result<Response, PageError> {
-    let (client, name) = (client_of(&requester), form.needed("name")?);
-    let mechanisms = client.users().await?.remove(name).unwrap_or_default();
-    client.delete_user(name, mechanisms.into_keys()).await?;
+    let (client, name) = (client_of(&requester), exact_value(&form, "name")?);
+    let mechanisms = if sees_cluster(&requester, Right::Describe) {
+        let missing =
+            || ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("user {name:?} does not exist"));
+        client.users().await?.remove(&name).ok_or_else(missing)?.into_keys().collect()
+    } else {
+        // The broker authorizes the deletion itself, so that the audit log names the user.
+        ScramMechanism::ALL.to_vec()
+    };
+    client.delete_user(&name, mechanisms).await?;
     Ok(go_to(PATH))
 }

@@ -69,6 +69,22 @@ fn form_again(form: &Form) -> Markup {
     }
 }
 
+/// Explains how to get access, if `error` is an ACL denial that does not say so itself.
+fn access_remedy(error: &ApiError) -> Option<&'static str> {
+    let body = error.body();
+    let has_remedy = [&body.message, &body.hint].iter().any(|text| text.contains("chronik acl allow"));
+    (body.code.ends_with("_authorization_failed") && !has_remedy).then_some(
+        "An administrator can find the denied operation in the audit log, and grant it on the Access page or with \
+         `chronik acl allow`.",
+    )
+}
+
+/// Returns the text of an error that is shown inside a page.
+pub(crate) fn inline_message(error: &ApiError) -> String {
+    let message = &error.body().message;
+    access_remedy(error).map_or_else(|| message.clone(), |remedy| format!("{message} {remedy}"))
+}
+
 fn error_page(error: &ApiError, below: &Markup) -> Response {
     let status = error.status();
     let body = error.body();
@@ -85,6 +101,7 @@ fn error_page(error: &ApiError, below: &Markup) -> Response {
             div #failure {
                 p { (prose(&body.message)) }
                 @if !body.hint.is_empty() { p.hint { (prose(&body.hint)) } }
+                @if let Some(remedy) = access_remedy(error) { p.hint { (prose(remedy)) } }
             }
             (below)
             p.actions { a href="/console" { "Go to the overview" } a href="/console/topics" { "Go to the topics" } }

@@ -160,7 +160,7 @@ pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &s
 }
 
 fn path_of(group: &str) -> String {
-    format!("{PATH}/{}", in_path(group))
+    format!("{PATH}/{}", crate::path_name::segment(group))
 }
 
 /// Percent-encodes a group id, which may contain any character, as a path segment.

@@ -16,6 +16,7 @@ mod nodes;
 mod overview;
 mod page;
 mod paging;
+mod path_name;
 mod quotas;
 mod reassignments;
 mod records;
@@ -100,6 +101,7 @@ pub fn routes(
 ) -> Routes {
     // Browsers are redirected from `/` to the first page.
     let routes = overview::add(Routes::new("console", "Web console"))
+        .add(page("/console/", "console_with_slash").public(), async || form::go_to("/console"))
         .add(page("/console/{*path}", "console_nothing").public(), nothing);
     let sections = [
         access::add,

@@ -6,7 +6,9 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{ApiError, AuditDetail, Query, Requester, Routes};
-use chronik_schema_registry::{NewSchema, Reference, RegistryError, SchemaType, SubjectSchema};
+use chronik_schema_registry::{
+    NewSchema, Reference, RegistryError, SchemaType, SubjectSchema, authorize_describe, truncated_name,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -78,7 +80,9 @@ fn reference(line: &str) -> Result<Reference, ApiError> {
         let version = version.trim().parse().ok().filter(|version| *version > 0)?;
         Some(Reference { name: name.trim().to_owned(), subject: subject.trim().to_owned(), version })
     });
-    found.ok_or_else(|| bad(format!("invalid reference {line:?}: expected NAME=SUBJECT:VERSION")))
+    found.ok_or_else(|| {
+        bad(format!("invalid reference {:?}: expected NAME=SUBJECT:VERSION", truncated_name(line)))
+    })
 }
 
 /// Formats a rejection for display: the error, followed by its reasons.
@@ -92,7 +96,7 @@ async fn begin(
     Query(NewSchemaQuery { subject }): Query<NewSchemaQuery>,
 ) -> Result<ConsolePage, PageError> {
     let known = console.registry.subject(&subject).await.map_err(schemas::unavailable)?;
-    let known = known.filter(|subject| schemas::sees(&requester, subject));
+    let known = known.filter(|known| authorize_describe(&requester, &known.name).is_ok());
     let draft = match known.and_then(|mut subject| subject.versions.pop()) {
         None => SchemaDraft { subject, ..SchemaDraft::default() },
         Some(latest) => {
@@ -165,12 +169,12 @@ async fn render_outcome(
         h1 { "New schema" }
         @match &outcome {
             Ok((found, true)) => {
-                p.good role="status" { "The schema is compatible, and would be version " (found.version) " of " (found.subject) "." }
+                p.good role="status" { "The schema is compatible, and would be version " (found.version) " of " (truncated_name(&found.subject)) "." }
                 @if let Some(latest) = &latest {
                     (schemas::difference(latest, found.schema.canonical(), Instant::now() + COMPARING))
                 }
             }
-            Ok((found, false)) => { p role="status" { "The schema is already registered as version " (found.version) " of " (found.subject) "." } }
+            Ok((found, false)) => { p role="status" { "The schema is already registered as version " (found.version) " of " (truncated_name(&found.subject)) "." } }
             Err(words) => { (refusal(words)) }
         }
         (form_of(draft, requester.may_write && matches!(outcome, Ok((_, true)))))

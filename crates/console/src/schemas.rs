@@ -6,14 +6,18 @@ use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, AuditDetail, Path, Requester, Routes};
-use chronik_schema_registry::{Reference, SchemaSelector, SchemaType, SoftDeleted, Subject, SubjectVersion};
+use chronik_http::{ApiError, AuditDetail, Requester, Routes, URL_BYTES_MAX};
+use chronik_schema_registry::{
+    Reference, SchemaSelector, SchemaType, SoftDeleted, Subject, SubjectVersion, authorize_describe,
+    truncated_name,
+};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
 use crate::form::{Form, bad, go_to};
 use crate::groups::in_path;
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page, prose};
+use crate::path_name::{PathName, segment};
 use crate::values::{readable, time_of};
 use crate::{Console, SharedConsole, new_schema};
 
@@ -37,7 +41,18 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 
 /// Returns the path of a subject's page.
 pub(crate) fn path_of(subject: &str) -> String {
-    format!("{PATH}/{}", in_path(subject))
+    format!("{PATH}/{}", segment(subject))
+}
+
+/// Renders a subject's name, as a link unless the URL would be too long.
+fn link(subject: &str) -> Markup {
+    let path = (subject.len() <= URL_BYTES_MAX).then(|| path_of(subject));
+    html! {
+        @match path.filter(|path| path.len() <= URL_BYTES_MAX) {
+            Some(path) => { a href=(path) { (truncated_name(subject)) } }
+            None => { (truncated_name(subject)) }
+        }
+    }
 }
 
 pub(crate) fn type_name(kind: SchemaType) -> &'static str {
@@ -57,7 +72,7 @@ pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &s
             dd {
                 @match latest {
                     Ok(latest) => {
-                        a href=(path_of(&latest.subject)) { (latest.subject) } ": "
+                        (link(&latest.subject)) ": "
                         (type_name(latest.schema.kind())) ", version " (latest.version) ", id " (latest.id)
                     }
                     Err(rejection) if rejection.status() == 404 => {
@@ -66,7 +81,7 @@ pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &s
                             a href={ (new_schema::PATH) "?subject=" (subject) } { "Register " (subject) }
                         }
                     }
-                    Err(rejection) => { span.at-risk { (rejection) } }
+                    Err(rejection) => { span.at-risk { (prose(&rejection.to_string())) } }
                 }
             }
         }
@@ -88,7 +103,7 @@ async fn soft_deleted(
         .map_err(|rejection| unavailable(rejection.to_string()))
 }
 
-pub(crate) fn sees(requester: &Requester, subject: &Subject) -> bool {
+fn sees(requester: &Requester, subject: &Subject) -> bool {
     requester.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic)
 }
 
@@ -122,8 +137,8 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
                     tbody {
                         @for subject in subjects {
                             @if let Some(latest) = subject.versions.last() {
-                                tr data-name=(subject.name) {
-                                    th scope="row" { a href=(path_of(&subject.name)) { (subject.name) } }
+                                tr data-name=(truncated_name(&subject.name)) {
+                                    th scope="row" { (link(&subject.name)) }
                                     td { (latest.kind.name()) }
                                     td.number { (latest.version) }
                                     td.number { (latest.id) }
@@ -138,7 +153,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
         @if !deleted.is_empty() {
             h2 { "Subjects with soft-deleted versions" }
             ul { @for SoftDeleted { subject, versions, .. } in &deleted {
-                li { a href=(path_of(subject)) { (subject) } ": " (chronik_status::count(versions.len() as u64, "version", "versions")) }
+                li { (link(subject)) ": " (chronik_status::count(versions.len() as u64, "version", "versions")) }
             } }
         }
     };
@@ -148,8 +163,11 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
 async fn show(
     State(console): State<SharedConsole>,
     requester: Requester,
-    Path(name): Path<String>,
+    PathName(name): PathName,
 ) -> Result<ConsolePage, PageError> {
+    authorize_describe(&requester, &name).map_err(|denial| {
+        ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", denial.to_string())
+    })?;
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
     let deleted = soft_deleted(&console, &requester, Some(&name)).await?.pop();
     let only_deleted = || {
@@ -161,7 +179,11 @@ async fn show(
     };
     let subject =
         subject.filter(|subject| sees(&requester, subject)).or_else(only_deleted).ok_or_else(|| {
-            ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
+            ApiError::new(
+                StatusCode::NOT_FOUND,
+                "not_found",
+                format!("subject {} does not exist", truncated_name(&name)),
+            )
         })?;
     let may_delete = may_with_topic(&requester, Right::Alter, &subject.topic);
     let has_topic = !console.node.topics(&|topic| topic == subject.topic).is_empty();
@@ -169,7 +191,7 @@ async fn show(
     let shown = newest_that_fit(&subject.versions);
     let newest_first = subject.versions.iter().enumerate().rev().take(shown);
     let body = html! {
-        h1 { (subject.name) }
+        h1 { (truncated_name(&subject.name)) }
         p.actions {
             @if may_with_topic(&requester, Right::Write, &subject.topic) {
                 a href={ (new_schema::PATH) "?subject=" (in_path(&subject.name)) } { "New version" }
@@ -200,7 +222,7 @@ async fn show(
         }
         @if let Some(deleted) = &deleted { (deleted_versions(deleted, may_delete, subject.versions.is_empty())) }
     };
-    Ok(ConsolePage::new(&requester, MenuSection::Schemas, name, body))
+    Ok(ConsolePage::new(&requester, MenuSection::Schemas, truncated_name(&name), body))
 }
 
 fn deleted_versions(deleted: &SoftDeleted, may_delete: bool, is_whole_subject: bool) -> Markup {
@@ -256,11 +278,12 @@ fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Markup {
 async fn delete(
     State(console): State<SharedConsole>,
     requester: Requester,
-    Path(subject): Path<String>,
+    PathName(subject): PathName,
     form: Form,
 ) -> Result<Response, PageError> {
     let (version, permanent) = (form.number::<i32>("version")?, form.text("permanent").is_some());
     if permanent && form.text("name") != Some(subject.trim()) {
+        let subject = truncated_name(&subject);
         return Err(bad(format!("the name entered does not match {subject:?}: nothing was deleted")).into());
     }
     let (mut response, recorded) =
@@ -308,7 +331,7 @@ fn references(references: &[Reference]) -> Markup {
                 "References: "
                 @for (at, Reference { name, subject, version }) in references.iter().enumerate() {
                     @if at > 0 { ", " }
-                    (name) " (" a href=(path_of(subject)) { (subject) } ", version " (version) ")"
+                    (truncated_name(name)) " (" (link(subject)) ", version " (version) ")"
                 }
             }
         }

@@ -94,7 +94,7 @@ impl Writes {
     pub(crate) fn check(self, operation: &Operation, caller: Option<&HttpPeer>) -> Result<(), ApiError> {
         let is_local = caller.is_some_and(|caller| caller.is_local);
         let refused = |why: &str, hint: &str| {
-            let message = format!("{} {} changes state, but {why}", operation.method, operation.path);
+            let message = format!("this request changes state, but {why}");
             Err(ApiError::new(StatusCode::FORBIDDEN, "writes_off", message).hint(hint))
         };
         match self {

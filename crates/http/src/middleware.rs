@@ -216,15 +216,13 @@ async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Re
     }
     // A body of unknown length is counted as it arrives: see `DefaultBodyLimit`.
     let time_limit = operation.time_limit.unwrap_or(rule.options.time_limit);
+    let uri = request.uri().clone();
     match tokio::time::timeout(time_limit, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
-            let message = format!(
-                "{} {} timed out after {} s",
-                operation.method,
-                operation.path,
-                time_limit.as_secs_f64()
-            );
+            let path: String = uri.path().chars().take(200).collect();
+            let message =
+                format!("{} {path} timed out after {} s", operation.method, time_limit.as_secs_f64());
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "timed_out", message)
                 .hint("request less data, or send the body faster")
                 .into_response()

@@ -6,7 +6,7 @@ use chronik_http::Requester;
 
 use crate::contract::Reference;
 use crate::error::RegistryError;
-use crate::names::{seen_from, topic};
+use crate::names::{seen_from, topic, truncated_name};
 use crate::parser::check_reference_count;
 use crate::state::{RegistryState, SchemaVersion};
 
@@ -25,8 +25,9 @@ impl SubjectAuthorizer {
             return Ok(());
         }
         Err(RegistryError::denied(&format!(
-            "{} is not authorized to {operation:?} the {kind:?} {name}",
-            self.0.principal
+            "{} is not authorized to {operation:?} the {kind:?} {}",
+            self.0.principal,
+            truncated_name(name)
         )))
     }
 
@@ -48,17 +49,29 @@ impl SubjectAuthorizer {
         self.0.rights.sees(Operation::Describe, ResourceKind::Topic, topic(subject))
     }
 
-    /// Finds a schema by id under a visible subject, preferably the given one.
+    /// Finds a schema by id under a visible subject, preferably the given one. A denial is not audited, because the id
+    /// may come from a record, and not from the request.
     pub(crate) fn visible<'s>(
         &self,
         state: &'s RegistryState,
         found: (&'s str, &'s SchemaVersion),
-    ) -> Result<(&'s str, &'s SchemaVersion), RegistryError> {
+    ) -> Option<(&'s str, &'s SchemaVersion)> {
         if self.sees(found.0) {
-            return Ok(found);
+            return Some(found);
         }
-        let mut others = state.uses(found.1.id, crate::names::split(found.0).0);
-        others.find(|(subject, _)| self.sees(subject)).ok_or_else(|| {
+        state.uses(found.1.id, crate::names::split(found.0).0).find(|(subject, _)| self.sees(subject))
+    }
+
+    /// Like [`Self::visible`], for an id that the request named. A denial is audited.
+    pub(crate) fn check_id<'s>(
+        &self,
+        state: &'s RegistryState,
+        found: (&'s str, &'s SchemaVersion),
+    ) -> Result<(&'s str, &'s SchemaVersion), RegistryError> {
+        let audited =
+            || self.0.rights.may(Operation::Describe, ResourceKind::Topic, topic(found.0)).then_some(found);
+        // The error must not reveal the subject.
+        self.visible(state, found).or_else(audited).ok_or_else(|| {
             let Requester { principal, .. } = &self.0;
             RegistryError::denied(&format!(
                 "{principal} is not authorized to Describe any topic that uses schema {}",

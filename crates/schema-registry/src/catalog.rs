@@ -80,7 +80,7 @@ impl SchemaScope {
             Self::All => Some(found),
             Self::Topic if is_own(&found) => Some(found),
             Self::Topic => state.uses(found.1.id, split(found.0).0).find(is_own),
-            Self::Principal(caller) => SubjectAuthorizer(caller.clone()).visible(state, found).ok(),
+            Self::Principal(caller) => SubjectAuthorizer(caller.clone()).visible(state, found),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use chronik_http::AuditDetail;
 
 use crate::decide::Incompatibility;
+use crate::names::{NAME_BYTES_MAX, truncated_name};
 
 /// The error code for requests that ACLs deny.
 const DENIED: u32 = 40301;
@@ -65,7 +66,7 @@ impl RegistryError {
     }
 
     pub(crate) fn no_subject(subject: &str) -> Self {
-        Self::new(40401, format!("Subject '{subject}' not found."))
+        Self::new(40401, format!("Subject '{}' not found.", truncated_name(subject)))
     }
 
     pub(crate) fn no_version(version: i32) -> Self {
@@ -124,7 +125,7 @@ impl RegistryError {
 
     pub(crate) fn incompatible(subject: &str, incompatibility: Incompatibility) -> Self {
         let words = incompatibility.to_readable();
-        let details = incompatibility.messages().join(", ");
+        let (subject, details) = (truncated_name(subject), incompatibility.messages().join(", "));
         let message =
             format!("the schema is incompatible with earlier versions of '{subject}', details: [{details}]");
         Self { words, ..Self::new(40901, message) }
@@ -165,7 +166,17 @@ impl RegistryError {
     }
 
     pub(crate) fn subject(written: &str) -> Self {
-        Self::new(42208, format!("invalid subject name {written:?}"))
+        Self::new(42208, format!("invalid subject name {:?}", truncated_name(written)))
+    }
+
+    pub(crate) fn subject_too_long(written: &str) -> Self {
+        let (name, bytes) = (truncated_name(written), written.len());
+        Self::new(
+            42208,
+            format!(
+                "the subject name is {bytes} bytes, which exceeds the limit of {NAME_BYTES_MAX}: {name:?}"
+            ),
+        )
     }
 
     pub(crate) fn rules(problem: &str) -> Self {

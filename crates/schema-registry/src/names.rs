@@ -1,6 +1,14 @@
 //! Subject names. A subject may be in a context, which has its own ids and versions: `:.CONTEXT:SUBJECT`. The default
 //! context `.` is omitted.
 
+use std::borrow::Cow;
+
+/// The maximum length of a new subject's name, in bytes. Even if it is percent-encoded twice, its URLs stay within
+/// [`chronik_http::URL_BYTES_MAX`].
+pub(crate) const NAME_BYTES_MAX: usize = 2048;
+/// The number of characters of a name that errors and pages show: more than the name of any topic's subject.
+const SHOWN_MAX: usize = 300;
+
 /// The context of unqualified subjects.
 pub(crate) const DEFAULT_CONTEXT: &str = ".";
 /// A context without subjects, whose config applies to all contexts that have none.
@@ -57,6 +65,14 @@ pub(crate) fn is_valid(name: &str, settings: bool) -> bool {
     !name.chars().any(char::is_control)
         && !matches!(subject, "__GLOBAL" | "__EMPTY")
         && (settings || (!subject.is_empty() && context != GLOBAL_CONTEXT))
+}
+
+/// Truncates a long name for display, and marks that with an ellipsis.
+pub fn truncated_name(name: &str) -> Cow<'_, str> {
+    match name.chars().nth(SHOWN_MAX) {
+        Some(_) => name.chars().take(SHOWN_MAX).chain(['…']).collect::<String>().into(),
+        None => name.into(),
+    }
 }
 
 /// A prefix that selects subjects.

@@ -50,6 +50,14 @@ pub struct SubjectSchema {
     pub schema: Arc<ParsedSchema>,
 }
 
+/// Authorizes reading a subject that the request named, whether or not it exists. A denial is audited.
+///
+/// # Errors
+/// The caller is not authorized.
+pub fn authorize_describe(caller: &Requester, subject: &str) -> Result<(), RegistryError> {
+    SubjectAuthorizer(caller.clone()).check(Right::Describe, subject)
+}
+
 impl Registry {
     /// Returns a schema of a subject, if the caller may describe it.
     ///
@@ -101,7 +109,7 @@ impl Registry {
         let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
         let look = move |state: &RegistryState, parser: &CachingParser| {
             let found = state.by_id(id, &subject).ok_or_else(RegistryError::no_schema)?;
-            let (subject, version) = rights.visible(state, found)?;
+            let (subject, version) = rights.check_id(state, found)?;
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         };
         self.read_immutable(look).await

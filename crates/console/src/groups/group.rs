@@ -12,7 +12,7 @@ use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_client::{Client, ClientError, GroupDescription, GroupMember, GroupOffset, ReadOptions, To};
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::Response;
-use chronik_http::{Path, Query, Requester};
+use chronik_http::{Query, Requester};
 use chronik_rest::client_of;
 use chronik_status::{count, duration, names};
 use maud::{Markup, html};
@@ -25,6 +25,7 @@ use crate::charts::{ChartUnit, chart};
 use crate::form::{Form, go_to};
 use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose};
 use crate::paging::{ListWindow, Sort};
+use crate::path_name::PathName;
 use crate::values::{now_ms, signed};
 
 /// The time lag costs a fetch per partition, so it is limited to this many partitions, and to [`OLDEST_TIMEOUT`].
@@ -48,7 +49,7 @@ type OldestUnread<'a> = HashMap<(&'a str, i32), (i64, Timestamp)>;
 pub(super) async fn show(
     State(console): State<SharedConsole>,
     requester: Requester,
-    Path(id): Path<String>,
+    PathName(id): PathName,
     Query(query): Query<PartitionQuery>,
     RawQuery(raw): RawQuery,
 ) -> Result<ConsolePage, PageError> {
@@ -344,7 +345,7 @@ fn delete_form(group: &str) -> Markup {
 pub(super) async fn delete(
     State(console): State<SharedConsole>,
     requester: Requester,
-    Path(group): Path<String>,
+    PathName(group): PathName,
 ) -> Result<Response, PageError> {
     let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
     let response = client_of(&requester).send(To::Group(&group), &request).await?;

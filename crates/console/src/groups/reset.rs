@@ -1,10 +1,11 @@
 //! Resets a group's offsets, after a preview that the user confirms.
 
 use chronik_client::{Client, GroupDescription, MoveTo, OffsetMove, TopicPartition};
+use chronik_http::Requester;
 use chronik_http::axum::extract::State;
+use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
-use chronik_http::{Path, Requester};
-use chronik_rest::client_of;
+use chronik_rest::{client_of, refusal};
 use chronik_status::count;
 use maud::{Markup, html};
 
@@ -13,6 +14,7 @@ use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::page::{PageError, error};
 use crate::paging::ListWindow;
+use crate::path_name::PathName;
 use crate::values::{signed, time_from};
 
 /// The fields of a reset. Without `topic` or `partition`, it applies to all that have a committed offset.
@@ -150,15 +152,17 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
 pub(super) async fn reset(
     State(console): State<SharedConsole>,
     requester: Requester,
-    Path(group): Path<String>,
+    PathName(group): PathName,
     form: Form,
 ) -> Result<Response, PageError> {
     let client = client_of(&requester);
     let moves = moves(&client, &group, &form).await?;
     let rejections = client.commit_offsets(&group, moves.iter().map(OffsetMove::commit)).await?;
     console.surveys.clear();
-    rejections
-        .into_iter()
-        .next()
-        .map_or_else(|| Ok(go_to(&path_of(&group))), |rejection| Err(rejection.into()))
+    let Some(error) = rejections.into_iter().next().map(refusal) else { return Ok(go_to(&path_of(&group))) };
+    Err(match error.status() {
+        StatusCode::FORBIDDEN => error.hint("Resetting offsets needs Read on the group and on its topics."),
+        _ => error,
+    }
+    .into())
 }

@@ -23,6 +23,7 @@ use self::editor::RecordEditor;
 use self::encoding::{CopiedRecord, EncodedDraft, RecordEncoder};
 use super::tabs;
 use crate::SharedConsole;
+use crate::failure::inline_message;
 use crate::form::{Form, bad, go_to};
 use crate::page::{self, ConsolePage, MenuSection, PageError, own_form, page, page_form};
 use crate::values::{now_ms, signed};
@@ -183,11 +184,11 @@ async fn produce_form(
     let mut draft = RecordDraft::of_form(form)?;
     let encoded = encode(encoder, &mut draft).await;
     let (status, problem) = match encoded.as_ref().map(EncodedDraft::record) {
-        Err(error) => (error.status(), error.body().message.clone()),
+        Err(error) => (error.status(), inline_message(error)),
         Ok(Err(error)) => (error.status(), "Nothing was produced: correct the marked field.".to_owned()),
         Ok(Ok(record)) => match produce(encoder, form, &record, partitions).await {
             Ok(sent) => return Ok(go_to(&next(sent))),
-            Err(error) => (error.status(), error.body().message.clone()),
+            Err(error) => (error.status(), inline_message(&error)),
         },
     };
     let editor = RecordEditor::new(encoder, &draft, partitions).await;

@@ -4,7 +4,7 @@ use super::candidate::{CandidateSchema, SchemaRequest};
 use super::{RegistryDecision, compatibility};
 use crate::contract::RuleSet;
 use crate::error::RegistryError;
-use crate::names::{is_valid, split};
+use crate::names::{NAME_BYTES_MAX, is_valid, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::record::{ContextValue, RegistryKey, RegistryValue, SchemaValue};
 use crate::schema::Schema;
@@ -35,6 +35,10 @@ pub(crate) fn register(
 ) -> Result<RegistryDecision<RegisteredVersion>, RegistryError> {
     if !is_valid(subject, false) {
         return Err(RegistryError::subject(subject));
+    }
+    // Existing subjects may have longer names.
+    if subject.len() > NAME_BYTES_MAX && state.versions(subject).is_empty() {
+        return Err(RegistryError::subject_too_long(subject));
     }
     if let Some(problem) = request.rule_set.as_ref().and_then(|rules| RuleSet::check(rules).err()) {
         return Err(RegistryError::rules(&problem));

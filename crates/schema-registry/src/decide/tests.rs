@@ -76,6 +76,22 @@ fn contexts_have_their_own_ids_and_subjects() {
 }
 
 #[test]
+fn only_new_subjects_have_a_name_limit() {
+    let mut registry = Registry::default();
+    let longest = "é".repeat(1024);
+    assert_eq!(registry.register(&longest, text(json!("int"))), Ok((1, 1)));
+    let longer = format!("{longest}x");
+    assert_eq!(registry.register(&longer, text(json!("int"))), Err(42208));
+    assert_eq!(registry.register(&format!(":.{longest}:a"), text(json!("int"))), Err(42208));
+
+    let schema = &registry.state.versions(&longest)[0].schema;
+    let value = crate::record::RegistryValue::Schema(register::schema_value(&longer, 1, 1, schema, false));
+    let key = RegistryKey::Schema { subject: longer.clone(), version: 1 };
+    registry.state.apply(&key.write(), Some(&value.write()), 0).unwrap();
+    assert_eq!(registry.register(&longer, text(json!("long"))), Ok((2, 2)));
+}
+
+#[test]
 fn references_are_resolved_and_protected_from_deletion() {
     let mut registry = Registry::default();
     let address = record("Address", json!([{"name": "city", "type": "string"}]));

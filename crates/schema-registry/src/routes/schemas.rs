@@ -13,7 +13,6 @@ use serde::Deserialize;
 use super::options::{DELETED, FORMAT, SubjectQuery, paged};
 use super::response::{ContextId, SchemaResponse, SubjectVersionPair};
 use super::{Pagination, RegistryRequest, aliased, common, flag, text, with_response};
-use crate::authorization::SubjectAuthorizer;
 use crate::error::RegistryError;
 use crate::names::{Prefix, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
@@ -282,7 +281,7 @@ async fn get_by_id(
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name.clone());
         let (subject, version) =
-            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
+            rights.check_id(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         let mut response = SchemaResponse::of_id(version);
         response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         if !query.subject.is_empty() {
@@ -304,7 +303,7 @@ async fn get_text(
     let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) =
-            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
+            rights.check_id(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         Ok((version.schema.kind, formatted(state, parser, subject, &version.schema, &query.format)?))
     };
     incoming.text(registry.read_immutable(look).await)
@@ -321,7 +320,7 @@ async fn uses<T: Send + 'static>(
     let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
         let (subject, _) =
-            rights.visible(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
+            rights.check_id(state, state.by_id(id, &name).ok_or_else(RegistryError::no_schema)?)?;
         let deleted = DeletedFilter::shown(query.deleted);
         let uses = state.uses(id, split(subject).0);
         let uses = uses.filter(|(subject, version)| deleted.admits(version.deleted) && rights.sees(subject));
@@ -357,15 +356,10 @@ async fn versions(
     incoming.respond(uses(&registry, &incoming, id, query, shown).await)
 }
 
-/// Finds a schema by GUID in each context, under a subject that is visible to the caller.
-fn seen_by_guid<'s>(
-    state: &'s RegistryState,
-    rights: &SubjectAuthorizer,
-    guid: &str,
-) -> impl Iterator<Item = Result<(&'s str, &'s SchemaVersion), RegistryError>> {
+/// Finds a schema by GUID in each context.
+fn by_guid<'s>(state: &'s RegistryState, guid: &str) -> impl Iterator<Item = (&'s str, &'s SchemaVersion)> {
     let ids = SchemaGuid::parse(guid).into_iter().flat_map(move |guid| state.ids_of_guid(guid));
-    let found = ids.filter_map(move |(context, id)| state.uses(id, context).next());
-    found.map(move |found| rights.visible(state, found))
+    ids.filter_map(move |(context, id)| state.uses(id, context).next())
 }
 
 async fn get_by_guid(
@@ -376,8 +370,9 @@ async fn get_by_guid(
 ) -> Response {
     let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, parser: &CachingParser| {
-        let found = seen_by_guid(state, &rights, &guid).reduce(Result::or);
-        let (subject, version) = found.ok_or_else(RegistryError::no_schema)??;
+        let visible = by_guid(state, &guid).find_map(|found| rights.visible(state, found));
+        let found = visible.or_else(|| by_guid(state, &guid).next()).ok_or_else(RegistryError::no_schema)?;
+        let (subject, version) = rights.check_id(state, found)?;
         let mut response = SchemaResponse::of_id(version);
         response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         Ok(response)
@@ -392,7 +387,7 @@ async fn ids(
 ) -> Response {
     let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, _: &CachingParser| {
-        let seen = seen_by_guid(state, &rights, &guid).flatten();
+        let seen = by_guid(state, &guid).filter_map(|found| rights.visible(state, found));
         let id = |(subject, version): (&str, &SchemaVersion)| ContextId {
             context: split(subject).0.to_owned(),
             id: version.id,

@@ -279,3 +279,82 @@ fn a_topic_shows_its_acls_and_what_the_user_may_not_see() {
     }
     assert!(page("/console/access", &admin).contains(">10 MiB<"));
 }
+
+#[test]
+fn unusual_names_work_or_are_rejected() {
+    let node = node_with_topic();
+    let register = |subject: &str| {
+        post(&node, "/console/new-schema", "", &form(&[("subject", subject), ("schema", "\"int\"")]))
+    };
+    let rejected = register(&"W".repeat(100_000));
+    let error = between(&rejected.body, "role=\"alert\"", "</div>");
+    assert!(rejected.status == 422 && error.contains("limit of 2048") && error.len() < 500, "{error}");
+    let longest = register(&"é".repeat(1024));
+    assert_eq!(get(&node, longest.header("location")).status, 200);
+    assert!(get(&node, "/console/schemas").body.contains(&format!(">{}…</a>", "é".repeat(300))));
+
+    for (name, segment) in [(".", ".!"), ("..", "..!"), ("..!", "..%21")] {
+        assert_eq!(register(name).header("location"), format!("/console/schemas/{segment}"));
+        let group = format!("/console/groups/{segment}");
+        let reset = post(&node, &format!("{group}/offsets"), "", "to=latest&topic=t&partition=0");
+        assert_eq!(reset.header("location"), group);
+        for path in [format!("/console/schemas/{segment}"), group] {
+            assert_eq!(between(&get(&node, &path).body, "<h1>", "</h1>"), name);
+        }
+    }
+    assert_eq!(get(&node, "/console/").header("location"), "/console");
+
+    assert_eq!(post(&node, "/console/access/users", "", "name=a%0Ab&password=long-secret").status, 400);
+    let missing = post(&node, "/console/access/users/delete", "", "name=absent");
+    assert!(missing.status == 404 && missing.body.contains("does not exist"), "{}", missing.body);
+}
+
+#[test]
+fn denials_are_audited_and_name_a_remedy() {
+    let folder = tempfile::tempdir().unwrap();
+    let password = folder.path().join("password");
+    std::fs::write(&password, "admin-secret").unwrap();
+    let file = password.to_str().unwrap();
+    let mut node = Node::start(&[
+        "--ephemeral",
+        "--log-level",
+        "info",
+        "--security",
+        "required",
+        "--admin-password-file",
+        file,
+    ]);
+    let log_in = |user: &str| {
+        let entered = post(&node, "/console/sign-in", "", &format!("user={user}&password={user}-secret"));
+        format!("Cookie: {}\r\n", entered.header("set-cookie").split(';').next().unwrap())
+    };
+    let admin = log_in("admin");
+    let reset = "to=latest&topic=t&partition=0";
+    for (path, fields) in [
+        ("topics", "name=t"),
+        ("groups/g/offsets", reset),
+        ("new-schema", "subject=hidden-value&schema=%22int%22"),
+        ("access/users", "name=writer&password=writer-secret"),
+        ("access/rules", "principal=User:writer&operation=Write&kind=topic&resource=t"),
+        ("access/rules", "principal=User:writer&operation=Describe&kind=group&resource=g"),
+    ] {
+        assert_eq!(post(&node, &format!("/console/{path}"), &admin, fields).status, 303, "{path}");
+    }
+    let writer = log_in("writer");
+    let record = "value=1&value_as=schema:1";
+    let denials = [
+        post(&node, "/console/topics/t/produce", &writer, record),
+        post(&node, "/console/access/users/delete", &writer, "name=target"),
+        post(&node, "/console/groups/g/offsets", &writer, reset),
+        send(&node, "GET", "/console/schemas/other-value", &writer, ""),
+        send(&node, "GET", "/console/topics/secret", &writer, ""),
+    ];
+    for denial in &denials {
+        assert!(denial.status == 403 && denial.body.contains(">chronik acl allow"), "{}", denial.body);
+        assert!(!denial.body.contains("active members") && !denial.body.contains('`'), "{}", denial.body);
+    }
+    assert!(denials[2].body.contains("needs Read on the group"), "{}", denials[2].body);
+    for target in ["resource=\"hidden\"", "user target", "resource=\"other\""] {
+        assert!(node.expect_log(target).contains("User:writer"), "{target}");
+    }
+}

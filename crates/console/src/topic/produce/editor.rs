@@ -189,14 +189,14 @@ impl<'a> RecordEditor<'a> {
         let size = |encoded: &[u8]| bytes(encoded.len() as u64);
         let content = html! {
             @match outcome {
-                Some(Err(error)) => { span.failing { (error.body().message) } " " }
+                Some(Err(error)) => { span.failing { (page::prose(&error.body().message)) } " " }
                 Some(Ok(EncodedPart { bytes: Some(encoded), origin })) => @match origin {
                     PartOrigin::Schema(id) => { span.good { "Matches schema " (id) } ", " (size(encoded)) ". " }
                     PartOrigin::Original => { "Unchanged, " (size(encoded)) ". " }
                     PartOrigin::Form => { (size(encoded)) ". " }
                 },
                 Some(Ok(_)) => {}
-                None => { @if let Some(problem) = &choices.problem { span.at-risk { (problem) } } }
+                None => { @if let Some(problem) = &choices.problem { span.at-risk { (page::prose(problem)) } } }
             }
             @if let Some(subject) = choices.subject.as_ref().filter(|_| skips_schema) {
                 span.at-risk { "Consumers that expect the schema of " (subject) " cannot read text." }
@@ -211,7 +211,7 @@ impl<'a> RecordEditor<'a> {
 
     fn headers_status(&self, error: Option<&ApiError>) -> Markup {
         let content = html! {
-            @if let Some(error) = error { span.failing { (error.body().message) } }
+            @if let Some(error) = error { span.failing { (page::prose(&error.body().message)) } }
             @else if self.draft.headers.format == FieldFormat::Original { "The headers are copied, but cannot be edited here." }
         };
         status("headers", content)
