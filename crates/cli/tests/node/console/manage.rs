@@ -165,7 +165,7 @@ fn configs_accept_units_and_losing_records_needs_confirmation() {
     let page = || get(&node, "/console/topics/t").body;
     assert!(page().contains("64 MiB</span> <code>67108864</code>"), "{}", page());
     assert!(
-        page().contains("inherits the value 7 days. Records older than 7 days will be deleted"),
+        page().contains("will inherit the value 7 days. Records older than 7 days will be deleted"),
         "{}",
         page()
     );
