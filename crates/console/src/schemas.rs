@@ -129,7 +129,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
         } @else {
             div.bar {
                 label { "Filter " input type="search" data-filter="schemas" placeholder="subject name"; }
-                span.hint { (subjects.len()) " subjects" }
+                span.hint { (chronik_status::count(subjects.len() as u64, "subject", "subjects")) }
             }
             div.scroll {
                 table.sortable #schemas {

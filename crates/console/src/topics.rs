@@ -9,7 +9,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
 use chronik_http::{Query, Requester, Routes};
 use chronik_rest::client_of;
-use chronik_status::TopicSummary;
+use chronik_status::{TopicSummary, count};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -77,7 +77,7 @@ async fn list(
             label { "Filter " input type="search" name="find" value=(filter.find) placeholder="topic name" autofocus; }
             (sort.field())
             button { "Show" }
-            span.hint { (number(all as u64)) " topics, " (number(partitions as u64)) " partitions" }
+            span.hint { (count(all as u64, "topic", "topics")) ", " (count(partitions as u64, "partition", "partitions")) }
         }
         @if may_with_cluster(&requester, Right::Create) { (new_topic()) }
         div #topics data-refresh="10" {

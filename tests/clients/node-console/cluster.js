@@ -243,13 +243,14 @@ test('a cluster with traffic looks like the screenshot in the docs', async (cont
   for (const [topic, partitions] of [['orders', '6'], ['payments', '3'], ['clicks', '12']]) {
     chronik(broker, ['topic', 'create', String(topic), '--partitions', String(partitions)])
   }
-  const page = await open(context, `http://${broker}`, { viewport: { width: 1100, height: 620 } })
+  const page = await open(context, `http://${broker}`, { viewport: { width: 1280, height: 770 } })
   // The chart starts at the second sample, ten seconds after startup.
   for (let second = 0; second < 22; second++) {
     const lines = Array.from({ length: 200 + 150 * (second % 5) }, (_, at) => `{"order":${at}}`).join('\n')
     chronik(broker, ['produce', 'orders'], `${lines}\n`)
     await new Promise((resolve) => setTimeout(resolve, 1000))
   }
+  chronik(broker, ['group', 'reset-offsets', 'billing', '--topic', 'orders', '--to-earliest', '--execute'])
   await page.goto('/')
   await page.locator('.history path[d^="M"]').first().waitFor({ state: 'attached' })
   // Regenerate the documentation's screenshot if its path is given.

@@ -4,5 +4,7 @@ source "$(dirname "$0")/../common.sh"
 CHROMIUM=$(command -v chromium || command -v chromium-browser || command -v google-chrome) ||
   die "needs Chromium (Debian's package chromium); install it, or skip this suite"
 export CHROMIUM
+# The job tests run on three nodes, with axe on every page.
+: "${CHRONIK_SUITE_TIMEOUT:=900}"
 secured
 node_tests

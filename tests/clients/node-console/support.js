@@ -62,9 +62,9 @@ function chronik(broker, args, input = '') {
  * @param {Page} page
  */
 async function inaccessible(page) {
-  await page.evaluate(axe)
+  if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe)
   // @ts-expect-error axe is a global of the page.
-  const { violations } = await page.evaluate(() => axe.run())
+  const { violations } = await page.evaluate(() => axe.run({ resultTypes: ['violations'] }))
   return violations.map((/** @type {{ id: string, nodes: { html: string }[] }} */ one) => `${one.id}: ${one.nodes[0]?.html}`)
 }
 
