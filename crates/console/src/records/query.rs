@@ -84,6 +84,7 @@ impl RecordQuery {
             .find_map(|direction| Some((direction, form.text(direction.name())?)));
         Ok(Self {
             start,
+            // A part of an `i32` range, so the casts are exact.
             partitions: partitions.start as i32..partitions.end as i32,
             limit: form.number("limit")?.unwrap_or(RECORDS).clamp(1, RECORDS_MAX),
             columns: columns(form)?,

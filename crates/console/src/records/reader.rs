@@ -71,6 +71,7 @@ impl<'a> RangeReader<'a> {
             while let Some((partition, range)) = if room > 0 { pending.pop_front() } else { None } {
                 let offsets = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
                 let size = offsets.saturating_mul(self.offset_bytes).saturating_add(self.batch_bytes);
+                // The limit also keeps the cast to `i32` exact.
                 let size = size.min(RANGE_BYTES_MAX);
                 room = room.saturating_sub(size);
                 fetches.insert(partition, PartitionFetch { offset: range.start, max_bytes: size as i32 });

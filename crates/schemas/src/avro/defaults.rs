@@ -1,5 +1,5 @@
-//! Validates field defaults against their types. Schemas with invalid defaults may be registered, so only normalized
-//! schemas are checked.
+//! Validates field defaults against their types. Stored and imported schemas may have invalid defaults, so this is
+//! separate from parsing.
 
 use serde_json::Value;
 
