@@ -120,7 +120,18 @@ pub fn load(
         }
         None => None,
     };
-    let mut settings = Settings::load(&Sources { mode, flags, environment, file })?;
+    let mut settings =
+        Settings::load(&Sources { mode, flags, environment, file, mount_points: mount_points() })?;
     settings.rewrite_paths(home::expand)?;
     Ok(settings)
+}
+
+/// Returns the paths at which file systems are mounted, or none on a system that does not list them.
+fn mount_points() -> Vec<String> {
+    let mounts = std::fs::read("/proc/self/mounts").unwrap_or_default();
+    String::from_utf8_lossy(&mounts)
+        .lines()
+        .filter_map(|line| line.split(' ').nth(1))
+        .map(str::to_owned)
+        .collect()
 }

@@ -17,6 +17,7 @@
 
 mod address;
 mod alter;
+mod container;
 mod describe;
 mod error;
 mod file;

@@ -80,6 +80,10 @@ node_settings! {
     ephemeral: bool = "ephemeral", ValueType::Bool, None, Some("false"), AtStart, Node;
     /// Shut down when standard input closes, so that the node exits with its parent process.
     until_stdin_closes: bool = "until.stdin.closes", ValueType::Bool, None, Some("false"), AtStart, Node;
+    /// The node runs in a container; the image sets this. `listen` then defaults to `0.0.0.0:9092`, and `data.dir` to
+    /// `/var/lib/chronik` or to a volume that is mounted where Kafka's images keep data. The `KAFKA_*` variables of
+    /// those images apply too. See `docs/guides/migrate-from-kafka.md`.
+    container: bool = "container", ValueType::Bool, None, Some("false"), AtStart, Node;
 
     /// The voters of the cluster, including this node, each as ID@HOST:PORT. Use the same list on each of the 2, 3 or 5
     /// nodes. A new cluster forms only when all of them are running and none has data. An empty node that finds an

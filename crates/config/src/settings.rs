@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::address::{read_addresses, read_advertised, read_hosts, read_listened, read_origins, read_peers};
+use crate::container;
 use crate::error::{ConfigError, ConfigErrors, variable_near};
 use crate::file;
 use crate::ip_range::IpRange;
@@ -63,6 +64,8 @@ pub struct Sources {
     pub environment: Vec<(String, String)>,
     /// The configuration file, if there is one: its path for messages, and its text.
     pub file: Option<(String, String)>,
+    /// The paths at which file systems are mounted. In a container, they show which volume is meant for the data.
+    pub mount_points: Vec<String>,
 }
 
 /// A value and its source.
@@ -178,6 +181,9 @@ impl Settings {
                 }
                 Err(problems) => errors.extend(problems),
             }
+        }
+        if container::is_container(&loaded) {
+            container::apply_defaults(&mut loaded, &sources.mount_points);
         }
         errors.extend(quorum.as_ref().and_then(kraft::KraftQuorum::check_role));
         errors.extend(loaded.ordering_conflict());
@@ -480,7 +486,7 @@ mod tests {
             flags: own(flags),
             environment: own(environment),
             file: Some(("chronik.toml".to_owned(), file.to_owned())),
-            mode: None,
+            ..Sources::default()
         }
     }
 
