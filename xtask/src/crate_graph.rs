@@ -6,7 +6,7 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The subset of `cargo metadata` that tidy reads.
+/// The subset of `cargo metadata` that tidy and dist read.
 #[derive(Deserialize)]
 pub struct Metadata {
     pub packages: Vec<Package>,
@@ -20,6 +20,8 @@ pub struct Package {
     pub id: String,
     pub name: String,
     pub version: String,
+    #[serde(default)]
+    pub authors: Vec<String>,
     pub manifest_path: PathBuf,
     pub license: Option<String>,
     pub license_file: Option<PathBuf>,
@@ -58,11 +60,16 @@ pub struct EdgeKind {
 impl Metadata {
     /// Loads the graph for the host platform, with `features` (as CRATE/FEATURE) in addition to the defaults.
     pub fn load(features: &[String]) -> Result<Self> {
+        Self::load_for(&shell::host()?, features)
+    }
+
+    /// Like [`Metadata::load`], for a target triple.
+    pub fn load_for(target: &str, features: &[String]) -> Result<Self> {
         let text = shell::output(shell::cargo()?.args([
             "metadata",
             "--format-version=1",
             "--filter-platform",
-            &shell::host()?,
+            target,
             "--features",
             &features.join(","),
         ]))?;

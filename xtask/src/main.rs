@@ -14,6 +14,7 @@ mod compare;
 mod coverage;
 mod crate_graph;
 mod demo;
+mod dist;
 mod guard;
 mod kafka_settings;
 mod long_tests;
@@ -47,6 +48,8 @@ enum Command {
     Tidy,
     /// Runs the unit, property and end-to-end tests and the client suites; with --long, the checks that CI skips.
     Test(test_run::Args),
+    /// Builds the release artifacts: tarballs, packages, images, wheels, npm packages and the Helm chart.
+    Dist(dist::Args),
     /// Builds the release binary and streams real data through it, with a kill -9 in mid-stream.
     Demo(demo::DemoArgs),
     /// Benchmarks Chronik in every mode against Apache Kafka and the baseline server, and writes the report.
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
         Command::Codegen { check } => codegen::run(check),
         Command::Tidy => tidy::run(),
         Command::Test(args) => test_run::run(&args),
+        Command::Dist(args) => dist::run(&args),
         Command::Demo(args) => demo::demo(&args),
         Command::Bench(args) => bench::run(&args),
         Command::AclCompare(args) => acl_compare::run(&args),
