@@ -275,6 +275,7 @@ impl ValueType {
             ValueType::Short { min, max } => bounds(min, max, i64::from(i16::MAX)),
             ValueType::Int { min, max } => bounds(min, max, i64::from(i32::MAX)),
             ValueType::Long { min, max } => bounds(min, max, i64::MAX),
+            ValueType::Double { min, max: f64::MAX } => Some(format!("at least {min}")),
             ValueType::Double { min, max } => Some(format!("{min} to {max}")),
             ValueType::Text | ValueType::Secret => None,
             ValueType::Choice(words) => Some(format!("one of {}", words.join(", "))),
