@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Sourced by the run.sh of every client suite, from the suite's own folder:
 #   source "$(dirname "$0")/../common.sh"
 # Environment:

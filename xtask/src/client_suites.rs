@@ -1,10 +1,12 @@
-//! Runs the suites in tests/clients. Each is a directory with a `run.sh` whose last line is "N passed, N failed".
+//! Runs the suites in tests/clients and tests/install. Each is a directory with a `run.sh` whose last line is
+//! "N passed, N failed".
 
 use crate::shell;
 use crate::test_run::Outcome;
 use crate::toolchains::language;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,23 +15,37 @@ use std::time::Instant;
 /// Number of languages tested in parallel. Installation waits on the network, and clients wait on timeouts.
 const PARALLEL_LANGUAGES: usize = 2;
 
-/// A directory in tests/clients.
+/// The directories of the suites, each with the prefix of their names.
+const DIRECTORIES: [(&str, &str); 2] = [("tests/clients", ""), ("tests/install", "install-")];
+
+/// A directory in tests/clients or tests/install.
 pub struct ClientSuite {
     pub name: String,
     /// Skipped with `--without`.
     pub is_skipped: bool,
+    /// Additional environment variables.
+    pub variables: Vec<(&'static str, OsString)>,
     script: PathBuf,
 }
 
 /// Returns the suites, restricted to `only` if it is given. Suites named in `without` are marked as skipped.
 pub fn find(without: &[String], only: Option<&[String]>) -> Result<Vec<ClientSuite>> {
-    let directory = shell::root()?.join("tests/clients");
     let mut suites = Vec::new();
-    for entry in fs::read_dir(&directory).with_context(|| format!("listing {}", directory.display()))? {
-        let path = entry?.path();
-        let script = path.join("run.sh");
-        if let Some(name) = path.file_name().and_then(|name| name.to_str()).filter(|_| script.is_file()) {
-            suites.push(ClientSuite { name: name.to_owned(), is_skipped: names(without, name), script });
+    for (directory, prefix) in DIRECTORIES {
+        for entry in
+            fs::read_dir(shell::root()?.join(directory)).with_context(|| format!("listing {directory}"))?
+        {
+            let entry = entry?;
+            let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+            let script = entry.path().join("run.sh");
+            if script.is_file() {
+                suites.push(ClientSuite {
+                    is_skipped: names(without, &name),
+                    name,
+                    variables: vec![],
+                    script,
+                });
+            }
         }
     }
     suites.sort_by(|a, b| a.name.cmp(&b.name));
@@ -97,6 +113,7 @@ impl ClientSuite {
         let (mut counts, mut printed) = (None, Vec::new());
         let mut command = Command::new(&self.script);
         command.env("CHRONIK_BIN", broker).env("CHRONIK_CLIENTS_DIR", &installs);
+        command.env("XTASK", shell::target_dir()?.join("debug/xtask")).envs(self.variables.iter().cloned());
         let status = shell::lines(&mut command, |line| {
             shell::line(format_args!("  {}: {line}", self.name));
             counts = closing_line(line).or(counts);

@@ -4,7 +4,7 @@
 //! conformance suites are downloaded once, into the target directory.
 
 use crate::test_run::{self, Outcome};
-use crate::{kafka_settings, maven, shell};
+use crate::{client_suites, kafka_settings, maven, shell};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::PathBuf;
@@ -21,6 +21,8 @@ const JSONSCHEMA_VERSION: &str = "4.26.0";
 pub enum Step {
     /// The release build of chronik-cli.
     Release,
+    /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
+    Dist,
     /// `cargo xtask crash --rounds 100`.
     Crash,
     /// `cargo xtask chaos` (needs Java and Maven).
@@ -76,6 +78,7 @@ impl Step {
         let schema_tests = |filter| ignored_tests(&["--package", "chronik-schemas", "--test", "it", filter]);
         match self {
             Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
+            Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100"]),
             Self::Chaos => xtask(&["chaos"]),
             Self::AclCompare => xtask(&["acl-compare"]),
@@ -91,6 +94,23 @@ impl Step {
             }
         }
     }
+}
+
+/// Builds the release artifacts, and runs the suites of tests/install with them.
+fn install_artifacts() -> Result<Outcome> {
+    shell::run(shell::cargo()?.args(["xtask", "dist"]))?;
+    let target = shell::target_dir()?;
+    let mut suites = client_suites::find(&[], Some(&["install".to_owned()]))?;
+    for suite in &mut suites {
+        suite.variables = vec![("DIST", target.join("packages").into()), ("LONG", "1".into())];
+    }
+    let mut total = Outcome::default();
+    for outcome in client_suites::run_all(&suites, &target.join(shell::host()?).join("dist/chronik"))? {
+        total.passed += outcome.passed;
+        total.failed += outcome.failed;
+        total.failures.extend(outcome.failures);
+    }
+    Ok(total)
 }
 
 /// Runs a command that counts as one test.

@@ -29,6 +29,11 @@ const CLIENTS: &[Toolchain] = &[
     },
     Toolchain { name: "node", programs: &["node", "npm"], comes_with: "Node.js 20 or later" },
     Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.24 or later" },
+    Toolchain {
+        name: "install",
+        programs: &["python3", "npm", "lowdown", "dpkg-deb", "rpmbuild", "umoci"],
+        comes_with: "the packages that .ci/install lists",
+    },
 ];
 
 /// Returns one message per missing build toolchain.

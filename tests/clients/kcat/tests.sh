@@ -150,7 +150,7 @@ stop() { # NAME
 }
 
 test_group_of_three() {
-  local group=group-$$-$RANDOM topics=() total
+  local group=group-$$-$RANDOM topics=()
   for i in 1 2 3; do topics+=("$(topic "group$i")"); done
   member one "$group" "${topics[@]}"
   until_true has one 3

@@ -2,7 +2,7 @@
 # The tests themselves: tests.sh WORK_FOLDER. Every function test_* is one test and runs in a shell of its own.
 set -euo pipefail
 work=$(mktemp -d "$1/run-XXXXXX")
-rules=$repo/deploy/prometheus
+rules=${repo:?}/deploy/prometheus
 
 if [ -z "${BOOTSTRAP:-}" ]; then
   # The broker exits with this shell, because then the coprocess' standard input closes.

@@ -34,6 +34,8 @@ pub fn write_pages(release: &Release) -> Result<()> {
         lowdown.args([format!("-Mtitle={}", name.to_uppercase()), format!("-Msection={section}")]);
         lowdown.args([format!("-Mdate={date}"), format!("-Msource=Chronik {}", release.version)]);
         let roff = shell::output(lowdown.arg("-Mvolume=Chronik Manual").arg(&source))?;
+        // Hyphenation would break the names of settings and flags.
+        let roff = roff.replacen("\n.SH", "\n.nh\n.ad l\n.SH", 1);
         write(&release.tree.join(format!("share/man/man{section}/{name}.{section}")), &roff)?;
     }
     Ok(())

@@ -1,4 +1,5 @@
 #!/bin/sh
+# shellcheck disable=SC2046 # `curve` prints several arguments.
 # Regenerates the less common certificates, keys and stores. Needs OpenSSL 3.0 (later versions no longer issue
 # X.509 v1) and a JDK. Every password is "changeit". Files named converted-* come from the commands that error
 # messages recommend.

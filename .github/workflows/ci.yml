@@ -1,0 +1,45 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  # On a tag, the second entry builds the real artifacts, and installs each of them.
+  test:
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask test --long dist"]' || '[".ci/run"]') }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/clients/go.mod
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Install the tools
+        run: sudo env "PATH=$PATH" .ci/install
+      - name: Allow the namespaces that the installation tests create
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: ${{ matrix.command }}
+      - if: matrix.command != '.ci/run'
+        uses: actions/upload-artifact@v5
+        with:
+          name: chronik-${{ github.ref_name }}
+          path: target/packages/
+          if-no-files-found: error
