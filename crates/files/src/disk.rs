@@ -38,7 +38,7 @@ pub trait DiskFile: Send + Sync + 'static {
     fn set_len(&self, length: u64) -> io::Result<()>;
 
     /// Preallocates the file to `length` bytes, zero-filled. An fsync of preallocated space is cheaper than one of a
-    /// growing file.
+    /// growing file. Fails on systems and file systems without preallocation.
     fn allocate(&self, length: u64) -> io::Result<()>;
 
     /// Returns the underlying OS file, if any, for zero-copy sends.
@@ -131,7 +131,7 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        chronik_platform::sync_all(&File::open(path)?)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -185,7 +185,7 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Maximum number of slices per `writev` on Linux.
+/// Maximum number of slices per `pwritev`.
 const MAX_SLICES: usize = 1024;
 
 impl DiskFile for OsFile {
@@ -208,7 +208,7 @@ impl DiskFile for OsFile {
             let take = slices.len().min(MAX_SLICES);
             let written = match slices.get(..take) {
                 Some([only]) => self.file.write_at(only, position),
-                Some(some) => rustix::io::pwritev(&*self.file, some, position).map_err(io::Error::from),
+                Some(some) => chronik_platform::write_vectored_at(&self.file, some, position),
                 None => break,
             };
             match written {
@@ -239,7 +239,7 @@ impl DiskFile for OsFile {
     fn allocate(&self, length: u64) -> io::Result<()> {
         let have = self.len()?;
         if have < length {
-            rustix::fs::fallocate(&*self.file, rustix::fs::FallocateFlags::empty(), have, length - have)?;
+            chronik_platform::allocate(&self.file, have, length - have)?;
         }
         Ok(())
     }

@@ -73,7 +73,7 @@ impl Steps for System {
     fn write(&self, path: &Path, bytes: &[u8], flush: bool) -> io::Result<()> {
         let mut file = File::create(path)?;
         file.write_all(bytes)?;
-        if flush { file.sync_all() } else { Ok(()) }
+        if flush { chronik_platform::sync_all(&file) } else { Ok(()) }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -81,7 +81,7 @@ impl Steps for System {
     }
 
     fn flush_folder(&self, folder: &Path) -> io::Result<()> {
-        File::open(folder)?.sync_all()
+        chronik_platform::sync_all(&File::open(folder)?)
     }
 }
 

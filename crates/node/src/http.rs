@@ -47,9 +47,6 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The content type of streaming responses, which never end on their own.
 const EVENT_STREAM: &str = "text/event-stream";
 
-/// The Linux file that holds the host name.
-const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
-
 /// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
 /// `listener` is the broker's view of it.
 pub(crate) fn options(
@@ -62,8 +59,7 @@ pub(crate) fn options(
 ) -> HttpOptions {
     let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
-    let machine = std::fs::read_to_string(HOST_NAME_FILE).ok().map(|name| name.trim().to_owned());
-    let named = config.http_hosts.iter().cloned().chain(machine.filter(|name| !name.is_empty()));
+    let named = config.http_hosts.iter().cloned().chain(chronik_platform::host_name());
     let advertised = listeners.iter().filter_map(|listener| listener.advertise.as_ref());
     let listens = listeners.iter().map(|listener| &listener.listen).chain(advertised);
     let listens = listens.filter_map(|address| host_of(address));

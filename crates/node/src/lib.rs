@@ -10,7 +10,6 @@ mod cluster_secret;
 mod connection;
 mod console;
 mod control;
-mod descriptors;
 mod http;
 mod http_guard;
 mod http_memory;

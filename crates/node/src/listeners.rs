@@ -8,7 +8,6 @@ use chronik_config::{ListenerConfig, Settings};
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::descriptors;
 use crate::start_error::StartError;
 
 /// The listen backlog. `net.core.somaxconn` caps it.
@@ -64,7 +63,7 @@ fn why_not(listener: &ListenerConfig, error: io::Error, open: &[OpenListener]) -
                     listener.title()
                 ));
             }
-            let owner = wanted.into_iter().find_map(descriptors::owner_of);
+            let owner = wanted.into_iter().find_map(chronik_platform::port_owner);
             StartError::AddressInUse {
                 address,
                 owner: owner.unwrap_or_else(|| "another process".to_owned()),

@@ -1,15 +1,11 @@
 //! The node's own metrics (process, disk and connections), and the reference page for the metrics of all crates.
 
-use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_auth::CertificateDates;
 use chronik_metrics::{Family, MetricsPage, Section, render_markdown};
-
-/// Linux reports CPU time in this many ticks per second, on every architecture.
-const TICKS_A_SECOND: f64 = 100.0;
 
 static BUILD: Family =
     Family::gauge("chronik_build_info", "Always 1; the version is in the label", &["version"]);
@@ -139,15 +135,14 @@ impl NodeMetrics<'_> {
 }
 
 fn write_process(page: &mut MetricsPage) {
-    if let Some(seconds) = fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)) {
+    if let Some(seconds) = chronik_platform::cpu_seconds() {
         page.value(&CPU, seconds);
     }
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    if let Some(bytes) = resident_bytes(&status) {
+    if let Some(bytes) = chronik_platform::resident_bytes() {
         page.value(&MEMORY, bytes);
     }
-    if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        page.value(&DESCRIPTORS, open.count());
+    if let Some(open) = chronik_platform::open_file_count() {
+        page.value(&DESCRIPTORS, open);
     }
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     page.value(&DESCRIPTORS_MAX, limit.unwrap_or(u64::MAX));
@@ -160,33 +155,4 @@ pub(crate) fn started_at() -> f64 {
     *AT.get_or_init(|| {
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_millis() as f64 / 1e3)
     })
-}
-
-/// The sum of fields 14 and 15 of `/proc/PID/stat`. The program's name, field 2, may have spaces; it ends
-/// with the last parenthesis.
-fn cpu_seconds(stat: &str) -> Option<f64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
-    let user: f64 = fields.next()?.parse().ok()?;
-    let system: f64 = fields.next()?.parse().ok()?;
-    Some((user + system) / TICKS_A_SECOND)
-}
-
-/// `VmRSS:    1234 kB` of `/proc/PID/status`.
-fn resident_bytes(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_ascii_whitespace().next()?.parse::<u64>().ok().map(|kib| kib << 10)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn proc_files_are_parsed() {
-        let stat = "7 (a b) c) S 1 7 7 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 99 1000 200";
-        assert_eq!(cpu_seconds(stat), Some(3.0));
-        assert_eq!(cpu_seconds("7 (a"), None);
-        assert_eq!(resident_bytes("Name:\tx\nVmRSS:\t    1024 kB\n"), Some(1 << 20));
-        assert_eq!(resident_bytes("Name:\tx\n"), None);
-    }
 }

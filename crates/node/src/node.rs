@@ -20,7 +20,6 @@ use tokio::task::JoinHandle;
 use crate::addresses;
 use crate::clock::SystemClock;
 use crate::cluster_secret;
-use crate::descriptors;
 use crate::join;
 use crate::listener::{self, SharedListenerState};
 use crate::listener_context::{Certificates, listener_contexts};
@@ -413,7 +412,7 @@ fn in_words(restart: &Restart) -> &'static str {
 }
 
 fn enough_descriptors(config: &NodeConfig) -> Result<u64, StartError> {
-    let limit = descriptors::raise_limit();
+    let limit = chronik_platform::raise_open_file_limit();
     let files = config.max_open_files as u64;
     let needed = files + SPARE_DESCRIPTORS;
     if limit < needed { Err(StartError::TooFewDescriptors { limit, needed, files }) } else { Ok(limit) }

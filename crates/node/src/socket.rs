@@ -142,7 +142,7 @@ mod tests {
         let file = Arc::new(file);
         for is_cold in [true, false] {
             if is_cold {
-                rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+                chronik_platform::evict_from_cache(&file);
             }
             let (mut socket, mut client) = sockets().await;
             let range = FileRange { file: file.clone(), position: 10, length: 2_999_000 };

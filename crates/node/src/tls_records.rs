@@ -5,23 +5,14 @@
 //! the task only when that rest can have arrived (`SO_RCVLOWAT`).
 
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use chronik_peer::ReadAhead;
-use nix::sys::socket::setsockopt;
-use nix::{setsockopt_impl, sockopt_impl};
+use chronik_platform::set_receive_low_water;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-sockopt_impl!(
-    /// The number of bytes that make a socket readable.
-    ReceiveLowWater,
-    SetOnly,
-    libc::SOL_SOCKET,
-    libc::SO_RCVLOWAT,
-    usize
-);
 
 /// The type, the version and the length of a record.
 const HEADER_BYTES: usize = 5;
@@ -101,7 +92,7 @@ impl RecordStream {
     pub(crate) fn sleep_for(&mut self, wanted: usize) {
         let bytes = self.records.before(wanted);
         // If this fails, the task is only woken more often than necessary.
-        if bytes != self.wakes_from && setsockopt(self.stream.get_ref(), ReceiveLowWater, &bytes).is_ok() {
+        if bytes != self.wakes_from && set_receive_low_water(self.stream.get_ref().as_fd(), bytes).is_ok() {
             self.wakes_from = bytes;
         }
     }

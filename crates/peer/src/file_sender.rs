@@ -1,13 +1,13 @@
-//! Sends file ranges from the page cache to a socket with zero copies.
+//! Sends file ranges from the page cache to a socket with zero copies, where the system supports it.
 
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use chronik_base::FileRange;
-use rustix::fs::sendfile;
-use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
+use chronik_platform::send_file;
+use rustix::io::{Errno, pread};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -51,8 +51,7 @@ impl FileSender {
         loop {
             ready!(stream.poll_write_ready(cx))?;
             let sent = stream.try_io(Interest::WRITABLE, || {
-                let mut position = range.position;
-                Ok(sendfile(stream, range.file.as_fd(), Some(&mut position), count)?)
+                send_file(stream.as_fd(), range.file.as_fd(), range.position, count)
             });
             match sent {
                 Ok(0) if count > 0 => return Poll::Ready(Err(file_too_short(range))),
@@ -122,12 +121,7 @@ impl FileSender {
 
 /// Whether both ends of a span can be read without blocking on the disk. True if the OS cannot determine it.
 fn is_cached(range: &FileRange, piece: FileSpan) -> bool {
-    let is_there = |position| {
-        let mut byte = [0];
-        let read =
-            preadv2(range.file.as_fd(), &mut [IoSliceMut::new(&mut byte)], position, ReadWriteFlags::NOWAIT);
-        read != Err(Errno::AGAIN)
-    };
+    let is_there = |position| chronik_platform::is_cached(range.file.as_fd(), position);
     is_there(piece.start) && is_there(piece.end.saturating_sub(1))
 }
 

@@ -101,7 +101,7 @@ impl Indexer {
     /// Runs until the node shuts down.
     pub(crate) fn run(mut self) {
         // If the OS does not allow this, the thread keeps its priority.
-        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS);
+        let _ = chronik_platform::set_thread_niceness(NICENESS);
         let mut version = None;
         while !self.shared.is_stopping() {
             let now = self.host.version();

@@ -165,7 +165,7 @@ async fn arrive_as_one_payload((a, _b, link): (Node, Node, InboundLink)) {
     let list = Arc::new(List::default());
     for is_cold in [true, false] {
         if is_cold {
-            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+            chronik_platform::evict_from_cache(&file);
         }
         let range = |position, length| Chunk::File(FileRange { file: file.clone(), position, length });
         let chunks = vec![

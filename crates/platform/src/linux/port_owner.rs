@@ -1,23 +1,9 @@
-//! The open file limit, and identifying the process that listens on a port.
+//! Identifies the process that listens on a port, from `/proc`.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-/// Raises the soft limit on open files to the hard one, and returns the new limit.
-pub(crate) fn raise_limit() -> u64 {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let hard = maximum.unwrap_or(u64::MAX);
-    let soft = current.unwrap_or(u64::MAX);
-    if soft < hard && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok() {
-        return hard;
-    }
-    soft
-}
-
-/// Describes the process that listens on `address`, if the system exposes it to this user.
-pub(crate) fn owner_of(address: SocketAddr) -> Option<String> {
+pub(crate) fn port_owner(address: SocketAddr) -> Option<String> {
     let inode = listening_inode(address)?;
     let link = format!("socket:[{inode}]");
     for process in fs::read_dir("/proc").ok()?.flatten() {
@@ -69,9 +55,7 @@ mod tests {
     #[test]
     fn the_owner_of_a_port_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let owner = owner_of(listener.local_addr().unwrap());
-        if cfg!(target_os = "linux") {
-            assert!(owner.unwrap().contains(&std::process::id().to_string()));
-        }
+        let owner = port_owner(listener.local_addr().unwrap());
+        assert!(owner.unwrap().contains(&std::process::id().to_string()));
     }
 }

@@ -1,0 +1,161 @@
+//! System calls that differ between operating systems. Other crates use only what every Unix system has.
+//!
+//! Most functions have two implementations with one signature: `linux`, and `portable` for macOS and other Unix
+//! systems. A release build for Linux calls the first directly.
+//!
+//! A debug build that runs with the environment variable `PORTABLE_FALLBACKS` uses the fallbacks on Linux too. If the
+//! value is a directory, a process creates the file `PROGRAM.FUNCTION` there when it first uses a fallback.
+
+#[cfg(target_os = "linux")]
+mod forced;
+#[cfg(target_os = "linux")]
+mod linux;
+mod portable;
+#[cfg(test)]
+mod tests;
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+
+/// Calls the implementation for this system.
+macro_rules! dispatch {
+    ($function:ident($($argument:expr),*)) => {{
+        #[cfg(target_os = "linux")]
+        {
+            static FIRST_USE: std::sync::Once = std::sync::Once::new();
+            if !forced::is_forced() {
+                return linux::$function($($argument),*);
+            }
+            FIRST_USE.call_once(|| forced::record_use(stringify!($function)));
+        }
+        portable::$function($($argument),*)
+    }};
+}
+
+/// Blocks until the data of `file` is durable (`fdatasync`). The fallback is that of [`sync_all`].
+///
+/// # Errors
+/// The fsync failed, and must not be retried.
+#[inline]
+pub fn sync_data(file: &File) -> io::Result<()> {
+    dispatch!(sync_data(file))
+}
+
+/// Blocks until a file or a directory is durable, including its metadata (`fsync`).
+///
+/// On macOS `fsync` leaves the data in the drive's cache, so this uses `F_FULLFSYNC` if the file system supports it.
+///
+/// # Errors
+/// The fsync failed, and must not be retried.
+#[inline]
+pub fn sync_all(file: &File) -> io::Result<()> {
+    dispatch!(sync_all(file))
+}
+
+/// Writes the start of at most 1,024 `slices` at `position`, and returns the number of bytes (`pwritev`). The fallback
+/// copies small slices into one buffer.
+///
+/// # Errors
+/// Any I/O error.
+#[inline]
+pub fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+    dispatch!(write_vectored_at(file, slices, position))
+}
+
+/// Reserves disk space for `length` bytes at `position`, and extends the file with zeros (`fallocate`).
+///
+/// # Errors
+/// Any I/O error; `Unsupported` from the fallback, and from some file systems. The caller must then write the bytes.
+#[inline]
+pub fn allocate(file: &File, position: u64, length: u64) -> io::Result<()> {
+    dispatch!(allocate(file, position, length))
+}
+
+/// Returns whether the byte at `position` can be read without waiting for the disk (`RWF_NOWAIT`). True if the system
+/// cannot determine it, as in the fallback.
+#[inline]
+pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
+    dispatch!(is_cached(file, position))
+}
+
+/// Evicts the clean pages of `file` from the page cache, if possible (`fadvise`). The fallback does nothing.
+pub fn evict_from_cache(file: &File) {
+    dispatch!(evict_from_cache(file))
+}
+
+/// Sends up to `count` bytes of `file` from `position`, and returns the number of bytes, which is 0 at the end of the
+/// file (`sendfile`). The fallback copies them through memory.
+///
+/// # Errors
+/// The file's or the socket's, including `WouldBlock`.
+#[inline]
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    position: u64,
+    count: usize,
+) -> io::Result<usize> {
+    dispatch!(send_file(socket, file, position, count))
+}
+
+/// Makes a socket readable only once `bytes` have arrived (`SO_RCVLOWAT`).
+///
+/// # Errors
+/// The socket's; `Unsupported` from the fallback.
+#[inline]
+pub fn set_receive_low_water(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+    dispatch!(set_receive_low_water(socket, bytes))
+}
+
+/// Limits the unsent bytes that the kernel holds for a TCP socket (`TCP_NOTSENT_LOWAT`).
+///
+/// # Errors
+/// The socket's; `Unsupported` from the fallback.
+pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+    dispatch!(limit_unsent_bytes(socket, bytes))
+}
+
+/// Describes the process that listens on `address`, if the system exposes it to this user. The fallback finds none.
+pub fn port_owner(address: SocketAddr) -> Option<String> {
+    dispatch!(port_owner(address))
+}
+
+/// Sets the niceness of the calling thread, from -20 to 19.
+///
+/// # Errors
+/// The system does not permit it; `Unsupported` from the fallback, because POSIX has only one value per process.
+pub fn set_thread_niceness(niceness: i32) -> io::Result<()> {
+    dispatch!(set_thread_niceness(niceness))
+}
+
+/// Raises the soft limit on open files to the hard one, and returns the new limit. The fallback raises it to at most
+/// 10,240, and keeps a higher one.
+pub fn raise_open_file_limit() -> u64 {
+    dispatch!(raise_open_file_limit())
+}
+
+/// Returns the number of open file descriptors of this process.
+pub fn open_file_count() -> Option<usize> {
+    dispatch!(open_file_count())
+}
+
+/// Returns the resident memory of this process. The fallback has no value: POSIX reports only the peak.
+pub fn resident_bytes() -> Option<u64> {
+    dispatch!(resident_bytes())
+}
+
+/// Returns the user and system CPU time of this process.
+pub fn cpu_seconds() -> Option<f64> {
+    let usage = getrusage(UsageWho::RUSAGE_SELF).ok()?;
+    Some((usage.user_time() + usage.system_time()).num_microseconds() as f64 / 1e6)
+}
+
+/// Returns the name of this machine, if it has one.
+pub fn host_name() -> Option<String> {
+    nix::unistd::gethostname().ok()?.into_string().ok().filter(|name| !name.is_empty())
+}
