@@ -63,16 +63,17 @@ impl Artifact {
         }
     }
 
-    fn build(self, release: &Release) -> Result<PathBuf> {
-        match self {
+    fn build(self, release: &Release) -> Result<Vec<PathBuf>> {
+        let file = match self {
             Self::Tarball => tarball::build(release),
             Self::Deb => deb::build(release),
             Self::Rpm => rpm::build(release),
-            Self::Image => image::build(release),
+            Self::Image => return image::build(release),
             Self::Wheel => wheel::build(release),
             Self::Npm => npm::build(release),
             Self::Chart => tarball::chart(release),
-        }
+        };
+        Ok(vec![file?])
     }
 }
 
@@ -195,7 +196,7 @@ pub fn run(args: &Args) -> Result<()> {
     for architecture in architectures {
         let release = stage(args.binary.as_deref(), architecture, &scratch, &out)?;
         for artifact in &artifacts {
-            files.push(artifact.build(&release)?);
+            files.extend(artifact.build(&release)?);
         }
         let sbom = out.join(format!("chronik-{}-linux-{}.cdx.json", release.version, architecture.name()));
         copy(&release.tree.join("share/doc/chronik/sbom.cdx.json"), &sbom)?;

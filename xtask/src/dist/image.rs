@@ -1,10 +1,129 @@
-//! The image artifact.
+//! The container image, built with umoci and without a container engine.
+//!
+//! The image is written in two archive formats, which share its configuration and its layer. The health check is
+//! Docker's extension of the configuration, and Podman ignores it in an OCI archive. So engines load the Docker archive,
+//! and the OCI archive is for tools that copy or unpack images.
 
-use super::Release;
-use anyhow::{Result, bail};
-use std::path::PathBuf;
+use super::{Release, read, write};
+use crate::shell;
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::{Path, PathBuf};
 
-/// Builds the artifact in `release.out`, and returns its path.
-pub fn build(_release: &Release) -> Result<PathBuf> {
-    bail!("image is not implemented yet")
+/// The limit of a released archive, whose layer is compressed.
+const MAX_BYTES: u64 = 30_000_000;
+
+const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
+
+/// Builds `chronik-VERSION-linux-ARCH.docker.tar` and `chronik-VERSION-linux-ARCH.oci.tar`.
+pub fn build(release: &Release) -> Result<Vec<PathBuf>> {
+    let scratch = release.scratch("image")?;
+    let (layer, layout) = (scratch.join("layer.tar"), scratch.join("layout"));
+    let mut script = release.command(release.root.join("deploy/image/layer.sh"));
+    script.arg(release.tree.join("bin/chronik")).arg(release.tree.join("share/doc/chronik")).arg(&layer);
+    shell::run(script.env_remove("TAR_OPTIONS"))?;
+
+    // umoci splits `--image` at the first colon, so the layout's path is relative.
+    let umoci =
+        |arguments: &[&str]| shell::run(release.command("umoci").current_dir(&scratch).args(arguments));
+    let tag = format!("chronik:{}", release.version);
+    let image = format!("--image=layout:{tag}");
+    umoci(&["init", "--layout=layout"])?;
+    umoci(&["new", &image])?;
+    umoci(&["raw", "add-layer", &image, "--no-history", "layer.tar"])?;
+    let manifest = configure(release, &layout)?;
+    umoci(&["gc", "--layout=layout"])?;
+
+    let layers = manifest["layers"].as_array().context("umoci wrote a manifest without layers")?;
+    let layers = layers.iter().map(blob_path).collect::<Result<Vec<_>>>()?;
+    let config = blob_path(&manifest["config"])?;
+    let docker_manifest = json!([{ "Config": config, "RepoTags": [tag], "Layers": layers }]);
+    write(&layout.join("manifest.json"), &docker_manifest.to_string())?;
+    release.normalize(&layout)?;
+    Ok(vec![
+        archive(release, &layout, "docker", &["blobs", "manifest.json"])?,
+        archive(release, &layout, "oci", &["blobs", "index.json", "oci-layout"])?,
+    ])
+}
+
+/// How a container runs. The last stage of `deploy/image/Dockerfile` states the same.
+fn container_config(release: &Release) -> Value {
+    json!({
+        "User": "1000:1000",
+        "Env": ["PATH=/usr/bin", "CHRONIK_CONTAINER=true"],
+        "ExposedPorts": { "9092/tcp": {} },
+        // With a read-only root, `--ephemeral` needs /tmp.
+        "Volumes": { "/tmp": {}, "/var/lib/chronik": {} },
+        "Healthcheck": {
+            "Test": ["CMD", "/usr/bin/chronik", "health"],
+            "Interval": 5 * NANOSECONDS_PER_SECOND,
+            "Timeout": 10 * NANOSECONDS_PER_SECOND,
+            "StartPeriod": 60 * NANOSECONDS_PER_SECOND,
+            "Retries": 3,
+        },
+        "Entrypoint": ["/usr/bin/chronik"],
+        "Cmd": ["start"],
+        "Labels": {
+            "org.opencontainers.image.title": "Chronik",
+            "org.opencontainers.image.description": "A Kafka-compatible streaming broker",
+            "org.opencontainers.image.version": release.version,
+            "org.opencontainers.image.revision": release.commit,
+        },
+    })
+}
+
+/// Replaces the image's configuration, and returns the new manifest. `umoci config` cannot set a health check.
+fn configure(release: &Release, layout: &Path) -> Result<Value> {
+    let load = |path: &str| -> Result<Value> {
+        serde_json::from_str(&read(&layout.join(path))?).with_context(|| format!("parsing umoci's {path}"))
+    };
+    let mut index = load("index.json")?;
+    let entry = index.pointer_mut("/manifests/0").context("umoci wrote an empty index")?;
+    let mut manifest = load(&blob_path(entry)?)?;
+    let created = release.date("%Y-%m-%dT%H:%M:%SZ")?;
+    let architecture = release.architecture.debian_name();
+    let config = json!({
+        "created": created,
+        "os": "linux",
+        "architecture": architecture,
+        "config": container_config(release),
+        "rootfs": load(&blob_path(&manifest["config"])?)?["rootfs"],
+        "history": [{ "created": created, "created_by": "cargo xtask dist" }],
+    });
+    store(release, layout, &config, &mut manifest["config"])?;
+    manifest["mediaType"] = entry["mediaType"].clone();
+    store(release, layout, &manifest, entry)?;
+    entry["platform"] = json!({ "os": "linux", "architecture": architecture });
+    write(&layout.join("index.json"), &index.to_string())?;
+    Ok(manifest)
+}
+
+/// Adds a blob to the layout, and makes `descriptor` refer to it.
+fn store(release: &Release, layout: &Path, blob: &Value, descriptor: &mut Value) -> Result<()> {
+    let (text, unnamed) = (blob.to_string(), layout.join("blob"));
+    write(&unnamed, &text)?;
+    let sum = shell::output(release.command("sha256sum").current_dir(layout).arg("blob"))?;
+    let (digest, _) = sum.split_once(' ').context("sha256sum printed no checksum")?;
+    descriptor["digest"] = json!(format!("sha256:{digest}"));
+    descriptor["size"] = json!(text.len());
+    fs::rename(&unnamed, layout.join(blob_path(descriptor)?)).context("naming a blob of the image")
+}
+
+/// Returns the path of a descriptor's blob, relative to the layout.
+fn blob_path(descriptor: &Value) -> Result<String> {
+    let digest = descriptor["digest"].as_str().context("umoci wrote a descriptor without a digest")?;
+    Ok(format!("blobs/{}", digest.replace(':', "/")))
+}
+
+fn archive(release: &Release, layout: &Path, format: &str, members: &[&str]) -> Result<PathBuf> {
+    let name = format!("chronik-{}-linux-{}.{format}.tar", release.version, release.architecture.name());
+    let archive = release.out.join(&name);
+    let mut tar = release.command("tar");
+    tar.env_remove("TAR_OPTIONS").current_dir(layout);
+    tar.args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
+    shell::run(tar.arg("--file").arg(&archive).args(members))?;
+    let size = fs::metadata(&archive)?.len();
+    ensure!(release.is_quick || size <= MAX_BYTES, "{name} has {size} bytes, over the limit of {MAX_BYTES}");
+    Ok(archive)
 }

@@ -1,0 +1,23 @@
+# Builds the image from source. From the repository's root:
+#   docker build --file deploy/image/Dockerfile --tag chronik:0.2.0 .
+# `cargo xtask dist` builds it without an engine; tests/install/image checks that the two agree.
+
+ARG BUILDER=rust:1.95.0-bookworm
+FROM ${BUILDER} AS build
+WORKDIR /src
+COPY . .
+RUN cargo build --locked --profile dist --package chronik-cli
+RUN mkdir /doc /layer \
+ && cp LICENSE /doc \
+ && deploy/image/layer.sh target/dist/chronik /doc /layer.tar \
+ && tar --extract --numeric-owner --file /layer.tar --directory /layer
+
+FROM scratch
+COPY --from=build /layer /
+USER 1000:1000
+ENV PATH=/usr/bin CHRONIK_CONTAINER=true
+EXPOSE 9092
+VOLUME ["/var/lib/chronik", "/tmp"]
+HEALTHCHECK --interval=5s --timeout=10s --start-period=60s --retries=3 CMD ["/usr/bin/chronik", "health"]
+ENTRYPOINT ["/usr/bin/chronik"]
+CMD ["start"]

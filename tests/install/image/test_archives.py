@@ -1,0 +1,134 @@
+"""The archives' contents, their reproducibility, and the Dockerfile."""
+
+import filecmp
+import json
+import os
+import re
+import shlex
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import REPOSITORY, Image, needs
+from containers import run
+
+DOCKERFILE = REPOSITORY / "deploy/image/Dockerfile"
+
+
+def without_labels(config: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in config.items() if key != "Labels"}
+
+
+def storage(directory: Path) -> list[str]:
+    """Returns the options that keep Podman and Buildah out of this machine's image store."""
+    return ["--root", f"{directory}/store", "--runroot", f"{directory}/run", "--storage-driver", "vfs"]
+
+
+def test_two_builds_give_the_same_bytes() -> None:
+    first, second = Path(os.environ["FIRST_BUILD"]), Path(os.environ["SECOND_BUILD"])
+    names = sorted(path.name for path in first.glob("*.tar"))
+    assert len(names) == 2
+    assert filecmp.cmpfiles(first, second, names, shallow=False)[0] == names
+
+
+def test_both_archives_have_the_same_blobs_and_the_version_as_tag(image: Image) -> None:
+    def blobs(archive: Path) -> dict[str, int]:
+        with tarfile.open(archive) as tar:
+            return {member.name: member.size for member in tar if member.name.startswith("blobs/sha256/")}
+
+    assert blobs(image.docker_archive) == blobs(image.oci_archive)
+    assert len(blobs(image.oci_archive)) == 3
+    assert image.tag == "chronik:" + run(os.environ["BROKER"], "--version").split()[1]
+
+
+def test_the_only_program_is_chronik_and_every_package_has_its_licence(image: Image) -> None:
+    with tarfile.open(image.layer) as tar:
+        files = {member.name: member for member in tar if member.isfile()}
+    assert [name for name, file in files.items() if file.mode & 0o111 and not name.startswith("lib")] == ["usr/bin/chronik"]
+    assert {(file.uid, file.mode) for file in files.values()} == {(0, 0o644), (0, 0o755)}
+    packages = {Path(name).name for name in files if name.startswith("var/lib/dpkg/status.d/")}
+    assert packages >= {"libc6", "ca-certificates"}
+    assert files.keys() >= {f"usr/share/doc/{package}/copyright" for package in packages}
+    assert files.keys() >= {f"usr/share/doc/chronik/{name}" for name in ["LICENSE", "THIRD-PARTY-NOTICES.txt", "sbom.cdx.json"]}
+    assert files.keys() >= {"usr/share/common-licenses/LGPL-2.1", "etc/os-release"}
+
+
+def test_the_image_trusts_only_mozillas_authorities(bundle: Path) -> None:
+    def certificates(text: str) -> set[str]:
+        return set(re.findall(r"(?ms)^-----BEGIN CERTIFICATE-----$(.*?)^-----END CERTIFICATE-----$", text))
+
+    mozilla = "\n".join(path.read_text() for path in Path("/usr/share/ca-certificates/mozilla").glob("*.crt"))
+    trusted = certificates((bundle / "rootfs/etc/ssl/certs/ca-certificates.crt").read_text())
+    assert trusted and trusted == certificates(mozilla)
+
+
+def test_podman_loads_the_tag_and_the_health_check(isolation: None, image: Image, scratch: Path) -> None:
+    needs("podman")
+    podman = ["podman", *storage(scratch / "podman"), "--tmpdir", f"{scratch}/podman/tmp", "--events-backend", "none"]
+    run(*podman, "load", "--input", image.docker_archive)
+    (loaded,) = json.loads(run(*podman, "image", "inspect", image.tag))
+    assert loaded["Healthcheck"] == image.config["Healthcheck"]
+
+
+def test_the_dockerfile_states_the_images_configuration(image: Image) -> None:
+    stated: dict[str, Any] = {}
+    for line in DOCKERFILE.read_text().split("FROM scratch\nCOPY --from=build /layer /\n")[1].splitlines():
+        match line.split(" ", 1):
+            case ["USER", user]:
+                stated["User"] = user
+            case ["ENV", variables]:
+                stated["Env"] = shlex.split(variables)
+            case ["EXPOSE", port]:
+                stated["ExposedPorts"] = {f"{port}/tcp": {}}
+            case ["VOLUME", paths]:
+                stated["Volumes"] = {path: {} for path in json.loads(paths)}
+            case ["ENTRYPOINT" | "CMD" as name, command]:
+                stated[name.title()] = json.loads(command)
+            case ["HEALTHCHECK", check]:
+                options, command = check.split(" CMD ")
+                stated["Healthcheck"] = {"Test": ["CMD", *json.loads(command)]} | {
+                    name.title().replace("-", ""): int(number) * (10**9 if unit else 1)
+                    for name, number, unit in re.findall(r"--([a-z-]+)=(\d+)(s?)(?: |$)", options)
+                }
+            case _:
+                pytest.fail(f"the image has no equivalent of: {line}")
+    assert stated == without_labels(image.config)
+
+
+def test_the_dockerfile_and_the_guide_name_current_versions(image: Image) -> None:
+    (channel,) = re.findall(r'channel = "(.*)"', (REPOSITORY / "rust-toolchain.toml").read_text())
+    assert f"BUILDER=rust:{channel}-" in DOCKERFILE.read_text()
+    for path in [DOCKERFILE, REPOSITORY / "docs/guides/containers.md"]:
+        assert set(re.findall(r"chronik[:-](\d+\.\d+\.\d+)", path.read_text())) == {image.tag.split(":")[1]}
+
+
+@pytest.mark.skipif(os.environ.get("LONG") != "1", reason="set LONG=1")
+def test_buildah_builds_the_same_image_from_the_dockerfile(isolation: None, image: Image, bundle: Path, scratch: Path) -> None:
+    """No image can be pulled, so the builder is this machine's /usr, with a `cargo` that copies the packaged binary."""
+    needs("buildah")
+    builder, buildah = scratch / "builder", ["buildah", *storage(scratch / "buildah")]
+    for directory in ["etc", "tmp", "cargo"]:
+        (builder / directory).mkdir(parents=True)
+    for name in ["bin", "lib", "lib64"]:
+        (builder / name).symlink_to(f"usr/{name}")
+    run("cp", "-L", "/etc/os-release", "/etc/debian_version", builder / "etc")
+    (builder / "cargo/cargo").write_text("#!/bin/sh -e\ntest ! -e .git\ninstall -D /packaged/chronik target/dist/chronik\n")
+    (builder / "cargo/cargo").chmod(0o755)
+    working = run(*buildah, "from", "scratch").strip()
+    run(*buildah, "copy", working, builder, "/")
+    run(*buildah, "config", "--env", "PATH=/cargo:/usr/bin", working)
+    run(*buildah, "commit", "--rm", working, "builder")
+    mounts = [f"--volume={path}:{path}:ro" for path in ["/usr", "/etc/alternatives", "/var/lib/dpkg"]]
+    mounts.append(f"--volume={bundle}/rootfs/usr/bin:/packaged:ro")
+    options = ["--isolation=chroot", "--format=docker", "--pull-never", "--build-arg=BUILDER=localhost/builder"]
+    run(*buildah, "build", *options, *mounts, "--file", DOCKERFILE, "--tag", "built", REPOSITORY)
+
+    built = json.loads(run(*buildah, "inspect", "--type=image", "built"))["Docker"]["config"]
+    assert {key: built[key] for key in without_labels(image.config)} == without_labels(image.config)
+    root = Path(run(*buildah, "mount", run(*buildah, "from", "--pull-never", "built").strip()).strip())
+    with tarfile.open(image.layer) as tar:
+        # The Dockerfile adds only the licence to this directory.
+        expected = {m.name: (m.uid, m.gid, m.mode) for m in tar if not re.match("usr/share/doc/chronik/(?!LICENSE)", m.name)}
+    found = {str(path.relative_to(root)): path.stat() for path in root.rglob("*")}
+    assert {name: (file.st_uid, file.st_gid, file.st_mode & 0o7777) for name, file in found.items()} == expected
