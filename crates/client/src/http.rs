@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_auth::Mechanism;
+use chronik_auth::{Mechanism, Secret};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, WWW_AUTHENTICATE};
@@ -141,7 +141,21 @@ pub async fn get_json<T: DeserializeOwned>(
     path: &str,
     limit: Duration,
 ) -> Result<T, HttpError> {
-    exchange(security, address, Method::GET, path, Bytes::new(), limit).await
+    exchange(security, None, address, Method::GET, path, Bytes::new(), limit).await
+}
+
+/// Like [`get_json`], for a server that authenticates requests by a bearer token. `security` has no login.
+///
+/// # Errors
+/// Fails if there is no valid response within `limit`.
+pub async fn get_json_with_token<T: DeserializeOwned>(
+    security: &Security,
+    token: &Secret,
+    address: &str,
+    path: &str,
+    limit: Duration,
+) -> Result<T, HttpError> {
+    exchange(security, Some(token), address, Method::GET, path, Bytes::new(), limit).await
 }
 
 /// POSTs `body` to `path` on the node at `address`, and decodes the response.
@@ -156,7 +170,7 @@ pub async fn post_json<T: DeserializeOwned>(
     limit: Duration,
 ) -> Result<T, HttpError> {
     let body = serde_json::to_vec(body).map_err(|error| unreadable(address, path, error.to_string()))?;
-    exchange(security, address, Method::POST, path, body.into(), limit).await
+    exchange(security, None, address, Method::POST, path, body.into(), limit).await
 }
 
 fn unreadable(address: &str, path: &str, reason: String) -> HttpError {
@@ -165,13 +179,14 @@ fn unreadable(address: &str, path: &str, reason: String) -> HttpError {
 
 async fn exchange<T: DeserializeOwned>(
     security: &Security,
+    token: Option<&Secret>,
     address: &str,
     method: Method,
     path: &str,
     body: Bytes,
     limit: Duration,
 ) -> Result<T, HttpError> {
-    let (status, body) = match timeout(limit, send(security, address, method, path, body)).await {
+    let (status, body) = match timeout(limit, send(security, token, address, method, path, body)).await {
         Ok(result) => result?,
         Err(_) => return Err(HttpError::TimedOut { address: address.to_owned(), timeout: limit }),
     };
@@ -200,6 +215,7 @@ fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]) -> HttpEr
 
 async fn send(
     security: &Security,
+    token: Option<&Secret>,
     address: &str,
     method: Method,
     path: &str,
@@ -217,7 +233,10 @@ async fn send(
     let mut sender = Sender { sender, address };
     let exchange = async {
         let response = match security.login() {
-            None => sender.send(method, path, None, body).await?,
+            None => {
+                let bearer = token.map(|token| format!("Bearer {}", token.expose()));
+                sender.send(method, path, bearer, body).await?
+            }
             Some(login) if login.mechanism == Mechanism::Plain => {
                 let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));
                 sender.send(method, path, Some(format!("Basic {pair}")), body).await?

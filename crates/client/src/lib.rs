@@ -37,7 +37,7 @@ pub use connection::greet;
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
 pub use groups::{GroupDescription, GroupListing, GroupMember, GroupOffset, GroupSummary};
-pub use http::{HttpError, HttpUrl, get_json, post_json};
+pub use http::{HttpError, HttpUrl, get_json, get_json_with_token, post_json};
 pub use http_scram::ScramParameters;
 pub use json_record::{JsonRecord, json_headers};
 pub use member::Consumer;

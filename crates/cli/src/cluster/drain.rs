@@ -89,7 +89,8 @@ async fn check_unregister(connect: &ConnectArgs, client: &Client, node: NodeId) 
     }
 }
 
-async fn unregister(client: &Client, node: NodeId) -> anyhow::Result<()> {
+/// Unregisters a stopped node.
+pub async fn unregister(client: &Client, node: NodeId) -> anyhow::Result<()> {
     let response = client.send(To::Controller, &UnregisterBrokerRequest { broker_id: node }).await?;
     Ok(ClientError::check(response.error_code, response.error_message.as_deref(), || format!("node {node}"))?)
 }

@@ -5,10 +5,12 @@ mod cordon;
 mod drain;
 mod lag;
 mod offline;
+mod pod_config;
 mod promote;
 mod rebalance;
 mod render;
 mod safe_to_stop;
+mod scale;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -94,6 +96,10 @@ enum ClusterCommand {
     Drain(drain::DrainArgs),
     /// Spread replicas and leaders evenly across the nodes
     Rebalance(rebalance::RebalanceArgs),
+    /// Drain, remove and add nodes, votes and replicas until the cluster is the nodes 1 to N. The Helm chart runs this
+    Scale(scale::ScaleArgs),
+    /// Write a Kubernetes pod's configuration file, with its zone as the rack. The Helm chart runs this
+    PodConfig(pod_config::PodConfigArgs),
     /// Show the background balancer's plan and its reasons, or enable or disable it
     Balance(balance::BalanceArgs),
     /// Fail over to the specified node after permanently losing the voters
@@ -119,6 +125,8 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::Maintenance(args) => cordon::maintenance(connect, args).await,
             ClusterCommand::Drain(args) => drain::run(connect, args).await,
             ClusterCommand::Rebalance(args) => rebalance::run(connect, args).await,
+            ClusterCommand::Scale(args) => scale::run(connect, args).await,
+            ClusterCommand::PodConfig(args) => pod_config::run(connect, args).await,
             ClusterCommand::Balance(args) => balance::run(connect, args).await,
             ClusterCommand::Promote(args) => promote::run(connect, args).await,
             ClusterCommand::Recover(args) => offline::recover(args, connect.json),
