@@ -1,0 +1,55 @@
+{{- $name := include "chronik.fullname" . }}
+{{- $external := .Values.listeners.external }}
+# The bootstrap address.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "chronik.metadata" (list . "") | nindent 2 }}
+spec:
+  selector: {{- include "chronik.selector" . | nindent 4 }}
+  ports:
+    - {name: internal, port: {{ int .Values.listeners.internal.port }}, targetPort: internal, appProtocol: tcp}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "chronik.metadata" (list . "-headless" (dict "app.kubernetes.io/component" "headless")) | nindent 2 }}
+spec:
+  clusterIP: None
+  # Nodes must find each other to become ready, and a node that is out of sync may still lead partitions.
+  publishNotReadyAddresses: true
+  selector: {{- include "chronik.selector" . | nindent 4 }}
+  ports:
+    {{- range without (include "chronik.listeners" . | splitList " ") "external" }}
+    - {name: {{ . }}, port: {{ int (get $.Values.listeners .).port }}, targetPort: {{ . }}, appProtocol: tcp}
+    {{- end }}
+{{- range $ordinal := until (ternary (int .Values.replicas) 0 $external.enabled) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "chronik.metadata" (list $ (printf "-%d-external" $ordinal)) | nindent 2 }}
+  {{- with $external.annotations }}
+  annotations:
+    {{- range $key, $value := . }}
+    {{ quote $key }}: {{ include "chronik.forPod" (list $ $ordinal $value) | replace "{host}" (include "chronik.externalHost" (list $ $ordinal)) | quote }}
+    {{- end }}
+  {{- end }}
+spec:
+  type: {{ $external.type }}
+  publishNotReadyAddresses: true
+  {{- if and (eq $external.type "LoadBalancer") $external.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson $external.loadBalancerSourceRanges }}
+  {{- end }}
+  selector:
+    {{- include "chronik.selector" $ | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $ordinal }}
+  ports:
+    - name: external
+      port: {{ int $external.port }}
+      targetPort: external
+      appProtocol: tcp
+      {{- if eq $external.type "NodePort" }}
+      nodePort: {{ add $external.firstNodePort $ordinal }}
+      {{- end }}
+{{- end }}
