@@ -6,11 +6,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
-	"encoding/json"
-	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -41,44 +38,8 @@ var shared = sync.OnceValues(func() (*Broker, error) {
 		}
 		log = file
 	}
-	return Start(os.Getenv("BROKER"), log)
+	return Start(log)
 })
-
-// Broker is a broker on a free port, with ephemeral data. It exits with this process, or earlier on Close.
-type Broker struct {
-	Bootstrap string `json:"bootstrap"`
-
-	process *exec.Cmd
-	input   io.Closer
-}
-
-// Start starts a broker and waits until it serves; its log goes to log.
-func Start(binary string, log io.Writer) (*Broker, error) {
-	process := exec.Command(binary, "standalone", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-closes")
-	process.Stderr = log
-	input, err := process.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	output, err := process.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := process.Start(); err != nil {
-		return nil, err
-	}
-	broker := &Broker{process: process, input: input}
-	if err := json.NewDecoder(output).Decode(broker); err != nil {
-		return nil, fmt.Errorf("%s was not ready: %w (%v)", binary, err, process.Wait())
-	}
-	return broker, nil
-}
-
-// Close closes the broker's standard input, which shuts it down, and waits for it to exit.
-func (b *Broker) Close() error {
-	_ = b.input.Close()
-	return b.process.Wait()
-}
 
 // Secured is a TLS broker that requires authentication.
 type Secured struct {

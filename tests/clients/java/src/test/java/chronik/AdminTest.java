@@ -217,7 +217,7 @@ class AdminTest extends Clients {
     var nodes = get(cluster.nodes());
     assertEquals(1, nodes.size());
     var node = nodes.iterator().next();
-    assertEquals(Chronik.shared(), node.host() + ":" + node.port());
+    assertEquals(SharedBroker.bootstrap(), node.host() + ":" + node.port());
     assertEquals(node, get(cluster.controller()));
     assertFalse(get(cluster.clusterId()).isEmpty());
   }

@@ -48,7 +48,7 @@ abstract class Clients {
   @BeforeEach
   void start(TestInfo test) {
     name = test.getTestMethod().orElseThrow().getName() + "-" + UUID.randomUUID().toString().substring(0, 8);
-    admin = closing(Admin.create(Map.of("bootstrap.servers", Chronik.shared())));
+    admin = closing(Admin.create(Map.of("bootstrap.servers", SharedBroker.bootstrap())));
   }
 
   @AfterEach
@@ -103,7 +103,7 @@ abstract class Clients {
   }
 
   protected Producer<byte[], byte[]> producer(Map<String, Object> config) {
-    var all = new HashMap<String, Object>(Map.of("bootstrap.servers", Chronik.shared(), "linger.ms", 0));
+    var all = new HashMap<String, Object>(Map.of("bootstrap.servers", SharedBroker.bootstrap(), "linger.ms", 0));
     all.putAll(config);
     return closing(new KafkaProducer<>(all, new ByteArraySerializer(), new ByteArraySerializer()));
   }
@@ -135,7 +135,7 @@ abstract class Clients {
 
   protected Consumer<byte[], byte[]> consumer(Map<String, Object> config) {
     var all = new HashMap<String, Object>();
-    all.put("bootstrap.servers", Chronik.shared());
+    all.put("bootstrap.servers", SharedBroker.bootstrap());
     all.put("enable.auto.commit", false);
     all.put("auto.offset.reset", "earliest");
     all.put("session.timeout.ms", 6000);

@@ -37,7 +37,7 @@ class ConnectTest extends Clients {
 
   private static Connect<? extends Herder> worker(String name, boolean exactlyOnce) {
     var config = new HashMap<String, String>();
-    config.put("bootstrap.servers", Chronik.shared());
+    config.put("bootstrap.servers", SharedBroker.bootstrap());
     config.put("group.id", name);
     config.put("listeners", "http://127.0.0.1:0");
     config.put("key.converter", "org.apache.kafka.connect.storage.StringConverter");
@@ -104,7 +104,7 @@ class ConnectTest extends Clients {
     var log = new File(System.getProperty("org.slf4j.simpleLogger.logFile"));
     var quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
     var process = new ProcessBuilder(java, quiet, "-cp", classes, ConnectTest.class.getName(), name);
-    process.environment().put("BOOTSTRAP", Chronik.shared());
+    process.environment().put("BOOTSTRAP", SharedBroker.bootstrap());
     return process.redirectError(Redirect.appendTo(log)).start();
   }
 

@@ -107,7 +107,7 @@ class FlinkTest extends Clients {
     var environment = StreamExecutionEnvironment.createLocalEnvironment(2, config);
     var source =
         KafkaSource.<String>builder()
-            .setBootstrapServers(Chronik.shared())
+            .setBootstrapServers(SharedBroker.bootstrap())
             .setGroupId(name)
             .setTopics(input)
             .setStartingOffsets(OffsetsInitializer.earliest())
@@ -120,7 +120,7 @@ class FlinkTest extends Clients {
             .build();
     var sink =
         KafkaSink.<String>builder()
-            .setBootstrapServers(Chronik.shared())
+            .setBootstrapServers(SharedBroker.bootstrap())
             .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
             .setTransactionNamingStrategy(naming)
             .setTransactionalIdPrefix(name)

@@ -36,7 +36,7 @@ class SpringTest extends Clients {
   static class Application {
     @Bean
     ProducerFactory<String, String> producers(@Value("${name}") String name) {
-      var config = Map.<String, Object>of("bootstrap.servers", Chronik.shared());
+      var config = Map.<String, Object>of("bootstrap.servers", SharedBroker.bootstrap());
       var factory = new DefaultKafkaProducerFactory<>(config, new StringSerializer(), new StringSerializer());
       factory.setTransactionIdPrefix(name + "-");
       return factory;
@@ -57,7 +57,7 @@ class SpringTest extends Clients {
         KafkaTransactionManager<String, String> transactions) {
       var config =
           Map.<String, Object>of(
-              "bootstrap.servers", Chronik.shared(),
+              "bootstrap.servers", SharedBroker.bootstrap(),
               "auto.offset.reset", "earliest",
               "isolation.level", "read_committed");
       var factory = new ConcurrentKafkaListenerContainerFactory<String, String>();

@@ -37,7 +37,7 @@ class StreamsTest extends Clients {
         .to(counts, Produced.with(Serdes.String(), Serdes.Long()));
     var config = new Properties();
     config.put(StreamsConfig.APPLICATION_ID_CONFIG, name);
-    config.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, Chronik.shared());
+    config.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, SharedBroker.bootstrap());
     config.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
     config.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
     config.put(StreamsConfig.STATE_DIR_CONFIG, state.toString());

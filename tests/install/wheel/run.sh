@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# The Python wheel, installed with pip into a virtual environment outside the checkout.
+# `run.sh --measure` prints the time from start() to a ready broker instead.
+# shellcheck source=tests/install/kit.sh
+source "$(dirname "$0")/../kit.sh"
+need python3 "Python 3"
+once "$here/requirements.txt" -- install_python_packages
+artifacts wheel
+PACKAGE=$(echo "$DIST"/chronik-*_"$(uname -m)".whl)
+export PACKAGE
+
+python3 -m venv --without-pip "$project/venv"
+"$work/venv/bin/pip" --python "$project/venv/bin/python" --quiet install --no-index "$PACKAGE"
+export PATH=$project/venv/bin:$PATH
+cd "$project" || exit
+if [ "${1:-}" = --measure ]; then
+  python "$here/measure.py"
+  exit
+fi
+
+build_twice wheel
+# The clients and tools come from the suite's own environment, which is installed only once.
+echo "$work"/venv/lib/python*/site-packages >"$(echo "$project"/venv/lib/python*/site-packages)/tools.pth"
+export PYTHONPYCACHEPREFIX=$work/bytecode MYPY_CACHE_DIR=$work/mypy RUFF_NO_CACHE=true
+counted ' PASSED +\[' ' (FAILED|ERROR) +\[' python -m pytest -v --tb=short --color=no -p no:cacheprovider "$here" "$@"
