@@ -9,6 +9,7 @@ mod image;
 mod manual;
 mod npm;
 mod rpm;
+mod system_root;
 mod tarball;
 mod third_party;
 mod wheel;
