@@ -11,6 +11,7 @@ mod elect;
 mod group;
 mod group_describe;
 mod group_reset;
+mod health;
 mod home;
 mod input;
 mod log;
@@ -24,12 +25,14 @@ mod schema;
 mod search;
 mod setting_flags;
 mod standalone;
+mod systemd;
 mod tls;
 mod topic;
 mod topic_describe;
 mod topic_reassign;
 mod transaction;
 mod user;
+mod version;
 
 use std::process::ExitCode;
 
@@ -58,6 +61,9 @@ const EXAMPLES: &str = "Examples:
 
 #[derive(Subcommand)]
 enum TopLevelCommand {
+    /// Run a node: of a replicated cluster if peers or join is set, otherwise standalone
+    #[command(after_help = standalone::START, after_long_help = standalone::START_LONG)]
+    Start(SettingArgs),
     /// Run a broker
     #[command(after_help = standalone::STANDALONE, after_long_help = standalone::STANDALONE_LONG)]
     Standalone(SettingArgs),
@@ -89,6 +95,11 @@ enum TopLevelCommand {
     /// Show every setting's effective value and source
     #[command(after_help = config::EXAMPLES)]
     Config(config::ConfigArgs),
+    /// Check the health of the node on this host
+    #[command(after_help = health::EXAMPLES)]
+    Health(health::HealthArgs),
+    /// Show the version, commit, data format and features of this binary
+    Version(version::VersionArgs),
     /// Generate shell completions
     #[command(after_help = completions::EXAMPLES)]
     Completions(completions::CompletionsArgs),
@@ -111,8 +122,11 @@ fn main() -> ExitCode {
     };
     let Some((_, action_matches)) = matches.remove_subcommand() else { return ExitCode::from(2) };
     match cli.action {
-        TopLevelCommand::Standalone(args) => standalone::run(Mode::Standalone, &args, &action_matches),
-        TopLevelCommand::RaftCluster(args) => standalone::run(Mode::RaftCluster, &args, &action_matches),
+        TopLevelCommand::Start(args) => standalone::run(None, &args, &action_matches),
+        TopLevelCommand::Standalone(args) => standalone::run(Some(Mode::Standalone), &args, &action_matches),
+        TopLevelCommand::RaftCluster(args) => {
+            standalone::run(Some(Mode::RaftCluster), &args, &action_matches)
+        }
         TopLevelCommand::Topic(args) => topic::run(&args),
         TopLevelCommand::Cluster(args) => cluster::run(&args),
         TopLevelCommand::Group(args) => group::run(&args),
@@ -125,6 +139,8 @@ fn main() -> ExitCode {
         TopLevelCommand::Search(args) => search::run(&args),
         TopLevelCommand::Log(args) => log::run(&args),
         TopLevelCommand::Config(args) => config::run(&args, &action_matches),
+        TopLevelCommand::Health(args) => health::run(&args, &action_matches),
+        TopLevelCommand::Version(args) => version::run(&args),
         TopLevelCommand::Completions(args) => completions::run(&args),
     }
 }
@@ -132,6 +148,8 @@ fn main() -> ExitCode {
 /// Builds the command line, with a flag for each setting on the subcommands that load settings.
 fn command() -> Command {
     take_negative_numbers(Cli::command())
+        .mut_subcommand("start", setting_flags::add)
+        .mut_subcommand("health", setting_flags::add)
         .mut_subcommand("standalone", setting_flags::add)
         .mut_subcommand("raft-cluster", setting_flags::add)
         .mut_subcommand("config", setting_flags::add)

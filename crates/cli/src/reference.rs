@@ -8,8 +8,8 @@ use clap::{Arg, Command, CommandFactory};
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p chronik-cli --bins reference";
 
 const INTRODUCTION: &str = "\
-[Use the command line](../guides/command-line.md) explains client properties and exit codes. `standalone`,
-`raft-cluster` and `config` also have a flag for each [setting](settings.md).
+[Use the command line](../guides/command-line.md) explains client properties and exit codes. `start`,
+`standalone`, `raft-cluster`, `config` and `health` also have a flag for each [setting](settings.md).
 ";
 
 /// The options that every command that connects to a cluster has.

@@ -1,4 +1,4 @@
-//! `chronik standalone` and `chronik raft-cluster`: run a node until it is stopped.
+//! `chronik start`, `standalone` and `raft-cluster`: run a node until it is stopped.
 
 use std::io::{IsTerminal, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -9,9 +9,11 @@ use chronik_config::{LogFormat, Mode, NodeConfig, Settings};
 use chronik_node::{Node, RunningNode, StartError, StopReason, StopSignals};
 use clap::ArgMatches;
 use serde::Serialize;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
+use crate::systemd::{NodePhase, ServiceNotifier};
 use crate::{SettingArgs, output, setting_flags};
 
 /// The text of the long help that precedes the examples.
@@ -56,6 +58,19 @@ macro_rules! short_help {
     };
 }
 
+macro_rules! start_examples {
+    () => {
+        "\
+Packages and images use this command. It runs `chronik raft-cluster` if peers or join is set, and otherwise
+`chronik standalone`. It does not start on the data of a cluster's node if both settings are missing.
+
+Examples:
+  chronik start
+  chronik start --config /etc/chronik/chronik.toml
+  CHRONIK_NODE_ID=1 CHRONIK_PEERS=1@a:9092,2@b:9092,3@c:9092 chronik start --listen 0.0.0.0:9092"
+    };
+}
+
 macro_rules! standalone_examples {
     () => {
         "\
@@ -81,6 +96,12 @@ macro_rules! raft_cluster_examples {
   chronik cluster status                show cluster health, problems and remedies"
     };
 }
+
+/// Shown after the short help of `chronik start`.
+pub const START: &str = short_help!(start_examples!());
+
+/// Shown after the long help of `chronik start`.
+pub const START_LONG: &str = long_help!(start_examples!());
 
 /// Shown after the short help of `chronik standalone`.
 pub const STANDALONE: &str = short_help!(standalone_examples!());
@@ -108,8 +129,8 @@ struct ReadyLine {
     pid: u32,
 }
 
-/// Runs the node.
-pub fn run(mode: Mode, args: &SettingArgs, matches: &ArgMatches) -> ExitCode {
+/// Runs the node. Without a mode, the settings determine it.
+pub fn run(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> ExitCode {
     match start(mode, args, matches) {
         Ok(code) => code,
         Err(error) => {
@@ -119,9 +140,13 @@ pub fn run(mode: Mode, args: &SettingArgs, matches: &ArgMatches) -> ExitCode {
     }
 }
 
-fn start(mode: Mode, args: &SettingArgs, matches: &ArgMatches) -> Result<ExitCode, StartError> {
-    let settings = setting_flags::load(Some(mode), args, matches)
-        .map_err(|error| StartError::Config(error.to_string()))?;
+fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result<ExitCode, StartError> {
+    let mut settings =
+        setting_flags::load(mode, args, matches).map_err(|error| StartError::Config(error.to_string()))?;
+    if mode.is_none() {
+        settings = settings.with_derived_mode().map_err(|errors| StartError::Config(errors.to_string()))?;
+        chronik_node::check_derived_mode(&settings)?;
+    }
     let config = NodeConfig::from_settings(&settings);
     log_to_stderr(&config.log_level, config.log_format)?;
     let runtime = runtime(config.worker_threads)?;
@@ -168,19 +193,21 @@ fn runtime(worker_threads: usize) -> Result<Runtime, StartError> {
 async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, StartError> {
     let mut signals = StopSignals::install(config.until_stdin_closes)
         .map_err(|error| StartError::System(format!("failed to install signal handlers: {error}")))?;
+    let mut notifier = ServiceNotifier::from_environment();
     let mut kept = None;
     let (node, reason) = loop {
         let is_first = kept.is_none();
         let (settings, before) = (settings.clone(), kept.take());
-        let mut starting = tokio::spawn(async {
-            match before {
-                None => Node::start(settings).await,
-                Some(kept) => Node::restart(settings, kept).await,
-            }
+        let (reports_joining, joining) = watch::channel(None);
+        // Recovery blocks its thread. Under a CPU limit there may be only one worker, which has to serve the probes.
+        let mut starting = tokio::task::spawn_blocking(move || {
+            Handle::current().block_on(Node::start_with(settings, before, reports_joining))
         });
+        let phase = || joining.borrow().clone().map_or(NodePhase::Loading, NodePhase::NotReady);
         let failed = |error| StartError::System(format!("startup failed: {error}"));
         let (mut node, reason) = tokio::select! {
             node = &mut starting => (node.map_err(failed)??, None),
+            never = notifier.follow(phase) => match never {},
             reason = signals.next() => match tokio::time::timeout(START_FINISHES_WITHIN, &mut starting).await {
                 Ok(node) => (node.map_err(failed)??, Some(reason)),
                 // Nothing was acknowledged yet, and the next startup recovers from an aborted one.
@@ -193,12 +220,16 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
         if let Some(reason) = reason {
             break (node, reason);
         }
+        let (broker, address) = (node.broker().clone(), node.address());
+        let phase = move || broker.not_ready().map_or(NodePhase::Serving(address), NodePhase::NotReady);
         tokio::select! {
             reason = signals.next() => break (node, reason),
+            never = notifier.follow(phase) => match never {},
             restart = node.restart_requested() => restart?,
         }
         kept = Some(node.stop_to_restart().await);
     };
+    notifier.stopping();
     tracing::info!(reason = in_words(reason), "shutting down");
     tokio::select! {
         () = node.stop() => {

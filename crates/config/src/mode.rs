@@ -1,12 +1,12 @@
 //! A node's mode, and the settings that are valid in each mode.
 
 use crate::address::{HostPort, Peer};
-use crate::error::ConfigError;
+use crate::error::{ConfigError, ConfigErrors};
 use crate::listeners::ListenerConfig;
 use crate::node::NodeConfig;
 use crate::settings::{SettingSource, Settings};
 
-/// A node's mode. It is chosen by the command, not by a setting.
+/// A node's mode. It is chosen by the command; `chronik start` derives it from the settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// `chronik standalone`: the only voter, with or without followers, or one of its followers.
@@ -32,8 +32,8 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
         Mode::Standalone => {
             if !config.peers.is_empty() {
                 error(format!(
-                    "peers ({}) is for `chronik raft-cluster`; list the followers of a standalone node \
-                     in replication.followers",
+                    "peers ({}) is for `chronik raft-cluster` or `chronik start`; list the followers of a \
+                     standalone node in replication.followers",
                     settings.source("peers")
                 ));
             }
@@ -134,6 +134,28 @@ impl Settings {
     /// Returns the node's mode.
     pub fn mode(&self) -> Mode {
         self.mode.unwrap_or_default()
+    }
+
+    /// Derives the mode of `chronik start` from the final settings: a Raft cluster if `peers` or `join` is set.
+    ///
+    /// # Errors
+    /// The settings are invalid for that mode.
+    pub fn with_derived_mode(mut self) -> Result<Self, ConfigErrors> {
+        let config = NodeConfig::from_settings(&self);
+        let lists = [("peers", config.peers.is_empty()), ("join", config.join.is_empty())];
+        let cause = lists.iter().find(|(_, is_empty)| !is_empty).map(|(name, _)| *name);
+        if let Some(name) = cause.filter(|_| !config.replication_followers.is_empty()) {
+            return Err(ConfigErrors(vec![ConfigError::conflict(format!(
+                "{name} ({}) and replication.followers ({}) are both set: keep {name} for a raft cluster, or \
+                 replication.followers for a standalone node with followers",
+                self.source(name),
+                self.source("replication.followers")
+            ))]));
+        }
+        let mode = if cause.is_some() { Mode::RaftCluster } else { Mode::Standalone };
+        self.mode = Some(mode);
+        let errors = check(mode, &self);
+        if errors.is_empty() { Ok(self) } else { Err(ConfigErrors(errors)) }
     }
 
     /// Returns the startup warnings, one line each, for settings that are allowed but probably unintended.
@@ -296,6 +318,21 @@ mod tests {
         refused(Mode::Standalone, &[("replication-followers", "localhost:9092")], "which is this node");
         refused(Mode::Standalone, &[("listen", "[::]:7"), ("join", "[::1]:7")], "which is this node");
         assert!(load(Mode::Standalone, &[("listen", "127.0.0.1:9093"), ("join", "localhost:9092")]).is_ok());
+    }
+
+    #[test]
+    fn the_mode_is_derived_from_peers_and_join() {
+        let derive = |pairs: &[(&str, &str)]| {
+            let settings = Settings::from_pairs(pairs).unwrap().with_derived_mode();
+            settings.map(|settings| settings.mode()).map_err(|errors| errors.to_string())
+        };
+        let (id, followers) = (("node-id", "1"), ("replication-followers", "b:1"));
+        assert_eq!(derive(&[]), Ok(Mode::Standalone));
+        assert_eq!(derive(&[id, followers]), Ok(Mode::Standalone));
+        assert_eq!(derive(&[id, ("peers", THREE)]), Ok(Mode::RaftCluster));
+        assert_eq!(derive(&[id, ("join", "a:1")]), Ok(Mode::RaftCluster));
+        assert!(derive(&[("join", "a:1")]).unwrap_err().contains("node.id is not set"));
+        assert!(derive(&[id, ("peers", THREE), followers]).unwrap_err().contains("keep peers for a raft"));
     }
 
     #[test]

@@ -21,12 +21,14 @@ mod log_limit;
 mod membership;
 mod memory;
 mod metrics;
+mod missing_peers;
 mod node;
 mod node_certificates;
 mod oauth;
 mod offline;
 mod otlp;
 mod owner;
+mod probe;
 mod proxy_protocol;
 mod registry;
 mod schema_registry;
@@ -50,9 +52,11 @@ pub use control::{CoarseClock, Control, Phase};
 pub use log_limit::LogLimit;
 pub use memory::RequestMemory;
 pub use metrics::{metric_sections, metrics_document};
+pub use missing_peers::check_derived_mode;
 pub use node::{Node, RestartState, RunningNode};
 pub use offline::StoppedNode;
 pub use owner::ConnectionOwner;
+pub use probe::HealthProbe;
 pub use registry::{
     ConnectionCounts, ConnectionLimit, ConnectionRegistry, ConnectionTimeouts, Expired, RegisteredConnection,
 };

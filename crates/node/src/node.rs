@@ -14,7 +14,7 @@ use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
 use chronik_search::Search;
 use tempfile::TempDir;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::addresses;
@@ -78,18 +78,19 @@ impl Node {
     /// # Errors
     /// Each error has a one-line message with a remedy, and an exit code.
     pub async fn start(settings: Settings) -> Result<RunningNode, StartError> {
-        Self::start_with(settings, None).await
+        Self::start_with(settings, None, watch::Sender::new(None)).await
     }
 
-    /// Restarts a node that was stopped by [`RunningNode::stop_to_restart`].
+    /// Like [`Node::start`], but restarts a node if `kept` is from [`RunningNode::stop_to_restart`]. While the node
+    /// waits to join a cluster, `joining` has a sentence that says so.
     ///
     /// # Errors
     /// As [`Node::start`].
-    pub async fn restart(settings: Settings, kept: RestartState) -> Result<RunningNode, StartError> {
-        Self::start_with(settings, Some(kept)).await
-    }
-
-    async fn start_with(settings: Settings, kept: Option<RestartState>) -> Result<RunningNode, StartError> {
+    pub async fn start_with(
+        settings: Settings,
+        kept: Option<RestartState>,
+        joining: watch::Sender<Option<String>>,
+    ) -> Result<RunningNode, StartError> {
         let started_at = Instant::now();
         metrics::started_at();
         let mut config = NodeConfig::from_settings(&settings);
@@ -167,10 +168,12 @@ impl Node {
         if node_membership.join.is_some() {
             let wanted = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
             let addresses: Vec<String> = config.join.iter().map(ToString::to_string).collect();
-            startup.set_reason(format!(
+            let reason = format!(
                 "the node is waiting to join the cluster at {}; its log has the cause",
                 addresses.join(", ")
-            ));
+            );
+            startup.set_reason(reason.clone());
+            joining.send_replace(Some(reason));
             let own = endpoints(node_membership.identity.node_id);
             let rack = config.broker_rack.clone();
             let joined = tokio::select! {
@@ -178,6 +181,7 @@ impl Node {
                 never = &mut changes_of_secret => match never {},
             };
             node_membership.joined(joined);
+            joining.send_replace(None);
             startup.set_reason("the node has joined the cluster and is starting".to_owned());
             peers.update_hello(|hello| hello.node_id = node_membership.identity.node_id);
             peers.set_cluster_id(node_membership.identity.cluster_id.unwrap_or(Uuid::ZERO));
@@ -333,7 +337,7 @@ impl RunningNode {
         self.end().await;
     }
 
-    /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::restart`]. New connections wait until then.
+    /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::start_with`]. New connections wait until then.
     pub async fn stop_to_restart(mut self) -> RestartState {
         let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
         self.broker.leave().await;

@@ -16,6 +16,7 @@ use crate::control::{Control, Phase};
 use crate::http;
 use crate::http_memory::HttpMemory;
 use crate::listener_context::ListenerContext;
+use crate::probe;
 use crate::registry::RegisteredConnection;
 use crate::service::BrokerService;
 use crate::sniff;
@@ -38,6 +39,11 @@ impl Origin {
     /// A connection from `peer` itself.
     pub(crate) fn direct(peer: SocketAddr, is_local: bool) -> Self {
         Self { peer: canonical(peer), local: None, is_local, is_probe_only: false }
+    }
+
+    /// Whether the connection to `local` comes from this host, and not from a client of a proxy.
+    pub(crate) fn is_same_host(&self, local: SocketAddr) -> bool {
+        self.local.is_none() && probe::is_same_host(self.peer, local)
     }
 }
 
@@ -76,6 +82,7 @@ pub(crate) async fn serve(
         listener_context,
         local: canonical(local),
         is_local: origin.is_local,
+        is_same_host: origin.is_same_host(local),
         is_probe_only: origin.is_probe_only || throttle.is_some(),
     };
     match served.serve(PlainSocket::new(stream), Arc::new(served.context())).await {
@@ -106,6 +113,8 @@ struct ServedConnection {
     listener_context: Arc<ListenerContext>,
     local: SocketAddr,
     is_local: bool,
+    /// The connection may carry a plaintext [`probe`] although the listener requires TLS.
+    is_same_host: bool,
     /// The connection exceeds a quota or lacks a PROXY protocol header, so HTTP ends after the first response.
     is_probe_only: bool,
 }
@@ -140,6 +149,9 @@ impl ServedConnection {
         limits.tls_required = listener_context.tls_required && !context.is_over_tls();
         let mut connection = Connection::new(socket, service, control.clone(), shared.memory.clone(), limits);
         match (&mut connection).await {
+            ConnectionEnd::Http(_) if limits.tls_required && !self.is_same_host => {
+                self.refused(&sniff::tls_is_required())
+            }
             ConnectionEnd::Http(read) => {
                 control.set_phase(Phase::Http);
                 let socket = connection.into_socket();
@@ -151,7 +163,7 @@ impl ServedConnection {
                     registered: self.registered.clone(),
                     memory: HttpMemory::new(shared.memory.http.clone(), peer.ip()),
                     caller,
-                    keep_alive: !self.is_probe_only,
+                    keep_alive: !self.is_probe_only && !limits.tls_required,
                 };
                 // Boxed, so that the tasks of Kafka connections don't need the memory for it.
                 if let Err(reason) =

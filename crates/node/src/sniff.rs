@@ -6,7 +6,7 @@ use chronik_broker::CloseReason;
 use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::net::TcpStream;
 
-use crate::proxy_protocol;
+use crate::{probe, proxy_protocol};
 
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,9 +48,19 @@ pub(crate) fn detect_protocol(bytes: &[u8], request_bytes_max: usize) -> Detecte
     }
 }
 
+/// The rejection of a plaintext client on a listener that requires TLS.
+pub(crate) fn tls_is_required() -> CloseReason {
+    CloseReason {
+        kind: "the client does not use TLS",
+        detail: "tls.required is set: set security.protocol=SSL or SASL_SSL in the client, or use https:// \
+                 instead of http://"
+            .to_owned(),
+    }
+}
+
 /// Peeks at a connection's first bytes. Returns none if nothing arrives within `limit`.
 pub(crate) async fn peek(stream: &TcpStream, limit: Duration) -> Vec<u8> {
-    let mut bytes = vec![0; 16];
+    let mut bytes = vec![0; probe::PROBE_BYTES_MAX];
     let peeked = tokio::time::timeout(limit, stream.peek(&mut bytes)).await;
     bytes.truncate(peeked.ok().and_then(Result::ok).unwrap_or(0));
     bytes

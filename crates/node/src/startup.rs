@@ -26,7 +26,7 @@ use crate::listeners::OpenListener;
 use crate::serve::Origin;
 use crate::socket::PlainSocket;
 use crate::tls::Tls;
-use crate::{http, listener, proxy_protocol, sniff};
+use crate::{http, listener, probe, proxy_protocol, sniff};
 
 /// A start that takes less than this leaves all connections in the listeners' backlog: 200 ms.
 const QUICK_START: Duration = Duration::from_millis(200);
@@ -137,8 +137,10 @@ impl StartupListener {
             listener::admit(stream, origin, &listener_context);
             return;
         }
+        let is_own_probe =
+            probe::is_request(&first) && stream.local_addr().is_ok_and(|local| origin.is_same_host(local));
         let respond = async {
-            if protocol == FirstBytes::Http && !self.tls_required {
+            if protocol == FirstBytes::Http && (!self.tls_required || is_own_probe) {
                 http::serve_once(PlainSocket::new(stream), self.routes()).await;
             } else if let Some(tls) = self.tls.as_ref().filter(|_| is_tls)
                 && let Ok(accepted) = tls.accept(stream, Bytes::new()).await

@@ -36,6 +36,7 @@ mod schema_checks;
 mod schema_values;
 mod schemas;
 mod security;
+mod service;
 mod settings;
 mod sockets;
 mod start_and_stop;

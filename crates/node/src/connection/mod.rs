@@ -378,13 +378,11 @@ impl<T: Socket, S: Service> Connection<T, S> {
     fn look_at_first_bytes(&mut self) {
         match sniff::detect_protocol(self.reader.buffered(), self.limits.request_bytes_max) {
             DetectedProtocol::Undecided => self.control.set_phase(Phase::FirstBytes),
-            DetectedProtocol::Kafka | DetectedProtocol::Http if self.limits.tls_required => {
-                self.ending = Some(ConnectionEnd::Refused(CloseReason {
-                    kind: "the client does not use TLS",
-                    detail: "tls.required is set: set security.protocol=SSL or SASL_SSL in the client, or \
-                         use https:// instead of http://"
-                        .to_owned(),
-                }));
+            // The caller checks where a probe comes from.
+            DetectedProtocol::Kafka | DetectedProtocol::Http
+                if self.limits.tls_required && !crate::probe::is_request(self.reader.buffered()) =>
+            {
+                self.ending = Some(ConnectionEnd::Refused(sniff::tls_is_required()));
             }
             DetectedProtocol::Kafka => self.is_kafka = true,
             DetectedProtocol::Tls => self.ending = Some(ConnectionEnd::Tls(self.reader.take_buffered())),

@@ -1,0 +1,51 @@
+//! `chronik version`: what this binary was built from, and what it supports.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::output;
+
+/// The optional features, and whether this build has them.
+const FEATURES: [(&str, bool); 1] = [("otlp", cfg!(feature = "otlp"))];
+
+/// Arguments of `chronik version`.
+#[derive(Args)]
+pub struct VersionArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct BuildInfo {
+    version: &'static str,
+    commit: Option<&'static str>,
+    data_format: u32,
+    features: Vec<&'static str>,
+    target: &'static str,
+}
+
+/// Prints the build's description.
+pub fn run(args: &VersionArgs) -> ExitCode {
+    let build = BuildInfo {
+        version: env!("CARGO_PKG_VERSION"),
+        commit: Some(env!("CHRONIK_BUILD_COMMIT")).filter(|commit| !commit.is_empty()),
+        data_format: chronik_base::DATA_FORMAT_VERSION,
+        features: FEATURES.iter().filter(|(_, is_built)| *is_built).map(|(name, _)| *name).collect(),
+        target: env!("CHRONIK_BUILD_TARGET"),
+    };
+    if args.json {
+        output::json(&build);
+    } else {
+        let BuildInfo { version, commit, data_format, features, target } = build;
+        let commit = commit.unwrap_or("unknown");
+        let features = if features.is_empty() { "none".to_owned() } else { features.join(", ") };
+        output::line(&format!(
+            "chronik {version}\ncommit:      {commit}\ndata format: {data_format}\nfeatures:    {features}\n\
+             target:      {target}"
+        ));
+    }
+    ExitCode::SUCCESS
+}
