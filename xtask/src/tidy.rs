@@ -4,6 +4,7 @@ mod dependencies;
 mod licence;
 mod links;
 mod modules;
+mod portability;
 mod sources;
 mod words;
 
@@ -47,7 +48,7 @@ pub fn run() -> Result<()> {
             violations: dependencies::licences(&metadata),
         },
         Finding {
-            rule: "a build of chronik stays within the crate count limit",
+            rule: "a build of chronik stays within the limit on third-party crates",
             violations: dependencies::count(&metadata),
         },
         Finding {
@@ -55,6 +56,10 @@ pub fn run() -> Result<()> {
             violations: modules::check_dependencies(|name| files.modules_of(name)),
         },
         Finding { rule: "pure crates do no I/O and read no clock", violations: files.impure() },
+        Finding {
+            rule: "only the platform crate makes Linux-specific calls",
+            violations: files.product().flat_map(portability::system_specific).collect(),
+        },
         Finding {
             rule: "protocol, log, auth, broker and node have no explicit panics",
             violations: files.panics(),
