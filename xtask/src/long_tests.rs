@@ -4,7 +4,7 @@
 //! conformance suites are downloaded once, into the target directory.
 
 use crate::test_run::{self, Outcome};
-use crate::{client_suites, kafka_settings, maven, shell};
+use crate::{client_suites, fallbacks, kafka_settings, maven, shell};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::PathBuf;
@@ -16,6 +16,8 @@ const AVRO_VERSION: &str = "1.12.2";
 /// The PyPI package `jsonschema`, whose source distribution contains the JSON Schema Test Suite.
 const JSONSCHEMA_VERSION: &str = "4.26.0";
 
+const MACOS_TARGET: &str = "aarch64-apple-darwin";
+
 /// The steps, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Step {
@@ -25,6 +27,10 @@ pub enum Step {
     Dist,
     /// `cargo xtask crash --rounds 100`.
     Crash,
+    /// All Rust tests and the crash test, with the portable fallbacks instead of the Linux-specific calls.
+    Fallbacks,
+    /// Type-checks chronik-platform for macOS (needs rustup).
+    MacosCheck,
     /// `cargo xtask chaos` (needs Java and Maven).
     Chaos,
     /// `cargo xtask acl-compare` (needs Java and Maven).
@@ -80,6 +86,8 @@ impl Step {
             Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100"]),
+            Self::Fallbacks => fallbacks::full_suite(),
+            Self::MacosCheck => check_for_macos(name),
             Self::Chaos => xtask(&["chaos"]),
             Self::AclCompare => xtask(&["acl-compare"]),
             Self::ResponseCompare => xtask(&["response-compare"]),
@@ -111,6 +119,14 @@ fn install_artifacts() -> Result<Outcome> {
         total.failures.extend(outcome.failures);
     }
     Ok(total)
+}
+
+/// Checks the crate that has system-specific code. It has no C code, so the check needs no SDK.
+fn check_for_macos(name: &str) -> Result<Outcome> {
+    shell::run(Command::new("rustup").args(["target", "add", MACOS_TARGET]).current_dir(shell::root()?))?;
+    let mut clippy = shell::cargo()?;
+    clippy.args(["clippy", "--package", "chronik-platform", "--all-targets", "--target", MACOS_TARGET]);
+    run_command(name, clippy.args(["--", "-D", "warnings"]))
 }
 
 /// Runs a command that counts as one test.

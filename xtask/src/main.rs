@@ -15,6 +15,7 @@ mod coverage;
 mod crate_graph;
 mod demo;
 mod dist;
+mod fallbacks;
 mod guard;
 mod kafka_settings;
 mod long_tests;

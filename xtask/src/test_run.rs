@@ -5,7 +5,7 @@
 
 use crate::client_suites::{self, ClientSuite};
 use crate::shell::BackgroundBuild;
-use crate::{demo, guard, long_tests, shell, simulate, toolchains};
+use crate::{demo, fallbacks, guard, long_tests, shell, simulate, toolchains};
 use anyhow::{Context, Result, bail};
 use std::io::Write;
 use std::path::PathBuf;
@@ -105,7 +105,7 @@ pub fn run(args: &Args) -> Result<()> {
     let debug = shell::build_for_tests()?;
     let (packages, options) = OPTIMISED;
     let build = BackgroundBuild::release(packages, options)?;
-    let mut outcomes = vec![end_to_end(false)?, tiny_capacities()?];
+    let mut outcomes = vec![end_to_end(false)?, tiny_capacities()?, fallbacks::quick_suite(&debug)?];
     let broker = if args.release { broker(true)? } else { debug.join("chronik") };
     std::thread::scope(|scope| {
         let others = scope.spawn(|| {

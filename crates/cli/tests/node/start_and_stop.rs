@@ -171,11 +171,13 @@ fn an_ephemeral_node_prints_its_address_and_deletes_its_data() {
 #[test]
 fn an_address_in_use_names_its_owner() {
     let node = Node::start(&["--ephemeral"]);
-    let pid = node.pid().to_string();
+    // The portable fallback cannot identify the process.
+    let is_visible = cfg!(target_os = "linux") && std::env::var_os("PORTABLE_FALLBACKS").is_none();
+    let owner = if is_visible { format!("process {}", node.pid()) } else { "another process".to_owned() };
     fails(
         &["standalone", "--ephemeral", "--listen", &node.bootstrap],
         10,
-        &[&node.bootstrap, &format!("process {pid}"), "--listen"],
+        &[&node.bootstrap, &owner, "--listen"],
     );
     fails(&["standalone", "--ephemeral", "--listen", "192.0.2.1:0"], 11, &["192.0.2.1:0"]);
 }
