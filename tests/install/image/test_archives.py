@@ -3,6 +3,7 @@
 import filecmp
 import json
 import os
+import platform
 import re
 import shlex
 import tarfile
@@ -61,6 +62,21 @@ def test_the_image_trusts_only_mozillas_authorities(bundle: Path) -> None:
     mozilla = "\n".join(path.read_text() for path in Path("/usr/share/ca-certificates/mozilla").glob("*.crt"))
     trusted = certificates((bundle / "rootfs/etc/ssl/certs/ca-certificates.crt").read_text())
     assert trusted and trusted == certificates(mozilla)
+
+
+def test_the_other_architectures_binary_runs_with_its_images_libraries(scratch: Path) -> None:
+    other, name = ("aarch64", "arm64") if platform.machine() == "x86_64" else ("x86_64", "amd64")
+    archives = list(Path(os.environ["DIST"]).glob(f"*-{other}.docker.tar"))
+    if not archives:
+        pytest.skip(f"DIST has no image for {other}")
+    needs(f"qemu-{other}")
+    root = scratch / other
+    root.mkdir()
+    run("tar", "--extract", "--file", archives[0], "--directory", root)
+    (manifest,) = json.loads((root / "manifest.json").read_text())
+    assert json.loads((root / manifest["Config"]).read_text())["architecture"] == name
+    run("tar", "--extract", "--file", root / manifest["Layers"][0], "--directory", root)
+    run(f"qemu-{other}", "-L", root, root / "usr/bin/chronik", "version")
 
 
 def test_podman_loads_the_tag_and_the_health_check(isolation: None, image: Image, scratch: Path) -> None:

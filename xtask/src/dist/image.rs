@@ -31,7 +31,7 @@ pub fn build(release: &Release) -> Result<Vec<PathBuf>> {
     let image = format!("--image=layout:{tag}");
     umoci(&["init", "--layout=layout"])?;
     umoci(&["new", &image])?;
-    umoci(&["raw", "add-layer", &image, "--no-history", "layer.tar"])?;
+    umoci(&["raw", "add-layer", &image, "layer.tar"])?;
     let manifest = configure(release, &layout)?;
     umoci(&["gc", "--layout=layout"])?;
 
