@@ -99,6 +99,8 @@ add /etc/debian_version etc/debian_version
 printf '%s\n' 'passwd: files' 'group: files' 'hosts: files dns' >"$root/etc/nsswitch.conf"
 printf '%s\n' 'root:x:0:0::/:/sbin/nologin' 'chronik:x:1000:1000::/var/lib/chronik:/sbin/nologin' >"$root/etc/passwd"
 printf '%s\n' 'root:x:0:' 'chronik:x:1000:' >"$root/etc/group"
+# Engines mount their own file over this one, but a bare runtime does not.
+printf '%s\n' '127.0.0.1 localhost' '::1 localhost' >"$root/etc/hosts"
 install -d -m 1777 "$root/tmp"
 
 # `pack OPTION…` archives the paths on its standard input.
