@@ -62,7 +62,7 @@ test('the package is private, names its platform, and has its documents and no s
 
 test('npx runs the command', () => {
   assert.equal(fs.realpathSync('node_modules/.bin/chronik'), binary)
-  assert.ok(run('npx', '--offline', 'chronik', '--version').includes(require('chronik/package.json').version))
+  assert.ok(run('npx', '--offline', 'chronik', '--version').includes(run(process.env.BROKER, '--version')))
 })
 
 test('two builds give the same bytes', () => {
@@ -182,20 +182,11 @@ test('a timeout stops the broker', async () => {
   assert.equal(children(), before)
 })
 
-test('an unread log does not block the broker while the event loop is blocked', async (t) => {
+test('the broker writes to no pipe that could fill up', async (t) => {
   const broker = await start()
   t.after(broker.stop)
-  // The audit log has a line for each attempt.
-  const script = `
-    const { Kafka } = require('kafkajs')
-    const admin = new Kafka({ brokers: ['${broker.bootstrap}'], logLevel: 0, retry: { retries: 0 } }).admin()
-    const topics = Array.from({ length: 50 }, (_, number) => String(number).padStart(240, '0'))
-    admin.connect().then(async () => {
-      for (let round = 0; round < 30; round++) await admin.deleteTopics({ topics }).catch(() => {})
-      await admin.disconnect()
-    })`
-  run('node', '-e', script)
-  assert.ok(broker.log().length > 400_000, 'twice the capacity of the socket behind a pipe')
+  assert.equal(fs.readlinkSync(`/proc/${broker.pid}/fd/1`), '/dev/null')
+  assert.ok(fs.statSync(`/proc/${broker.pid}/fd/2`).isFile())
 })
 
 test('a forgotten broker lets the process exit, and exits with it', async () => {

@@ -20,7 +20,8 @@ import chronik
 def test_the_command_is_on_the_path() -> None:
     assert shutil.which("chronik") == f"{sys.prefix}/bin/chronik"
     assert chronik.BINARY.startswith(sys.prefix)
-    assert importlib.metadata.version("chronik") in subprocess.check_output(["chronik", "--version"], text=True)
+    installed, built = (subprocess.check_output([binary, "--version"]) for binary in ("chronik", os.environ["BROKER"]))
+    assert installed == built
     assert subprocess.run(["chronik", "--no-such-flag"], capture_output=True, check=False).returncode == 2
 
 

@@ -114,14 +114,10 @@ def test_a_timeout_stops_the_broker(tmp_path: Path) -> None:
     assert children.read_text() == before
 
 
-def test_an_unread_log_does_not_block_the_broker() -> None:
+def test_the_broker_writes_to_no_pipe_that_could_fill_up() -> None:
     with chronik.start() as broker:
-        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        # The audit log has a line for each attempt.
-        for _ in range(10):
-            for deletion in admin.delete_topics([f"{number:0240}" for number in range(50)]).values():
-                assert deletion.exception(60)
-        assert len(broker.log()) > 2 * 65536, "twice the capacity of a pipe"
+        assert os.readlink(f"/proc/{broker.pid}/fd/1") == os.devnull
+        assert os.path.isfile(f"/proc/{broker.pid}/fd/2")
 
 
 def test_a_forgotten_broker_runs_until_the_process_exits(tmp_path: Path) -> None:
