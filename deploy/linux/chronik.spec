@@ -33,6 +33,8 @@ This package contains the broker, its command line and a systemd service.
 %install
 cp -a "%{_sourcedir}/root/." "%{buildroot}"
 mkdir -p "%{buildroot}/var/lib/chronik"
+# A pattern in the file list would fail if the build's path has a space.
+(cd "%{buildroot}" && find usr/share/man -type f) | sed 's,^,/,' >manual.files
 
 %pre
 getent group chronik >/dev/null || /usr/sbin/groupadd --system chronik
@@ -65,7 +67,7 @@ if [ -d /run/systemd/system ]; then
   fi
 fi
 
-%files
+%files -f manual.files
 %defattr(-,root,root,755)
 /usr/bin/chronik
 /usr/lib/systemd/system/chronik.service
@@ -73,7 +75,6 @@ fi
 /usr/share/bash-completion/completions/chronik
 /usr/share/fish/vendor_completions.d/chronik.fish
 /usr/share/zsh/site-functions/_chronik
-%doc /usr/share/man/man*/chronik*
 %dir /usr/share/doc/chronik
 %license /usr/share/doc/chronik/LICENSE
 %license /usr/share/doc/chronik/THIRD-PARTY-NOTICES.txt
