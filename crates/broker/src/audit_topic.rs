@@ -140,7 +140,7 @@ impl AuditTopic {
     /// Creates the topic. `waited_ms` is the age of the oldest queued record.
     async fn create(&self, name: &str, waited_ms: u64) -> Result<(), String> {
         let image = self.metadata.image();
-        let nodes = image.brokers().count();
+        let nodes = image.data_node_count();
         let requested = self.settings.now().settings.default_replication_factor(nodes);
         if nodes < requested && waited_ms < NODES_WAIT_MS {
             return Err(format!(

@@ -1,9 +1,11 @@
 //! `chronik config`: every setting with its effective value and its source.
 
+mod import;
+
 use std::process::ExitCode;
 
 use chronik_config::{SettingSource, Settings};
-use clap::{ArgMatches, Args};
+use clap::{ArgMatches, Args, Subcommand};
 use serde::Serialize;
 
 use crate::{SettingArgs, output, setting_flags};
@@ -15,11 +17,15 @@ pub const EXAMPLES: &str =
 Examples:
   chronik config
   chronik config --config chronik.toml --changed
-  CHRONIK_FLUSH=os chronik config --json";
+  CHRONIK_FLUSH=os chronik config --json
+  chronik config import server.properties";
 
 /// Arguments of `chronik config`.
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct ConfigArgs {
+    #[command(subcommand)]
+    action: Option<ConfigCommand>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -28,6 +34,13 @@ pub struct ConfigArgs {
     changed: bool,
     #[command(flatten)]
     settings: SettingArgs,
+}
+
+#[derive(Subcommand)]
+enum ConfigCommand {
+    /// Convert Kafka's server.properties to TOML, and report what becomes of each setting
+    #[command(after_help = import::EXAMPLES)]
+    Import(import::ImportArgs),
 }
 
 #[derive(Serialize)]
@@ -42,6 +55,9 @@ struct SettingRow {
 
 /// Prints the settings.
 pub fn run(args: &ConfigArgs, matches: &ArgMatches) -> ExitCode {
+    if let Some(ConfigCommand::Import(import)) = &args.action {
+        return import::run(import, &args.settings, matches);
+    }
     match setting_flags::load(None, &args.settings, matches) {
         Ok(settings) => {
             print(args, &settings);

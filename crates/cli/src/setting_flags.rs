@@ -1,7 +1,9 @@
 //! Generates flags from the settings table, and loads the settings from flags, environment and file.
 
+use std::io;
+
 use chronik_config::{
-    Chapter, ConfigErrors, Mode, Setting, Settings, Sources, VARIABLE_PREFIX, ValueType, settings,
+    Chapter, ConfigErrors, Mode, NodeConfig, Setting, Settings, Sources, VARIABLE_PREFIX, ValueType, settings,
 };
 use clap::{Arg, ArgMatches, Command};
 
@@ -96,34 +98,58 @@ pub fn load(
     args: &SettingArgs,
     matches: &ArgMatches,
 ) -> Result<Settings, SettingsLoadError> {
+    let mut settings = Settings::load(&sources(mode, args, matches)?)?;
+    settings.rewrite_paths(home::expand)?;
+    Ok(settings)
+}
+
+/// Collects the flags, the environment and the file.
+pub fn sources(
+    mode: Option<Mode>,
+    args: &SettingArgs,
+    matches: &ArgMatches,
+) -> Result<Sources, SettingsLoadError> {
     let flags = settings()
         .iter()
         .filter(|setting| setting.has_flag())
         .filter_map(|setting| Some((setting.flag(), matches.get_one::<String>(setting.name)?.clone())))
         .collect();
-    let mut environment = Vec::new();
+    let (mut environment, mut invalid) = (Vec::new(), Vec::new());
     for (name, value) in std::env::vars_os() {
         let Ok(name) = name.into_string() else { continue };
-        if name.starts_with(VARIABLE_PREFIX) {
-            match value.into_string() {
-                Ok(value) => environment.push((name, value)),
-                Err(_) => return Err(SettingsLoadError::Variable(name)),
-            }
+        match value.into_string() {
+            Ok(value) => environment.push((name, value)),
+            Err(_) if name.starts_with(VARIABLE_PREFIX) => return Err(SettingsLoadError::Variable(name)),
+            Err(_) => invalid.push(name),
         }
     }
     // Compose files pass an empty variable for a value that is not set.
-    let file = match args.config.as_ref().filter(|path| !path.is_empty()) {
-        Some(path) => {
-            let text = input::read_text(path)
-                .map_err(|source| SettingsLoadError::File { path: path.clone(), source })?;
-            Some((path.clone(), text))
-        }
-        None => None,
-    };
-    let mut settings =
-        Settings::load(&Sources { mode, flags, environment, file, mount_points: mount_points() })?;
-    settings.rewrite_paths(home::expand)?;
-    Ok(settings)
+    let file = args.config.as_deref().filter(|path| !path.is_empty()).map(read_config).transpose()?;
+    let sources =
+        Sources { mode, flags, environment, file, mount_points: mount_points(), read_file: Some(read_file) };
+    let is_container =
+        || Settings::load(&sources).is_ok_and(|settings| NodeConfig::from_settings(&settings).container);
+    match invalid.into_iter().find(|name| name.starts_with("KAFKA_")) {
+        Some(name) if is_container() => Err(SettingsLoadError::Variable(name)),
+        _ => Ok(sources),
+    }
+}
+
+/// Returns the path and the text of a configuration file.
+pub fn read_config(path: &str) -> Result<(String, String), SettingsLoadError> {
+    let text =
+        input::read_text(path).map_err(|source| SettingsLoadError::File { path: path.to_owned(), source })?;
+    Ok((path.to_owned(), text))
+}
+
+/// Reads a file that Kafka's configuration refers to.
+pub fn read_file(path: &str) -> io::Result<String> {
+    const BYTES_MAX: u64 = 4 << 20;
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > BYTES_MAX {
+        return Err(io::Error::other(format!("not a regular file of at most {BYTES_MAX} bytes")));
+    }
+    input::read_text(path)
 }
 
 /// Returns the paths at which file systems are mounted, or none on a system that does not list them.

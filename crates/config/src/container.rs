@@ -1,5 +1,6 @@
 //! The defaults of a node that runs in a container (`container`).
 
+use crate::migration::KafkaEntry;
 use crate::settings::{Layer, SettingSource, Settings};
 use crate::value::Value;
 
@@ -18,9 +19,12 @@ const VOLUMES: [(&str, &str); 8] = [
     (DATA_DIR, DATA_DIR),
 ];
 
-/// Returns whether the node runs in a container.
-pub(crate) fn is_container(settings: &Settings) -> bool {
-    settings.get("container") == Some(&Value::Bool(true))
+/// Returns whether the node runs in a container. `properties` are the lines of a properties file.
+pub(crate) fn is_container(settings: &Settings, properties: &[KafkaEntry]) -> bool {
+    match settings.source("container") {
+        SettingSource::Default => properties.iter().any(KafkaEntry::enables_container),
+        _ => settings.get("container") == Some(&Value::Bool(true)),
+    }
 }
 
 /// Replaces the defaults that do not suit a container. The values still count as defaults, so any source overrides them.

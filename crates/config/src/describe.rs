@@ -30,9 +30,10 @@ impl From<&SettingSource> for ConfigSource {
         match source {
             SettingSource::DynamicNode => ConfigSource::DynamicBroker,
             SettingSource::DynamicCluster => ConfigSource::DynamicDefaultBroker,
-            SettingSource::Flag | SettingSource::Environment | SettingSource::File { .. } => {
-                ConfigSource::StaticBroker
-            }
+            SettingSource::Flag
+            | SettingSource::Environment
+            | SettingSource::KafkaVariable(_)
+            | SettingSource::File { .. } => ConfigSource::StaticBroker,
             SettingSource::Default => ConfigSource::Default,
         }
     }

@@ -2,11 +2,11 @@
 
 use crate::kafka_names;
 use crate::node;
-use crate::setting::{Setting, VARIABLE_PREFIX};
+use crate::setting::{Setting, VARIABLE_PREFIX, ValueType};
 use crate::settings::SettingSource;
 use crate::suggest::{nearest, nearest_within, with_words};
 use crate::topic;
-use crate::value::Value;
+use crate::value::{HIDDEN, Value};
 
 /// An error in one setting, as one line that includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +27,7 @@ fn known() -> impl Iterator<Item = &'static Setting> {
     node::settings().iter().filter(|setting| !setting.inert)
 }
 
-fn names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     known().map(|setting| setting.name)
 }
 
@@ -114,6 +114,7 @@ impl ConfigError {
             unit => format!(" {unit}"),
         };
         let range = setting.kind.range().map(|range| format!("; allowed: {range}{unit}")).unwrap_or_default();
+        let text = if setting.kind == ValueType::Secret { HIDDEN } else { text };
         Self(format!("{} = {text:?} ({source}): {}{range}", setting.name, lower_first(problem)))
     }
 

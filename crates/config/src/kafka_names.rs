@@ -24,8 +24,7 @@ pub(crate) static RENAMED: &[Renamed] = &[
     Renamed {
         kafka: "controller.quorum.voters",
         here: "peers",
-        note: "For `chronik raft-cluster`. Use the port of the inter-broker listener, not the \
-             controller's. A single node does not set it.",
+        note: "For `chronik raft-cluster`. Use the port of the inter-broker listener. A single node does not set it.",
         value: |_| "ID@HOST:PORT,…".to_owned(),
     },
     Renamed {

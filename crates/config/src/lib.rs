@@ -24,11 +24,11 @@ mod file;
 mod ip_range;
 mod kafka;
 mod kafka_names;
-mod kraft;
 mod listener_settings;
 mod listener_text;
 mod listeners;
 mod markdown;
+mod migration;
 mod mode;
 mod node;
 mod properties;
@@ -38,6 +38,7 @@ mod setting;
 mod settings;
 mod suggest;
 mod topic;
+mod users;
 mod value;
 
 pub use address::{HostPort, Peer};
@@ -50,6 +51,7 @@ pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
 pub use listeners::{ListenerConfig, Protocol};
 pub use markdown::render_markdown;
+pub use migration::{KafkaImport, ReportEntry, ReportOutcome};
 pub use mode::Mode;
 pub use node::{NodeConfig, setting, settings};
 pub use search_schema::{FieldType, SearchSchema};
@@ -58,9 +60,10 @@ pub use setting::{
     COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, Setting, Unit, UpdateMode, VARIABLE_PREFIX,
     ValueType,
 };
-pub use settings::{IgnoredVariable, Layer, SettingSource, Settings, Sources, validate_dynamic};
+pub use settings::{IgnoredVariable, Layer, ReadFile, SettingSource, Settings, Sources, validate_dynamic};
 pub use suggest::nearest;
 pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings, validate_topic};
+pub use users::ConfiguredUsers;
 pub use value::{
     BalancerMode, CleanupPolicy, CompressionType, FeaturesUpgrade, Flush, HIDDEN, HttpWrites, LogFormat,
     Password, ReplicaSelector, Style, SubjectNameStrategy, TimestampType, Value, normalized,

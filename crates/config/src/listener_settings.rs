@@ -10,10 +10,11 @@ use crate::settings::{Layer, Settings};
 const PREFIX: &str = "listener.name.";
 
 /// The settings that can be overridden per listener.
-pub(crate) const SETTINGS: [&str; 17] = [
+pub(crate) const SETTINGS: [&str; 18] = [
     "connections.max.reauth.ms",
     "proxy.protocol.trusted.addresses",
     "sasl.enabled.mechanisms",
+    "sasl.users",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
@@ -55,8 +56,13 @@ pub(crate) struct ListenerOverride {
 impl ListenerOverride {
     /// Returns the full setting name.
     pub(crate) fn title(&self) -> String {
-        format!("{PREFIX}{}.{}", self.listener.to_lowercase(), self.setting.name)
+        title(&self.listener, self.setting.name)
     }
+}
+
+/// Returns the full name of a setting of the listener with this [`key_of`].
+pub(crate) fn title(listener: &str, setting: &str) -> String {
+    format!("{PREFIX}{}.{setting}", listener.to_lowercase())
 }
 
 /// Returns a listener's name in the form used in environment variables.

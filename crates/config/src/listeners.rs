@@ -92,7 +92,7 @@ impl Settings {
     /// Returns the names of Kafka controller listeners, which are not opened.
     pub(crate) fn unopened_listeners(&self) -> impl Iterator<Item = String> {
         let names = list(self, "listeners").iter().filter_map(|part| split_name(part).0);
-        names.filter(|name| is_controllers(self, name))
+        names.filter(|name| is_closed(self, name))
     }
 }
 
@@ -122,7 +122,8 @@ pub(crate) fn settle(settings: &mut Settings) -> Vec<ConfigError> {
     Vec::new()
 }
 
-fn list<'a>(settings: &'a Settings, name: &str) -> &'a [String] {
+/// Returns the value of a list setting.
+pub(crate) fn list<'a>(settings: &'a Settings, name: &str) -> &'a [String] {
     match settings.get(name) {
         Some(Value::List(parts)) => parts,
         _ => &[],
@@ -132,6 +133,13 @@ fn list<'a>(settings: &'a Settings, name: &str) -> &'a [String] {
 /// Returns whether a listener is a Kafka controller listener.
 fn is_controllers(settings: &Settings, name: &str) -> bool {
     list(settings, "controller.listener.names").iter().any(|other| other.eq_ignore_ascii_case(name))
+}
+
+/// Returns whether a listener stays closed: a controller listener does, unless it is the inter-broker listener.
+pub(crate) fn is_closed(settings: &Settings, name: &str) -> bool {
+    let chosen = settings.get("inter.broker.listener.name");
+    is_controllers(settings, name)
+        && !chosen.is_some_and(|chosen| chosen.to_string().eq_ignore_ascii_case(name))
 }
 
 /// Formats a setting for messages: its name, value and source.
@@ -146,8 +154,9 @@ fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), Strin
     let rank = |source: &SettingSource| match source {
         SettingSource::DynamicNode | SettingSource::DynamicCluster | SettingSource::Flag => 0,
         SettingSource::Environment => 1,
-        SettingSource::File { .. } => 2,
-        SettingSource::Default => 3,
+        SettingSource::KafkaVariable(_) => 2,
+        SettingSource::File { .. } => 3,
+        SettingSource::Default => 4,
     };
     if rank(settings.source(name)) < rank(settings.source(other)) {
         return Ok(());
@@ -186,14 +195,14 @@ fn alone(settings: &Settings) -> Result<ListenerConfig, String> {
     Ok(ListenerConfig { name: None, listen, advertise, protocol: None, is_for_nodes: true })
 }
 
-/// Returns the listeners in `listeners`, except Kafka controller listeners.
+/// Returns the listeners in `listeners`, except those that stay closed.
 fn several(settings: &Settings) -> Result<Vec<ListenerConfig>, String> {
     goes_before(settings, "listeners", "listen")?;
     let listeners = quoted(settings, "listeners");
     let mut found: Vec<ListenerConfig> = Vec::new();
     for part in list(settings, "listeners") {
         let (name, listen) = split_name(part);
-        if name.as_deref().is_some_and(|name| is_controllers(settings, name)) {
+        if name.as_deref().is_some_and(|name| is_closed(settings, name)) {
             continue;
         }
         let protocol = name.as_deref().map_or(Ok(None), |name| protocol_of(settings, name))?;
@@ -229,13 +238,15 @@ fn several(settings: &Settings) -> Result<Vec<ListenerConfig>, String> {
     if found.len() > 1 && found.iter().any(|listener| listener.name.is_none()) {
         return Err(format!("{listeners}: with multiple listeners, each needs a name, as in INNER://:9092"));
     }
+    // A controller listener is not meant for clients, so it is the main one only if there is no other.
+    found.sort_by_key(|listener| listener.name.as_deref().is_some_and(|name| is_controllers(settings, name)));
     advertise(settings, &mut found)?;
     choose_for_nodes(settings, &mut found)?;
     Ok(found)
 }
 
 /// Returns the security protocol of the listener with this name.
-fn protocol_of(settings: &Settings, name: &str) -> Result<Option<Protocol>, String> {
+pub(crate) fn protocol_of(settings: &Settings, name: &str) -> Result<Option<Protocol>, String> {
     let mut map =
         list(settings, "listener.security.protocol.map").iter().filter_map(|one| one.split_once(':'));
     match (map.find(|(named, _)| *named == name), Protocol::parse(name)) {
@@ -274,7 +285,7 @@ fn advertise(settings: &Settings, listeners: &mut [ListenerConfig]) -> Result<()
     for part in list(settings, "advertised.listeners") {
         let (name, address) = split_name(part);
         let is_alone = listeners.len() == 1;
-        if name.as_deref().is_some_and(|name| is_controllers(settings, name)) {
+        if name.as_deref().is_some_and(|name| is_closed(settings, name)) {
             continue;
         }
         let found = listeners.iter_mut().find(|listener| listener.name == name || is_alone && name.is_none());

@@ -152,13 +152,8 @@ const KAFKA: &str = "
 ## Coming from Kafka
 
 Settings that also exist in Kafka keep their name and meaning. `--config` also accepts Kafka's `server.properties`: a file that is named `*.properties` or sets
-`process.roles`, and has no quoted values, is read as Java properties.
-
-| the file belongs to | result |
-|---|---|
-| a single KRaft node | `chronik standalone --config server.properties` runs it. `log.dirs` must not contain Kafka's data. Controller listeners are not opened |
-| a node of a KRaft cluster | startup fails and prints the `peers` line to add. With that line, `chronik raft-cluster` runs it |
-| a dedicated controller | startup fails: in Chronik the brokers are the voters |
+`process.roles` or `zookeeper.connect`, and has no quoted values, is read as Java properties. [Migrate from Kafka](../guides/migrate-from-kafka.md) describes how such a
+file, and the `KAFKA_*` variables of a container, are translated.
 
 In TOML, flags and environment variables, these settings have a different name:
 

@@ -11,6 +11,7 @@ use crate::security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
 use crate::settings::Settings;
 use crate::topic;
+use crate::users::ConfiguredUsers;
 use crate::value::{
     BalancerMode, FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector,
 };
@@ -96,6 +97,9 @@ node_settings! {
     /// Empty nodes, as HOST:PORT, that become followers of this node. Each gets a replica of every topic. For `chronik
     /// standalone`.
     replication_followers: Vec<HostPort> = "replication.followers", ValueType::List(&[]), None, Some(""), AtStart, Cluster;
+    /// Makes a voter a dedicated controller, like Kafka's `process.roles=controller`: it gets no partitions, and is not
+    /// advertised to the brokers' clients.
+    controller_only: bool = "controller.only", ValueType::Bool, None, Some("false"), AtStart, Cluster;
     /// The metadata leader fences a broker after this long without a heartbeat, and elects new leaders for its
     /// partitions. A broker that exits or refuses connections is detected immediately.
     broker_session_timeout_ms: u64 = "broker.session.timeout.ms", ValueType::Int { min: 100, max: 600_000 }, Millis, Some("1500"), AtStart, Cluster;
@@ -244,7 +248,8 @@ node_settings! {
     /// The listener for inter-broker connections; by default the first one. The other listeners reject such
     /// connections.
     inter_broker_listener_name: Option<String> = "inter.broker.listener.name", ValueType::Text, None, None, AtStart, Listeners;
-    /// Kafka's controller listeners. They are not opened: all inter-broker traffic uses `inter.broker.listener.name`.
+    /// Kafka's controller listeners. All inter-broker traffic uses `inter.broker.listener.name`, so a controller
+    /// listener is opened only if that setting names it.
     controller_listener_names: Vec<String> = "controller.listener.names", ValueType::List(&[]), None, Some(""), AtStart, Listeners;
     /// IP addresses and CIDR ranges of load balancers that begin each connection with a PROXY protocol header
     /// (version 1 or 2), which names the client. From these addresses, only health probes and other nodes may
@@ -309,6 +314,9 @@ node_settings! {
     /// The enabled SASL mechanisms. PLAIN sends the password itself and OAUTHBEARER sends the token, so use them only
     /// with TLS.
     sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
+    /// Users in addition to those of `chronik user`, which take precedence, as in `alice="secret" bob="other"`. They
+    /// can authenticate with PLAIN and SCRAM over the Kafka protocol, but not over HTTP. Set the same users on all nodes.
+    sasl_users: ConfiguredUsers = "sasl.users", ValueType::Secret, None, None, AtStart, Security;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.
     sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", ValueType::Text, None, None, AtStart, Security;

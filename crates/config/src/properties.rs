@@ -12,7 +12,8 @@ use crate::setting::ValueType;
 /// syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
 pub(crate) fn is_properties(path: &str, entries: &[FileEntry]) -> bool {
     let has_quotes = |entry: &FileEntry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
-    (has_extension(path) || entries.iter().any(|entry| entry.name == "process.roles"))
+    (has_extension(path)
+        || entries.iter().any(|entry| matches!(&*entry.name, "process.roles" | "zookeeper.connect")))
         && !entries.iter().any(has_quotes)
 }
 
@@ -30,7 +31,7 @@ pub(crate) fn read(text: &str) -> Vec<FileEntry> {
             continue;
         }
         let (mut whole, mut last) = (first.to_owned(), first);
-        while last.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+        while continues(last) {
             whole.pop();
             last = lines.next().map_or("", |(next, _)| next);
             whole.push_str(last);
@@ -45,6 +46,27 @@ pub(crate) fn read(text: &str) -> Vec<FileEntry> {
     let mut entries: Vec<FileEntry> = entries.into_values().collect();
     entries.sort_by_key(|entry| entry.line);
     entries
+}
+
+/// Parses the value of a property, which may span lines.
+pub(crate) fn value(text: &str) -> String {
+    let mut whole = String::with_capacity(text.len());
+    let mut is_continued = false;
+    for line in text.lines() {
+        whole.push_str(if is_continued { line.trim_start() } else { line });
+        is_continued = continues(line);
+        if is_continued {
+            whole.pop();
+        } else {
+            whole.push('\n');
+        }
+    }
+    unescape(&whole).trim().to_owned()
+}
+
+/// Returns whether a line ends with a backslash that is not itself escaped.
+fn continues(line: &str) -> bool {
+    line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
 fn unescape(text: &str) -> String {

@@ -8,14 +8,15 @@ use crate::container;
 use crate::error::{ConfigError, ConfigErrors, variable_near};
 use crate::file;
 use crate::ip_range::IpRange;
-use crate::kraft;
 use crate::listener_settings::{self, ListenerOverride};
 use crate::listener_text::{read_advertised_listeners, read_listeners, read_protocols};
 use crate::listeners::{self, ListenerConfig};
+use crate::migration::{self, KafkaEntry, ReportEntry};
 use crate::mode::{self, Mode};
 use crate::node::{index_of, setting, settings};
 use crate::security::Principals;
 use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Setting, UpdateMode, VARIABLE_PREFIX};
+use crate::users::ConfiguredUsers;
 use crate::value::{self, Style, Value};
 
 /// The source of a value, in order of precedence: an earlier variant wins.
@@ -29,6 +30,8 @@ pub enum SettingSource {
     Flag,
     /// An environment variable.
     Environment,
+    /// A variable of Kafka's images, such as `KAFKA_LISTENERS`, by name.
+    KafkaVariable(String),
     /// The configuration file.
     File {
         /// The path, as given.
@@ -47,11 +50,15 @@ impl fmt::Display for SettingSource {
             SettingSource::DynamicCluster => f.write_str("dynamic, for the cluster"),
             SettingSource::Flag => f.write_str("flag"),
             SettingSource::Environment => f.write_str("environment"),
+            SettingSource::KafkaVariable(name) => f.write_str(name),
             SettingSource::File { path, line } => write!(f, "{path}:{line}"),
             SettingSource::Default => f.write_str("default"),
         }
     }
 }
+
+/// Reads a text file.
+pub type ReadFile = fn(&str) -> std::io::Result<String>;
 
 /// The sources of settings. The caller collects them; this crate reads nothing from the system.
 #[derive(Clone, Debug, Default)]
@@ -60,12 +67,15 @@ pub struct Sources {
     pub mode: Option<Mode>,
     /// Flags as (name, value). The name has no leading dashes, as in `message-max-bytes`; dots are treated as dashes.
     pub flags: Vec<(String, String)>,
-    /// The environment. You may pass all variables: those that don't begin with `CHRONIK_` are ignored.
+    /// The environment. You may pass all variables: those that don't begin with `CHRONIK_` are ignored, except
+    /// for Kafka's in a container.
     pub environment: Vec<(String, String)>,
     /// The configuration file, if there is one: its path for messages, and its text.
     pub file: Option<(String, String)>,
     /// The paths at which file systems are mounted. In a container, they show which volume is meant for the data.
     pub mount_points: Vec<String>,
+    /// Reads the files that Kafka's images read: a mounted `server.properties`, passwords and JAAS files.
+    pub read_file: Option<ReadFile>,
 }
 
 /// A value and its source.
@@ -101,7 +111,9 @@ pub struct Settings {
     /// Indexed like [`settings`]; each setting's layers are in order of precedence.
     layers: Vec<Vec<Layer>>,
     ignored_variables: Vec<IgnoredVariable>,
-    /// Warnings about ignored parts of a properties file.
+    /// What became of Kafka's settings, if any were given.
+    pub(crate) report: Vec<ReportEntry>,
+    /// The startup warnings of `report`.
     pub(crate) file_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) listeners: Vec<ListenerConfig>,
@@ -127,6 +139,7 @@ impl Settings {
         let mut defaults = Self {
             layers,
             ignored_variables: Vec::new(),
+            report: Vec::new(),
             file_warnings: Vec::new(),
             mode: None,
             listeners: Vec::new(),
@@ -139,6 +152,13 @@ impl Settings {
 
     /// Merges the sources by precedence. All errors are reported at once.
     pub fn load(sources: &Sources) -> Result<Self, ConfigErrors> {
+        let (loaded, errors) = Self::merge(sources);
+        let errors: Vec<ConfigError> = loaded.rejections().chain(errors).collect();
+        if errors.is_empty() { Ok(loaded) } else { Err(ConfigErrors(errors)) }
+    }
+
+    /// Merges the sources, and returns the errors that are not in the report of Kafka's settings.
+    pub(crate) fn merge(sources: &Sources) -> (Self, Vec<ConfigError>) {
         let mut loaded = Self { mode: sources.mode, ..Self::defaults() };
         let mut errors = Vec::new();
         for (flag, text) in &sources.flags {
@@ -171,35 +191,37 @@ impl Settings {
                 },
             }
         }
-        let mut quorum = None;
-        if let Some((path, text)) = &sources.file {
-            match file::read(path, text) {
-                Ok((mut entries, is_properties)) => {
-                    quorum = is_properties
-                        .then(|| kraft::translate(path, &mut entries, &mut loaded.file_warnings));
-                    loaded.read_file(path, entries, &mut errors);
+        let mut kafka = match &sources.file {
+            Some((path, text)) => loaded.read_file(path, text, &mut errors),
+            None => Vec::new(),
+        };
+        if container::is_container(&loaded, &kafka) {
+            if let Some(read_file) = sources.read_file.filter(|_| sources.file.is_none()) {
+                match migration::mounted_file(&sources.environment, read_file) {
+                    Ok(Some((path, text))) => kafka = loaded.read_file(&path, &text, &mut errors),
+                    Ok(None) => {}
+                    Err(error) => errors.push(error),
                 }
-                Err(problems) => errors.extend(problems),
             }
-        }
-        if container::is_container(&loaded) {
+            kafka.splice(..0, migration::variables(&sources.environment));
             container::apply_defaults(&mut loaded, &sources.mount_points);
         }
-        errors.extend(quorum.as_ref().and_then(kraft::KraftQuorum::check_role));
+        if !kafka.is_empty() {
+            migration::translate(&mut loaded, kafka, sources.read_file);
+            loaded.file_warnings = loaded.report_warnings();
+        }
         errors.extend(loaded.ordering_conflict());
         // An unparsable list counts as empty, and its error has already been reported.
-        if errors.is_empty() {
-            errors.extend(listeners::settle(&mut loaded));
+        if !errors.is_empty() || loaded.rejections().next().is_some() {
+            return (loaded, errors);
         }
-        if errors.is_empty() {
-            errors.extend(quorum.and_then(|quorum| quorum.check(&loaded)));
-        }
+        errors.extend(listeners::settle(&mut loaded));
         if errors.is_empty()
             && let Some(mode) = sources.mode
         {
             errors.extend(mode::check(mode, &loaded));
         }
-        if errors.is_empty() { Ok(loaded) } else { Err(ConfigErrors(errors)) }
+        (loaded, errors)
     }
 
     /// Returns the environment variables that have the settings prefix but resemble no setting. They are not errors,
@@ -236,7 +258,19 @@ impl Settings {
         Self::load(&Sources { flags, ..Sources::default() })
     }
 
-    fn read_file(&mut self, path: &str, entries: Vec<file::FileEntry>, errors: &mut Vec<ConfigError>) {
+    /// Applies a TOML file. The entries of a properties file are returned instead, because they need translating.
+    fn read_file(&mut self, path: &str, text: &str, errors: &mut Vec<ConfigError>) -> Vec<KafkaEntry> {
+        match file::read(path, text) {
+            Ok((entries, true)) => {
+                return entries.into_iter().map(|entry| KafkaEntry::from_file(path, entry)).collect();
+            }
+            Ok((entries, false)) => self.read_toml(path, entries, errors),
+            Err(problems) => errors.extend(problems),
+        }
+        Vec::new()
+    }
+
+    fn read_toml(&mut self, path: &str, entries: Vec<file::FileEntry>, errors: &mut Vec<ConfigError>) {
         for entry in entries {
             let source = SettingSource::File { path: path.to_owned(), line: entry.line };
             match (setting(&entry.name), entry.text) {
@@ -261,14 +295,20 @@ impl Settings {
 
     /// Returns the line of the file that already sets the setting. TOML does not detect a duplicate that is spelled in
     /// two ways.
-    fn line_in_file(&self, name: &str) -> Option<usize> {
+    pub(crate) fn line_in_file(&self, name: &str) -> Option<usize> {
         self.layers(name).iter().find_map(|layer| match layer.source {
             SettingSource::File { line, .. } => Some(line),
             _ => None,
         })
     }
 
-    fn read(&mut self, setting: &Setting, text: &str, source: SettingSource, errors: &mut Vec<ConfigError>) {
+    pub(crate) fn read(
+        &mut self,
+        setting: &Setting,
+        text: &str,
+        source: SettingSource,
+        errors: &mut Vec<ConfigError>,
+    ) {
         if text.trim().is_empty() && setting.default.is_none() {
             // For an optional setting, an empty value means unset, so that scripts can pass on an empty variable.
             return;
@@ -280,7 +320,7 @@ impl Settings {
     }
 
     /// Parses a per-listener override.
-    fn read_own(
+    pub(crate) fn read_own(
         &mut self,
         listener: String,
         setting: &'static Setting,
@@ -302,6 +342,14 @@ impl Settings {
         if let Some(layers) = index_of(name).and_then(|index| self.layers.get_mut(index)) {
             layers.retain(|layer| layer.source == SettingSource::Default);
         }
+    }
+
+    /// Replaces the effective value, and keeps its source.
+    pub(crate) fn replace_text(&mut self, name: &str, text: &str) {
+        self.put_first(
+            name,
+            Layer { source: self.source(name).clone(), value: Value::Text(text.to_owned()) },
+        );
     }
 
     /// Makes this the effective value, regardless of its source.
@@ -399,7 +447,7 @@ fn is_path(setting: &Setting) -> bool {
 
 /// Whether Kubernetes injects this variable for a Service: `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT[_PORTNAME]`,
 /// `NAME_PORT=tcp://…` or `NAME_PORT_9092_TCP[_…]`.
-fn is_service_link(variable: &str, value: &str) -> bool {
+pub(crate) fn is_service_link(variable: &str, value: &str) -> bool {
     let is_protocol =
         |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| word.eq_ignore_ascii_case(known));
     let words: Vec<&str> = variable.split('_').collect();
@@ -431,6 +479,7 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         ("proxy.protocol.trusted.addresses", Value::List(parts)) => {
             parts.iter().try_for_each(|part| IpRange::parse(part).map(drop))?;
         }
+        ("sasl.users", Value::Secret(text)) => return ConfiguredUsers::parse(text.expose()).map(|_| value),
         ("audit.topic", Value::Text(name)) => return read_topic(name).map(Value::Text),
         ("super.users" | "cluster.principals", Value::Text(text)) => {
             return Principals::parse(text).map(|_| value);

@@ -32,6 +32,10 @@ pub struct Password(String);
 pub const HIDDEN: &str = "[hidden]";
 
 impl Password {
+    pub(crate) fn new(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+
     /// Returns the plaintext, for the code that needs it.
     pub fn expose(&self) -> &str {
         &self.0

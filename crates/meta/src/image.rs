@@ -89,6 +89,22 @@ impl Broker {
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
+
+    /// Returns whether the node is a dedicated controller (`controller.only`), which hosts no partitions.
+    pub fn is_controller_only(&self) -> bool {
+        self.endpoint(CONTROLLER_ONLY).is_some()
+    }
+}
+
+/// The listener name of [`Endpoint::controller_only`].
+const CONTROLLER_ONLY: &str = "controller-only";
+
+impl Endpoint {
+    /// Returns the endpoint that marks a registration as that of a dedicated controller. Like those of features, it is
+    /// not an address.
+    pub fn controller_only() -> Self {
+        Self { listener: CONTROLLER_ONLY.to_owned(), host: String::new(), port: 0 }
+    }
 }
 
 /// An address of a broker.
@@ -188,6 +204,11 @@ impl Image {
     /// The registered brokers by id.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers.iter().map(|(_, broker)| broker)
+    }
+
+    /// Returns the number of registered nodes that host partitions: all except dedicated controllers.
+    pub fn data_node_count(&self) -> usize {
+        self.brokers().filter(|broker| !broker.is_controller_only()).count()
     }
 
     /// The broker with that id.

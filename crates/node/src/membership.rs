@@ -280,7 +280,10 @@ pub(crate) fn endpoints(
     });
     let all = main.into_iter().chain(internal).chain(named);
     let endpoint = |(listener, (host, port))| Endpoint { listener, host, port };
-    all.map(endpoint).chain(feature_endpoints()).collect()
+    all.map(endpoint)
+        .chain(feature_endpoints())
+        .chain(config.controller_only.then(Endpoint::controller_only))
+        .collect()
 }
 
 /// Returns the host at which others reach a listener. For a wildcard address, this is the address of the interface that

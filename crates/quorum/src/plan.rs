@@ -8,9 +8,10 @@ use chronik_meta::{Command, Image, Partition, Topic};
 pub(crate) const PARTITIONS_MAX: usize = 200;
 
 /// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066). A node has one data directory, so any
-/// entry cordons all of it.
+/// entry cordons all of it. A dedicated controller is always cordoned.
 pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
-    broker_setting(image, node, "cordoned.log.dirs").split(',').any(|entry| !entry.trim().is_empty())
+    image.broker(node).is_some_and(|broker| broker.is_controller_only())
+        || broker_setting(image, node, "cordoned.log.dirs").split(',').any(|entry| !entry.trim().is_empty())
 }
 
 /// Whether a broker must not lead partitions that another replica can lead (`maintenance.mode`).

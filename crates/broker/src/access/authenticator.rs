@@ -20,6 +20,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 
 use super::ClientListener;
+use super::configured_users::{ListenerUsers, UserCredentials};
 use super::connection::{ConnectionContext, Exchange};
 use crate::metadata::Metadata;
 use crate::metric_families as families;
@@ -103,6 +104,7 @@ pub(crate) struct Authenticator {
     /// See [`Administrator::reserved_principal`].
     reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
+    configured: ListenerUsers,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
     settings: Arc<NodeSettings>,
@@ -138,6 +140,8 @@ struct CredentialView {
     image: Arc<Image>,
     reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
+    /// The users of `sasl.users`. HTTP has none, because its sessions are valid on every listener.
+    configured: Option<Arc<UserCredentials>>,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
     mock_credentials: MockCredentials,
@@ -145,9 +149,13 @@ struct CredentialView {
 
 impl Credentials for CredentialView {
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
-        match &self.administrator {
-            Some(administrator) if user == Administrator::NAME => administrator.credential(mechanism),
-            _ => self.image.security().credential(user, mechanism).cloned(),
+        let stored = |mechanism| self.image.security().credential(user, mechanism);
+        match (&self.administrator, &self.configured) {
+            (Some(administrator), _) if user == Administrator::NAME => administrator.credential(mechanism),
+            (_, Some(configured)) if ScramMechanism::ALL.into_iter().all(|any| stored(any).is_none()) => {
+                configured.credential(user, mechanism)
+            }
+            _ => stored(mechanism).cloned(),
         }
     }
 
@@ -197,7 +205,10 @@ impl Authenticator {
         let config = &settings.fixed;
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mechanisms = config.sasl_enabled_mechanisms.iter().filter_map(|name| name.parse().ok());
+        let configured =
+            ListenerUsers::new(&settings.now().settings, || mock_credentials(&proofs.peers.secret(), config));
         Self {
+            configured,
             node,
             metadata,
             started: Instant::now(),
@@ -269,7 +280,8 @@ impl Authenticator {
             self.wait_for_keys().await;
         }
         let now_ms = self.node.wall_ms();
-        let (server, step) = self.check(exchange.server, message, now_ms).await?;
+        let (server, step) =
+            self.check(exchange.server, message, now_ms, self.configured.of(connection.listener())).await?;
         match step {
             Ok(SaslStep::Challenge(bytes)) => {
                 connection.begin(Exchange { server, mechanism, is_bare });
@@ -302,10 +314,11 @@ impl Authenticator {
         mut server: SaslServer,
         message: Bytes,
         now_ms: i64,
+        configured: Option<Arc<UserCredentials>>,
     ) -> Result<(SaslServer, Result<SaslStep, AuthError>), String> {
         let mechanism = server.mechanism();
-        let step = move |users: &CredentialView| {
-            let step = server.step(&message, users, now_ms);
+        let step = move |users: CredentialView| {
+            let step = server.step(&message, &CredentialView { configured, ..users }, now_ms);
             (server, step)
         };
         let checked = match mechanism {
@@ -313,10 +326,10 @@ impl Authenticator {
             // The first use of a delegation token takes milliseconds.
             Mechanism::Scram(_) if self.metadata.image().tokens().next().is_some() => {
                 let users = self.users();
-                tokio::task::spawn_blocking(move || step(&users)).await.ok()
+                tokio::task::spawn_blocking(move || step(users)).await.ok()
             }
             // Cheap to verify, so these do not queue behind password guessing.
-            Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(&self.users())),
+            Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(self.users())),
         };
         checked.ok_or_else(|| UNCHECKED.to_owned())
     }
@@ -328,7 +341,7 @@ impl Authenticator {
         server: SaslServer,
         message: Bytes,
     ) -> Result<(SaslServer, SaslStep), String> {
-        let (server, step) = self.check(server, message, self.node.wall_ms()).await?;
+        let (server, step) = self.check(server, message, self.node.wall_ms(), None).await?;
         match step {
             Ok(step) => {
                 self.accepted.inc_by(u64::from(matches!(step, SaslStep::Done(_))));
@@ -351,8 +364,8 @@ impl Authenticator {
     ) -> Result<Principal, String> {
         self.wait_for_user(&user).await;
         let mechanisms = self.enabled(listener).to_vec();
-        let check = move |users: &CredentialView| {
-            check_password(&user, password.expose(), &EnabledUsers { users, mechanisms })
+        let check = move |users: CredentialView| {
+            check_password(&user, password.expose(), &EnabledUsers { users: &users, mechanisms })
         };
         let checked = self.compute(check).await;
         match checked {
@@ -466,6 +479,7 @@ impl Authenticator {
             image: self.metadata.image(),
             reserved: self.reserved.clone(),
             administrator: self.administrator.clone(),
+            configured: None,
             bearers: self.bearers.clone(),
             tokens: self.tokens.clone(),
             mock_credentials: mock_credentials(&self.peers.secret(), &self.settings.fixed),
@@ -475,10 +489,10 @@ impl Authenticator {
     /// Runs `work` on a blocking thread. Returns `None` if the node is shutting down.
     async fn compute<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&CredentialView) -> T + Send + 'static,
+        work: impl FnOnce(CredentialView) -> T + Send + 'static,
     ) -> Option<T> {
         let users = self.users();
-        run_with_permit(&self.checks, move || work(&users)).await
+        run_with_permit(&self.checks, move || work(users)).await
     }
 
     /// Returns the administrator's principal, if one is configured.

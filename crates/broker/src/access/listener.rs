@@ -68,8 +68,13 @@ pub(crate) fn endpoint_by<'a>(
 }
 
 /// Returns whether clients of `listener` can reach a broker. Brokers without that listener are hidden from them.
+/// A dedicated controller is shown only to the clients of its own named listeners.
 pub(crate) fn is_reached_by(listener: Option<&ClientListener>, broker: &RegisteredBroker) -> bool {
-    listener.is_none_or(|listener| listener.endpoint_of(broker).is_some())
+    match listener {
+        Some(listener) if broker.is_controller_only() => broker.endpoint(&listener.endpoint).is_some(),
+        Some(listener) => listener.endpoint_of(broker).is_some(),
+        None => !broker.is_controller_only(),
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod allowed;
 mod authenticator;
+mod configured_users;
 mod connection;
 mod http;
 mod listener;

@@ -34,8 +34,11 @@ pub(crate) fn automatic_uncordoned(
     count: usize,
     replicas: usize,
 ) -> Result<Assignments, RequestError> {
-    let cordoned: Vec<NodeId> =
-        image.brokers().map(|broker| broker.id).filter(|id| is_cordoned(image, *id)).collect();
+    let cordoned: Vec<NodeId> = image
+        .brokers()
+        .filter(|broker| !broker.is_controller_only() && is_cordoned(image, broker.id))
+        .map(|broker| broker.id)
+        .collect();
     assign_excluding(image, &cordoned, first, count, replicas).map_err(|refusal| {
         if cordoned.is_empty() || refusal.code != ErrorCode::InvalidReplicationFactor {
             return refusal;
@@ -61,6 +64,8 @@ fn assign_excluding(
     }
     let refused =
         |error: TooFewBrokers| RequestError::new(ErrorCode::InvalidReplicationFactor, error.to_string());
+    let controllers = image.brokers().filter(|broker| broker.is_controller_only()).map(|broker| broker.id);
+    let excluded: Vec<NodeId> = controllers.chain(excluded.iter().copied()).collect();
     let mut there = image.candidates();
     there.retain(|candidate| !excluded.contains(&candidate.id));
     // If there are too few live brokers, offline ones get replicas too. They catch up when they return.
@@ -118,6 +123,12 @@ pub(crate) fn check_cordons<'a>(
     mut new_replicas: impl Iterator<Item = &'a NodeId>,
 ) -> Result<(), RequestError> {
     let Some(id) = new_replicas.find(|id| is_cordoned(image, **id)) else { return Ok(()) };
+    if image.broker(*id).is_some_and(|broker| broker.is_controller_only()) {
+        let message = format!(
+            "The manual partition assignment includes node {id}, which is a dedicated controller. Choose a broker."
+        );
+        return Err(RequestError::new(ErrorCode::InvalidReplicaAssignment, message));
+    }
     let message = format!(
         "The manual partition assignment includes broker {id}, but all its log directories are cordoned. \
          Choose another broker, or run `chronik cluster uncordon {id}`."

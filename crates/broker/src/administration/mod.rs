@@ -159,7 +159,7 @@ impl Administration {
         let dynamic = self.settings.now();
         let config = &dynamic.config;
         let count = usize::try_from(config.num_partitions).ok()?;
-        let replicas = dynamic.settings.default_replication_factor(image.brokers().count());
+        let replicas = dynamic.settings.default_replication_factor(image.data_node_count());
         let assignments = automatic_uncordoned(&image, 0, count, replicas)
             .inspect_err(|refusal| {
                 tracing::warn!(topic = name, error = %refusal.message, "failed to auto-create topic with default.replication.factor");

@@ -186,7 +186,7 @@ fn plan(
     let (configs, written) = settings(dynamic, topic)?;
     let assignments = if topic.assignments.is_empty() {
         let replicas = match topic.replication_factor {
-            -1 => dynamic.settings.default_replication_factor(image.brokers().count()),
+            -1 => dynamic.settings.default_replication_factor(image.data_node_count()),
             replicas => positive(replicas.into()).ok_or_else(|| {
                 let message = "Replication factor must be larger than 0, or -1 to use the default value.";
                 RequestError::new(ErrorCode::InvalidReplicationFactor, message)

@@ -101,7 +101,7 @@ fn describe(
             let mut described = describe_node(settings);
             // ksqlDB reads this to learn the replication factor of topics that it has yet to create.
             for replicas in described.iter_mut().filter(|one| one.name == "default.replication.factor") {
-                let nodes = image.brokers().count();
+                let nodes = image.data_node_count();
                 replicas.value = Some(settings.default_replication_factor(nodes).to_string());
             }
             described

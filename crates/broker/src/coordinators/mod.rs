@@ -131,7 +131,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
             return Ok(());
         }
         let image = self.metadata.image();
-        let nodes = image.brokers().count();
+        let nodes = image.data_node_count();
         if nodes == 0 {
             // This node does not have the cluster's metadata yet, so the topic may exist.
             return Err(ErrorCode::CoordinatorNotAvailable);

@@ -145,7 +145,7 @@ impl SharedTopic {
     /// The topic cannot be created now.
     pub async fn create(&self) -> Result<(), SharedTopicError> {
         let image = self.metadata.image();
-        let nodes = image.brokers().count();
+        let nodes = image.data_node_count();
         // A smaller cluster gives it fewer replicas, as for the coordinators' topics.
         let replicas = self.settings.now().settings.offsets_replication_factor(nodes).min(nodes).max(1);
         let assignments =

@@ -1,5 +1,6 @@
 //! Kafka's `server.properties` as the configuration file.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use chronik_node_launcher::free_ports;
@@ -63,22 +64,58 @@ fn the_file_of_a_single_kraft_node_gives_a_working_node() {
 }
 
 #[test]
-fn the_advice_for_a_kraft_cluster_gives_a_working_cluster() {
-    let (home, port) = (TempDir::new().unwrap(), free_ports(2).unwrap());
-    let controller = port + 1;
-    let voters = [1, 2, 3].map(|id| format!("{id}@127.0.0.{id}:{controller}")).join(",");
+fn the_files_of_a_kraft_cluster_give_a_working_cluster() {
+    let (home, port) = (TempDir::new().unwrap(), free_ports(6).unwrap());
+    let voters = [1, 2, 3].map(|id| format!("{id}@127.0.0.1:{}", port + 2 + id)).join(",");
     let nodes = [1, 2, 3].map(|id| {
+        let (own, controller) = (port + id - 1, port + 2 + id);
         let lines = format!(
             "controller.quorum.voters={voters}\n\
-             listeners=PLAINTEXT://127.0.0.{id}:{port},CONTROLLER://127.0.0.{id}:{controller}"
+             listeners=CONTROLLER://127.0.0.1:{controller},PLAINTEXT://127.0.0.1:{own}"
         );
-        let rejected = run(&["standalone", "--config", &write_file(&home, id, &lines)]);
-        let advice = stderr(&rejected);
-        assert_eq!((rejected.status.code(), advice.lines().count()), (Some(2), 1), "{advice}");
-        let after = |words: &str| advice.split_once(words).unwrap().1.split([' ', '`']).next().unwrap();
-        let file = write_file(&home, id, &format!("{lines}\n{}", after("add the line ")));
-        Node::start_command(chronik().args([after("start all with `chronik "), "--config", &file]))
+        let mut file = write_file(&home, id, &lines);
+        assert_eq!(run(&["standalone", "--config", &file]).status.code(), Some(2));
+        // An imported file is interchangeable with the original.
+        if id == 3 {
+            let out = format!("{file}.toml");
+            assert!(run(&["config", "import", &file, "--out", &out]).status.success());
+            file = out;
+        }
+        Node::start_command(chronik().args(["raft-cluster", "--config", &file]))
     });
     wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[1], &["topic", "create", "orders", "--replication-factor", "3"]);
+}
+
+#[test]
+fn import_reports_every_setting_and_overwrites_nothing() {
+    let home = TempDir::new().unwrap();
+    let out = home.path().join("chronik.toml");
+    let import = |lines: &str| {
+        let file =
+            write_file(&home, 1, &format!("listeners=PLAINTEXT://:9092\nssl.key.password=hunter2\n{lines}"));
+        let output = run(&["config", "import", &file, "--json", "--out", out.to_str().unwrap()]);
+        assert!(!format!("{output:?}").contains("hunter2"));
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        (output.status.code(), report)
+    };
+    let outcome = |report: &serde_json::Value, name: &str| {
+        report["settings"].as_array().unwrap().iter().find(|entry| entry["name"] == name).unwrap()["outcome"]
+            .clone()
+    };
+    let (code, report) = import("sasl.kerberos.service.name=kafka");
+    assert!(code == Some(2) && outcome(&report, "sasl.kerberos.service.name") == "rejected" && !out.exists());
+    let (code, report) = import("");
+    assert!(
+        code == Some(0)
+            && outcome(&report, "log.dirs") == "applied"
+            && outcome(&report, "num.io.threads") == "no_effect"
+    );
+    assert_eq!(std::fs::metadata(&out).unwrap().permissions().mode() & 0o077, 0);
+    let (code, report) = import("broker.rack=a");
+    assert!(
+        code == Some(1)
+            && report["file"].is_null()
+            && !std::fs::read_to_string(&out).unwrap().contains("broker.rack")
+    );
 }

@@ -1,0 +1,283 @@
+//! Translates Kafka's configuration to Chronik's settings: a `server.properties` and, in a container, the variables of
+//! Kafka's images. Every entry is accounted for in a report.
+
+mod images;
+mod import;
+mod jaas;
+mod names;
+mod quorum;
+mod report;
+mod security;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use images::{mounted_file, variables};
+pub use import::KafkaImport;
+pub use report::{ReportEntry, ReportOutcome};
+
+use crate::error::ConfigError;
+use crate::file::FileEntry;
+use crate::listener_settings::{self, key_of};
+use crate::listener_text::split_name;
+use crate::listeners::{self, Protocol};
+use crate::node::setting;
+use crate::settings::{ReadFile, SettingSource, Settings};
+use crate::value::Value;
+
+/// One line of a properties file, or one variable, under the name that Kafka would read.
+#[derive(Clone)]
+pub(crate) struct KafkaEntry {
+    name: String,
+    /// May be a secret.
+    value: String,
+    source: SettingSource,
+}
+
+impl KafkaEntry {
+    /// Converts a line of a properties file.
+    pub(crate) fn from_file(path: &str, entry: FileEntry) -> Self {
+        let source = SettingSource::File { path: path.to_owned(), line: entry.line };
+        Self { name: entry.name, value: entry.text.unwrap_or_default(), source }
+    }
+
+    /// Returns whether the entry switches `container` on.
+    pub(crate) fn enables_container(&self) -> bool {
+        self.name == "container" && self.value.eq_ignore_ascii_case("true")
+    }
+
+    fn list(&self) -> Vec<&str> {
+        self.value.split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
+    }
+
+    fn is_variable(&self) -> bool {
+        matches!(self.source, SettingSource::KafkaVariable(_))
+    }
+
+    /// Returns the name as the user wrote it.
+    fn title(&self) -> &str {
+        match &self.source {
+            SettingSource::KafkaVariable(variable) => variable,
+            _ => &self.name,
+        }
+    }
+}
+
+/// A translation in progress. Each step takes the entries that it understands, and reports what became of them.
+struct Translation<'a> {
+    settings: &'a mut Settings,
+    pending: Vec<KafkaEntry>,
+    read_file: Option<ReadFile>,
+}
+
+/// Applies `entries`, which are in order of precedence, and writes the report into `settings`.
+pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_file: Option<ReadFile>) {
+    let mut translation = Translation { settings, pending: Vec::new(), read_file };
+    let mut first = std::collections::BTreeMap::<String, String>::new();
+    for entry in entries {
+        match first.get(&entry.name) {
+            Some(winner) => translation.no_effect(&entry, &format!("Overridden by {winner}.")),
+            None => {
+                first.insert(entry.name.clone(), entry.title().to_owned());
+                translation.pending.push(entry);
+            }
+        }
+    }
+    let quorum = translation.take_quorum();
+    let security = translation.take_security();
+    translation.translate_node_id();
+    translation.translate_directories();
+    translation.translate_listeners(quorum.needs_default_listener());
+    for entry in std::mem::take(&mut translation.pending) {
+        translation.translate_by_name(&entry);
+    }
+    translation.keep_session_timeout();
+    translation.apply_security(security, &quorum);
+    translation.apply_quorum(&quorum);
+    translation.finish_report();
+}
+
+impl Translation<'_> {
+    fn take(&mut self, name: &str) -> Option<KafkaEntry> {
+        let at = self.pending.iter().position(|entry| entry.name == name)?;
+        Some(self.pending.remove(at))
+    }
+
+    fn peek(&self, name: &str) -> Option<&KafkaEntry> {
+        self.pending.iter().find(|entry| entry.name == name)
+    }
+
+    fn is_set(&self, name: &str) -> bool {
+        *self.settings.source(name) != SettingSource::Default
+    }
+
+    fn text(&self, name: &str) -> Option<String> {
+        self.settings.get(name).map(ToString::to_string)
+    }
+
+    /// Returns each named listener in `listeners` with its protocol. Call it after the entries are applied.
+    fn protocols(&self) -> Vec<(String, Protocol)> {
+        let names = listeners::list(self.settings, "listeners").iter().filter_map(|part| split_name(part).0);
+        names.map(|name| (name.clone(), self.protocol_of(&name))).collect()
+    }
+
+    fn protocol_of(&self, listener: &str) -> Protocol {
+        // A missing protocol is reported when the listeners are resolved.
+        listeners::protocol_of(self.settings, listener).ok().flatten().unwrap_or(Protocol::Plaintext)
+    }
+
+    /// Sets the node setting `name` on behalf of `entry`.
+    fn apply(&mut self, entry: &KafkaEntry, name: &str, text: &str) {
+        let Some(setting) = setting(name) else { return };
+        let mut errors = Vec::new();
+        match self.settings.line_in_file(name).filter(|_| !entry.is_variable()) {
+            Some(line) => errors.push(ConfigError::duplicate(name, &entry.source, line)),
+            None => self.settings.read(setting, text, entry.source.clone(), &mut errors),
+        }
+        match errors.pop() {
+            Some(error) => self.report_error(entry, &error),
+            None if setting.inert => {
+                let why = setting.doc.trim().trim_start_matches("Accepted but has no effect: ");
+                self.report(entry, ReportOutcome::NoEffect, Some(name), why);
+            }
+            None => self.report(entry, ReportOutcome::Applied, Some(setting.name), ""),
+        }
+    }
+
+    /// Sets a per-listener override on behalf of `entry`.
+    fn apply_to_listener(&mut self, entry: &KafkaEntry, listener: &str, name: &str, text: &str) {
+        let Some(setting) = setting(name) else { return };
+        let mut errors = Vec::new();
+        self.settings.read_own(key_of(listener), setting, text, entry.source.clone(), &mut errors);
+        let title = listener_settings::title(&key_of(listener), name);
+        match errors.pop() {
+            Some(error) => self.report_error(entry, &error),
+            None => self.report(entry, ReportOutcome::Applied, Some(&title), ""),
+        }
+    }
+
+    fn translate_node_id(&mut self) {
+        let Some(old) = self.take("broker.id") else { return };
+        match self.take("node.id") {
+            new if old.value == "-1" => {
+                self.pending.extend(new);
+                self.no_effect(&old, "Ids are not generated: node.id defaults to 1.");
+            }
+            Some(new) if new.value == old.value => {
+                self.apply(&new, "node.id", &new.value);
+                self.no_effect(&old, "It repeats node.id.");
+            }
+            Some(new) if new.is_variable() && old.is_variable() => {
+                self.apply(&new, "node.id", &new.value);
+                self.reject(&old, &format!("it differs from {}: remove one of them", new.title()));
+            }
+            new => new.iter().chain([&old]).for_each(|entry| self.apply(entry, "node.id", &entry.value)),
+        }
+    }
+
+    fn translate_directories(&mut self) {
+        let given = [self.take("log.dirs"), self.take("log.dir")];
+        let mut is_found = false;
+        for entry in given.iter().flatten() {
+            match entry.list().split_first() {
+                None => self.no_effect(entry, "It is empty."),
+                Some(_) if is_found => self.no_effect(entry, "Overridden by log.dirs."),
+                Some((first, others)) => {
+                    is_found = true;
+                    self.apply(entry, "data.dir", first);
+                    if !others.is_empty() {
+                        let others = others.join(", ");
+                        let note = format!(
+                            "a node has one data directory, so {first} is used and {others} is ignored"
+                        );
+                        self.review(entry, &note);
+                    }
+                }
+            }
+        }
+    }
+
+    fn translate_listeners(&mut self, needs_default: Option<&KafkaEntry>) {
+        self.translate_old_addresses();
+        if self.peek("listeners").is_none() && !self.is_set("listeners") && !self.is_set("listen") {
+            let variable = |name| self.peek(name).filter(|entry| entry.is_variable()).cloned();
+            let advertised = variable("advertised.listeners");
+            let other = variable("listener.security.protocol.map").or(needs_default.cloned());
+            let derived = match advertised {
+                // The images of Apache and Confluent listen on all addresses, at the advertised ports.
+                Some(entry) if !images::is_bitnami(&entry) => {
+                    let any_host = |part: &str| {
+                        let (name, address) = split_name(part);
+                        let port = address.rsplit(':').next().unwrap_or_default();
+                        format!("{}://0.0.0.0:{port}", name.as_deref().unwrap_or("PLAINTEXT"))
+                    };
+                    let value = entry.list().into_iter().map(any_host).collect::<Vec<_>>().join(",");
+                    Some((value, entry.source))
+                }
+                entry => entry.or(other).map(|entry| ("PLAINTEXT://:9092".to_owned(), entry.source)),
+            };
+            if let Some((value, source)) = derived {
+                self.pending.push(KafkaEntry { name: "listeners".to_owned(), value, source });
+            }
+        }
+        if let Some(entry) = self.take("advertised.listeners") {
+            // Kafka advertises the machine's name for a listener without a host; Chronik needs no entry for that.
+            let list = |name| self.peek(name).map(KafkaEntry::list).unwrap_or_default();
+            let (listeners, controllers) = (list("listeners"), list("controller.listener.names"));
+            let is_needed = |part: &&str| {
+                let (name, address) = split_name(part);
+                let is_controllers = controllers.iter().any(|other| Some(other.to_uppercase()) == name);
+                let is_same = |other: &&str| split_name(other).0 == name && other.ends_with(address);
+                !(address.starts_with(':') && (is_controllers || listeners.iter().any(is_same)))
+            };
+            let needed = entry.list().into_iter().filter(is_needed).collect::<Vec<_>>().join(",");
+            self.apply(&entry, "advertised.listeners", &needed);
+        }
+    }
+
+    /// Translates the settings that preceded `listeners` and `advertised.listeners`, until Kafka 3.0.
+    fn translate_old_addresses(&mut self) {
+        let mut default_port = "9092".to_owned();
+        let old = [
+            ("listeners", "host.name", "port"),
+            ("advertised.listeners", "advertised.host.name", "advertised.port"),
+        ];
+        for (name, host, port) in old {
+            let (host, port) = (self.take(host), self.take(port));
+            if self.peek(name).is_some() {
+                host.iter()
+                    .chain(&port)
+                    .for_each(|entry| self.no_effect(entry, &format!("Overridden by {name}.")));
+                continue;
+            }
+            let Some(first) = host.as_ref().or(port.as_ref()) else { continue };
+            if let Some(port) = &port {
+                default_port.clone_from(&port.value);
+            }
+            let value =
+                format!("PLAINTEXT://{}:{default_port}", host.as_ref().map_or("", |host| &host.value));
+            for entry in host.iter().chain(&port) {
+                self.report(entry, ReportOutcome::Applied, None, &format!("Part of {name}."));
+            }
+            let source = first.source.clone();
+            if name != "listeners" && self.peek("listeners").is_none() && !self.is_set("listen") {
+                let (name, value) = ("listeners".to_owned(), "PLAINTEXT://:9092".to_owned());
+                self.pending.push(KafkaEntry { name, value, source: source.clone() });
+            }
+            self.pending.push(KafkaEntry { name: name.to_owned(), value, source });
+        }
+    }
+
+    /// A heartbeat interval that was chosen for Kafka's longer session timeout keeps that timeout.
+    fn keep_session_timeout(&mut self) {
+        let (beat, limit) = ("broker.heartbeat.interval.ms", "broker.session.timeout.ms");
+        let source = self.settings.source(beat).clone();
+        if let (Some(Value::Int(interval)), Some(Value::Int(timeout))) =
+            (self.settings.get(beat), self.settings.get(limit))
+            && interval.saturating_mul(3) > *timeout
+            && matches!(source, SettingSource::KafkaVariable(_) | SettingSource::File { .. })
+            && !self.is_set(limit)
+        {
+            self.apply(&KafkaEntry { name: beat.to_owned(), value: String::new(), source }, limit, "9000");
+        }
+    }
+}

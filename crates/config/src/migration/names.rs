@@ -1,0 +1,210 @@
+//! Decides by its name what becomes of an entry that no other step has taken.
+
+use super::{KafkaEntry, Translation};
+use crate::error::{self, ConfigError};
+use crate::node::setting;
+use crate::setting::Chapter;
+use crate::suggest::nearest_within;
+use crate::{kafka_names, listener_settings};
+
+/// Names that are not settings and can be dropped safely, with the reason. `*` at either end matches any text.
+const HARMLESS: &[(&[&str], &str)] = &[
+    (
+        &[
+            "zookeeper.*",
+            "broker.id.generation.enable",
+            "reserved.broker.max.id",
+            "password.encoder.*",
+            "enable.kraft",
+        ],
+        "ZooKeeper is not used.",
+    ),
+    (
+        &[
+            "auto.include.jmx.reporter",
+            "control.plane.listener.name",
+            "controlled.shutdown.max.retries",
+            "controlled.shutdown.retry.backoff.ms",
+            "inter.broker.protocol.version",
+            "leader.imbalance.per.broker.percentage",
+            "log.message.downconversion.enable",
+            "log.message.format.version",
+            "log.message.timestamp.difference.max.ms",
+            "offsets.commit.required.acks",
+        ],
+        "Kafka 4 removed it as well.",
+    ),
+    (
+        &[
+            "sasl.mechanism.controller.protocol",
+            "sasl.mechanism.inter.broker.protocol",
+            "sasl.login.callback.handler.class",
+            "sasl.client.callback.handler.class",
+            "sasl.oauthbearer.token.endpoint.url",
+            "ssl.endpoint.identification.algorithm",
+            "controller.user",
+            "controller.password*",
+        ],
+        "It configures Kafka's inter-broker client. Chronik's nodes authenticate with `cluster.secret.file` or \
+         `cluster.principals`.",
+    ),
+    (
+        &[
+            "max.request.size",
+            "max.partition.fetch.bytes",
+            "bootstrap.servers",
+            "client.listener.name",
+            "client.sasl.mechanism",
+        ],
+        "It is a client setting.",
+    ),
+    (
+        &["cluster.id", "kraft.cluster.id", "skip.kraft.storage.init", "kraft.version"],
+        "Storage needs no formatting, and a new cluster generates its own id.",
+    ),
+    (&["opts", "*.opts", "jmx.*", "log4j.*", "tools.log4j.*", "version", "home"], "There is no JVM."),
+    (&["rest.*", "kafka.rest.*"], "The REST proxy API is served on every listener's own port."),
+    (
+        &[
+            "confluent.balancer.*",
+            "confluent.cluster.link.*",
+            "confluent.command.*",
+            "confluent.license*",
+            "confluent.metrics.*",
+            "confluent.monitoring.*",
+            "confluent.reporters.*",
+            "confluent.security.event.logger.exporter.kafka.topic.*",
+            "confluent.support.*",
+            "confluent.telemetry.*",
+            "confluent.metadata.topic.*",
+            "cruise.control.*",
+        ],
+        "It configures a Confluent component or a plugin that Chronik does not have.",
+    ),
+];
+
+/// Java classes whose behaviour is built in, by setting.
+const BUILT_IN_CLASSES: [(&str, &str); 3] = [
+    ("principal.builder.class", ".DefaultKafkaPrincipalBuilder"),
+    ("sasl.server.callback.handler.class", ".PlainServerCallbackHandler"),
+    ("sasl.server.callback.handler.class", ".OAuthBearerValidatorCallbackHandler"),
+];
+
+/// Words in the name of a setting that may restrict access.
+const SECURITY_WORDS: [&str; 14] = [
+    "acl",
+    "auth",
+    "authentication",
+    "authorizer",
+    "basic",
+    "encryption",
+    "fips",
+    "jaas",
+    "ldap",
+    "oauth",
+    "sasl",
+    "security",
+    "ssl",
+    "tls",
+];
+
+fn why_harmless(name: &str) -> Option<&'static str> {
+    let matches = |pattern: &&str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(suffix), _) => name.ends_with(suffix),
+        (_, Some(prefix)) => name.starts_with(prefix),
+        _ => name == *pattern,
+    };
+    HARMLESS.iter().find(|(patterns, _)| patterns.iter().any(matches)).map(|(_, why)| *why)
+}
+
+/// Returns the name and, for `listener.name.LISTENER[.MECHANISM].SETTING`, each ending that may be the setting.
+fn endings(name: &str) -> impl Iterator<Item = &str> + Clone {
+    let rest = name.strip_prefix("listener.name.").unwrap_or_default();
+    std::iter::once(name).chain(rest.match_indices('.').filter_map(|(at, _)| rest.get(at + 1..)))
+}
+
+impl Translation<'_> {
+    pub(super) fn translate_by_name(&mut self, entry: &KafkaEntry) {
+        let (name, value) = (entry.name.as_str(), entry.value.as_str());
+        match name {
+            "container" if entry.is_variable() => self.no_effect(entry, "It is not a Kafka setting."),
+            "authorizer.class.name" if value == "kafka.security.auth.SimpleAclAuthorizer" => {
+                self.apply(entry, name, "acl")
+            }
+            "queued.max.request.bytes" if value == "-1" => {
+                self.no_effect(entry, "Request memory is always bounded.")
+            }
+            "ssl.enabled.protocols" => {
+                let (old, current): (Vec<&str>, Vec<&str>) =
+                    entry.list().into_iter().partition(|version| matches!(*version, "TLSv1" | "TLSv1.1"));
+                if old.is_empty() || current.is_empty() {
+                    return self.apply(entry, name, value);
+                }
+                self.apply(entry, name, &current.join(","));
+                self.review(
+                    entry,
+                    "versions before TLSv1.2 are not supported: upgrade the clients that need them",
+                );
+            }
+            "log4j.root.loglevel" => match value.to_lowercase().as_str() {
+                "fatal" => self.apply(entry, "log.level", "error"),
+                "all" => self.apply(entry, "log.level", "trace"),
+                level => self.apply(entry, "log.level", level),
+            },
+            "security.inter.broker.protocol" if self.is_set("inter.broker.listener.name") => {
+                self.no_effect(entry, "Overridden by inter.broker.listener.name.");
+            }
+            // In Kafka, it selects the listener that is named after the protocol.
+            "security.inter.broker.protocol" => self.apply(entry, "inter.broker.listener.name", value),
+            _ if setting(name).is_some() => self.apply(entry, name, value),
+            _ if let Some(Ok((listener, own))) = listener_settings::find(name) => {
+                self.apply_to_listener(entry, &listener, own.name, value);
+            }
+            _ => self.translate_unknown(entry),
+        }
+    }
+
+    fn translate_unknown(&mut self, entry: &KafkaEntry) {
+        let name = entry.name.as_str();
+        let is_built_in = |ending: &str| {
+            let is_class = |(of, class): &(&str, &str)| *of == ending && entry.value.ends_with(class);
+            entry.value.starts_with("org.apache.kafka.") && BUILT_IN_CLASSES.iter().any(is_class)
+        };
+        let is_security = name.split('.').any(|word| SECURITY_WORDS.contains(&word));
+        if let Some(why) = endings(name).find_map(why_harmless) {
+            self.no_effect(entry, why);
+        } else if let Some(inert) = endings(name).find_map(setting).filter(|known| known.inert) {
+            self.no_effect(entry, inert.doc);
+        } else if entry.value.is_empty() {
+            self.no_effect(entry, "It is empty.");
+        } else if endings(name).any(is_built_in) {
+            self.no_effect(entry, "This class's behaviour is built in.");
+        } else if name == "security.protocol" {
+            self.review(
+                entry,
+                "this client setting secures nothing, as in Kafka: use listener.security.protocol.map",
+            );
+        } else if name == "create.topics" {
+            self.review(entry, "topics are not created at startup: use `chronik topic create`");
+        } else if entry.is_variable() && name.ends_with(".command") {
+            self.reject(entry, "there is no shell to run a command: set the value itself");
+        } else if let Some(Err(problem)) = listener_settings::find(name) {
+            self.reject(entry, &problem);
+        } else if let Some(why) = kafka_names::why_refused(name) {
+            self.reject(entry, &format!("{why}. Remove it to start without it"));
+        } else if is_security && (name.starts_with("confluent.") || name.starts_with("ldap.")) {
+            self.reject(entry, "Chronik does not have this security feature. Remove it to start without it");
+        } else if let Some(near) = nearest_within(2, name, error::names()).and_then(setting)
+            && (!entry.is_variable() || near.chapter == Chapter::Security)
+        {
+            self.report_error(entry, &ConfigError::unknown_key(name, "", &entry.source));
+        } else if is_security {
+            self.review(
+                entry,
+                "unknown setting, which secures nothing in Chronik: check that it is not needed",
+            );
+        } else {
+            self.no_effect(entry, "It is not a broker setting of Apache Kafka 4 or Chronik.");
+        }
+    }
+}

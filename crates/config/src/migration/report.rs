@@ -1,0 +1,135 @@
+//! The report of a translation: what became of each of Kafka's settings.
+
+use super::{KafkaEntry, Translation};
+use crate::error::ConfigError;
+use crate::node::setting;
+use crate::settings::{SettingSource, Settings};
+
+/// What became of one of Kafka's settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReportOutcome {
+    /// It determines a Chronik setting.
+    Applied,
+    /// Chronik does not need it, or lacks the feature.
+    NoEffect,
+    /// It needs a decision, although the settings load.
+    Review,
+    /// It needs a decision before the settings load.
+    Rejected,
+}
+
+/// One line of the report. It contains no secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportEntry {
+    /// The property or variable, as the user wrote it. Empty for a conflict between several.
+    pub name: String,
+    /// Where it was written.
+    pub source: SettingSource,
+    /// What became of it.
+    pub outcome: ReportOutcome,
+    /// The Chronik setting that it sets, if any.
+    pub setting: Option<String>,
+    /// That setting's value, if it is applied.
+    pub value: Option<String>,
+    /// The reason, or the decision to make. A decision begins with the name and the source.
+    pub note: String,
+}
+
+impl KafkaEntry {
+    /// Prefixes a message with the entry's name and source.
+    fn message(&self, text: &str) -> String {
+        match &self.source {
+            SettingSource::KafkaVariable(variable) => format!("{variable}: {text}"),
+            source => format!("{source}: {}: {text}", self.name),
+        }
+    }
+}
+
+impl Translation<'_> {
+    pub(super) fn report(
+        &mut self,
+        entry: &KafkaEntry,
+        outcome: ReportOutcome,
+        setting: Option<&str>,
+        note: &str,
+    ) {
+        self.settings.report.push(ReportEntry {
+            name: entry.title().to_owned(),
+            source: entry.source.clone(),
+            outcome,
+            setting: setting.map(str::to_owned),
+            value: None,
+            note: note.to_owned(),
+        });
+    }
+
+    pub(super) fn no_effect(&mut self, entry: &KafkaEntry, why: &str) {
+        self.report(entry, ReportOutcome::NoEffect, None, why);
+    }
+
+    pub(super) fn review(&mut self, entry: &KafkaEntry, decision: &str) {
+        self.report(entry, ReportOutcome::Review, None, &entry.message(decision));
+    }
+
+    pub(super) fn reject(&mut self, entry: &KafkaEntry, problem: &str) {
+        self.report(entry, ReportOutcome::Rejected, None, &entry.message(problem));
+    }
+
+    pub(super) fn report_error(&mut self, entry: &KafkaEntry, error: &ConfigError) {
+        self.report(entry, ReportOutcome::Rejected, None, &error.to_string());
+    }
+
+    /// Adds the effective values, and finds the entries that another source overrides.
+    pub(super) fn finish_report(&mut self) {
+        let mut report = std::mem::take(&mut self.settings.report);
+        for entry in report.iter_mut().filter(|entry| entry.outcome == ReportOutcome::Applied) {
+            let Some(name) = &entry.setting else { continue };
+            let overrides = self.settings.of_listeners().filter(|(title, _)| title == name);
+            let of_listener = overrides.map(|(_, layer)| layer).min_by_key(|layer| &layer.source);
+            let why = match of_listener.or(self.settings.layers(name).first()) {
+                Some(layer) if layer.source == entry.source => {
+                    entry.value = Some(layer.value.to_string());
+                    continue;
+                }
+                Some(layer) if layer.source != SettingSource::Default => {
+                    format!("Overridden by {}.", layer.source)
+                }
+                _ if setting(name).is_some() => "It is empty.".to_owned(),
+                _ => "The node does not open this listener.".to_owned(),
+            };
+            (entry.outcome, entry.setting, entry.note) = (ReportOutcome::NoEffect, None, why);
+        }
+        report.sort_by(|a, b| (a.outcome, &a.source).cmp(&(b.outcome, &b.source)));
+        self.settings.report = report;
+    }
+}
+
+impl Settings {
+    /// Returns the errors of the entries that need a decision first.
+    pub(crate) fn rejections(&self) -> impl Iterator<Item = ConfigError> {
+        let rejected = self.report.iter().filter(|entry| entry.outcome == ReportOutcome::Rejected);
+        rejected.map(|entry| ConfigError::conflict(entry.note.clone()))
+    }
+
+    /// Returns the report as startup warnings.
+    pub(crate) fn report_warnings(&self) -> Vec<String> {
+        let with = |outcome| self.report.iter().filter(move |entry| entry.outcome == outcome);
+        let mut warnings: Vec<String> = with(ReportOutcome::Review).map(|entry| entry.note.clone()).collect();
+        // A known setting without effect in the file has its own warning.
+        let has_warning = |entry: &&ReportEntry| {
+            entry.setting.is_some() && matches!(entry.source, SettingSource::File { .. })
+        };
+        let names: Vec<&str> = with(ReportOutcome::NoEffect)
+            .filter(|entry| !has_warning(entry))
+            .map(|entry| &*entry.name)
+            .collect();
+        if !names.is_empty() {
+            warnings.push(format!(
+                "these Kafka settings have no effect: {}; `chronik config import --dry-run` gives the reasons, and lists \
+                 those that apply",
+                names.join(", ")
+            ));
+        }
+        warnings
+    }
+}
