@@ -243,7 +243,8 @@ impl Translation<'_> {
         ];
         for (name, host, port) in old {
             let (host, port) = (self.take(host), self.take(port));
-            if self.peek(name).is_some() {
+            let single = if name == "listeners" { "listen" } else { "advertise" };
+            if self.peek(name).is_some() || self.is_set(name) || self.is_set(single) {
                 host.iter()
                     .chain(&port)
                     .for_each(|entry| self.no_effect(entry, &format!("Overridden by {name}.")));

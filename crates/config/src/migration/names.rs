@@ -134,6 +134,7 @@ impl Translation<'_> {
             "queued.max.request.bytes" if value == "-1" => {
                 self.no_effect(entry, "Request memory is always bounded.")
             }
+            "delegation.token.master.key" => self.apply(entry, "delegation.token.secret.key", value),
             "ssl.enabled.protocols" => {
                 let (old, current): (Vec<&str>, Vec<&str>) =
                     entry.list().into_iter().partition(|version| matches!(*version, "TLSv1" | "TLSv1.1"));

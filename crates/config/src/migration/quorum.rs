@@ -312,14 +312,13 @@ impl Translation<'_> {
         });
         let id =
             (!FIRST_IDS.contains(&config.node_id)).then(|| format!("the broker's id is {}", config.node_id));
-        let ensemble = (entry.list().len() > 1).then(|| "ZooKeeper has several servers".to_owned());
         let first = self.protocols().into_iter().next().map(|(name, _)| name);
         let listener = config.inter_broker_listener_name.or(first).unwrap_or("listen".to_owned());
         let peers = if entry.is_variable() { "CHRONIK_PEERS" } else { "peers" };
         let remedy = format!(
             "set {peers}=ID@HOST:PORT,… on every broker, with each one's id and the address of its listener {listener}"
         );
-        match replicas.or(id).or(ensemble).filter(|_| config.replication_followers.is_empty()) {
+        match replicas.or(id).filter(|_| config.replication_followers.is_empty()) {
             Some(evidence) => self.reject(entry, &format!(
                 "ZooKeeper is not used, so this broker cannot find the others that it seems to have ({evidence}): \
                  {remedy}. If it is the only broker, remove this setting instead"

@@ -152,6 +152,8 @@ fn kafkas_names_are_translated() {
     // Valid TOML by chance.
     assert_eq!(config(&file("broker.id=3")).node_id, 3);
     rejected(&file(&format!("{COMBINED}{NODE}broker.id=2")), "already set on line 2");
+    assert!(config(&file("delegation.token.master.key=k")).delegation_token_secret_key.is_some());
+    assert_eq!(config(&container("KAFKA_PORT=9095\nCHRONIK_LISTEN=a:1")).listen, "a:1");
     rejected(&file("num.partition=2"), "did you mean num.partitions?");
     load(&Sources {
         file: Some(("kafka.conf".to_owned(), format!("{COMBINED}{NODE}"))),
@@ -215,10 +217,10 @@ fn brokers_join_dedicated_controllers() {
 
 #[test]
 fn zookeepers_brokers_do_not_silently_form_separate_clusters() {
-    let zookeeper = "zookeeper.connect=zk:2181/kafka\nzookeeper.connection.timeout.ms=18000\n";
+    let zookeeper = "zookeeper.connect=a:2181,b:2181/kafka\nzookeeper.connection.timeout.ms=18000\n";
     let alone = load(&file(&format!("{zookeeper}broker.id=0")));
     assert!(warns(&alone, "forms a cluster by itself") && listeners(&alone) == "PLAINTEXT*=[::]:9092");
-    for evidence in ["broker.id=2", "offsets.topic.replication.factor=3", "zookeeper.connect=a:1,b:1"] {
+    for evidence in ["broker.id=2", "offsets.topic.replication.factor=3"] {
         rejected(&file(&format!("{zookeeper}{evidence}")), "set peers=ID@HOST:PORT");
     }
     assert!(!warns(&load(&file(&format!("{zookeeper}broker.id=2\npeers=1@a:9092,2@b:9092"))), "by itself"));

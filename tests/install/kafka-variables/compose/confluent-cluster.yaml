@@ -1,0 +1,39 @@
+# In the style of Confluent's images: three combined nodes, each with its own ports.
+x-common: &common
+  CLUSTER_ID: dGVzdC1jbHVzdGVyLWlkMg
+  KAFKA_PROCESS_ROLES: broker,controller
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka1:19091,2@kafka2:19092,3@kafka3:19093
+  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME: PLAINTEXT
+  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
+  KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_METRIC_REPORTERS: io.confluent.metrics.reporter.ConfluentMetricsReporter
+  KAFKA_CONFLUENT_LICENSE_TOPIC_REPLICATION_FACTOR: 3
+  KAFKA_CONFLUENT_SCHEMA_REGISTRY_URL: http://registry:8081
+  CONFLUENT_METRICS_ENABLE: "false"
+services:
+  kafka1:
+    image: chronik:0.2.0
+    ports: ["9092:9092"]
+    environment:
+      <<: *common
+      KAFKA_NODE_ID: 1
+      KAFKA_LISTENERS: PLAINTEXT://kafka1:29091,CONTROLLER://kafka1:19091,PLAINTEXT_HOST://0.0.0.0:9092
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka1:29091,PLAINTEXT_HOST://localhost:9092
+  kafka2:
+    image: chronik:0.2.0
+    ports: ["9094:9094"]
+    environment:
+      <<: *common
+      KAFKA_NODE_ID: 2
+      KAFKA_LISTENERS: PLAINTEXT://kafka2:29092,CONTROLLER://kafka2:19092,PLAINTEXT_HOST://0.0.0.0:9094
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka2:29092,PLAINTEXT_HOST://localhost:9094
+  kafka3:
+    image: chronik:0.2.0
+    ports: ["9096:9096"]
+    environment:
+      <<: *common
+      KAFKA_NODE_ID: 3
+      KAFKA_LISTENERS: PLAINTEXT://kafka3:29093,CONTROLLER://kafka3:19093,PLAINTEXT_HOST://0.0.0.0:9096
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka3:29093,PLAINTEXT_HOST://localhost:9096
