@@ -3,6 +3,7 @@
 //! Every step reads the cluster's state and does what is missing, so the command can be interrupted and repeated. The
 //! cluster-wide `default.replication.factor` records the size that the topics were last adjusted to.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,7 +19,8 @@ use chronik_placement::{
 use chronik_status::{BrokerStatus, count};
 use clap::Args;
 
-use super::{drain, view, voters};
+use super::view::{self, ClusterView};
+use super::{drain, voters};
 use crate::connect::ConnectArgs;
 use crate::{arg_parsers, input, output};
 
@@ -86,12 +88,19 @@ pub async fn run(connect: &ConnectArgs, args: &ScaleArgs) -> anyhow::Result<Exit
     }
     // Invalid connection settings fail at once.
     connect.security()?;
-    let scaling = Scaling { connect, args, last: args.nodes.into(), last_voter: args.voters.into() };
+    let scaling = Scaling {
+        connect,
+        args,
+        last: args.nodes.into(),
+        last_voter: args.voters.into(),
+        has_cordoned: Cell::new(false),
+    };
+    let mut kept = None;
     if !args.prepare {
-        scaling.repeat(async |client| scaling.uncordon_drained(client).await).await?;
+        scaling.repeat(&mut kept, async |client| scaling.uncordon_drained(client).await).await?;
     }
-    scaling.repeat(async |client| scaling.drain_leaving(client).await).await?;
-    scaling.repeat(async |client| scaling.remove_votes(client).await).await?;
+    scaling.repeat(&mut kept, async |client| scaling.drain_leaving(client).await).await?;
+    scaling.repeat(&mut kept, async |client| scaling.remove_votes(client).await).await?;
     if args.prepare {
         output::line(&format!(
             "the nodes above {} have no replicas and no vote, and can be stopped",
@@ -99,11 +108,11 @@ pub async fn run(connect: &ConnectArgs, args: &ScaleArgs) -> anyhow::Result<Exit
         ));
         return Ok(ExitCode::SUCCESS);
     }
-    scaling.repeat(async |client| scaling.unregister_leaving(client).await).await?;
-    scaling.repeat(async |client| scaling.add_votes(client).await).await?;
-    scaling.repeat(async |client| scaling.raise_factors(client).await).await?;
+    scaling.repeat(&mut kept, async |client| scaling.unregister_leaving(client).await).await?;
+    scaling.repeat(&mut kept, async |client| scaling.add_votes(client).await).await?;
+    scaling.repeat(&mut kept, async |client| scaling.raise_factors(client).await).await?;
     if !args.no_rebalance {
-        scaling.repeat(async |client| fill_new_nodes(client).await).await?;
+        scaling.repeat(&mut kept, async |client| fill_new_nodes(client).await).await?;
     }
     let (nodes, voters) =
         (count(args.nodes.into(), "node", "nodes"), count(args.voters.into(), "voter", "voters"));
@@ -127,14 +136,28 @@ struct Scaling<'a> {
     last: NodeId,
     /// The highest id that votes.
     last_voter: NodeId,
+    has_cordoned: Cell<bool>,
 }
 
 impl Scaling<'_> {
-    /// Repeats a step until it is complete. Each attempt connects again, because nodes restart in the meantime.
-    async fn repeat(&self, step: impl AsyncFn(&Client) -> StepResult) -> anyhow::Result<()> {
+    /// Repeats a step until it is complete. After an error it connects again, because nodes restart in the meantime.
+    async fn repeat(
+        &self,
+        kept: &mut Option<Client>,
+        step: impl AsyncFn(&Client) -> StepResult,
+    ) -> anyhow::Result<()> {
         let (mut progressed, mut printed) = (Instant::now(), String::new());
         loop {
-            let state = match async { step(&self.connect.connect().await?).await }.await {
+            let attempt = async {
+                let client = match kept.take() {
+                    Some(client) => client,
+                    None => self.connect.connect().await?,
+                };
+                let state = step(&client).await?;
+                *kept = Some(client);
+                anyhow::Ok(state)
+            };
+            let state = match attempt.await {
                 Ok(ControlFlow::Break(())) => return Ok(()),
                 Ok(ControlFlow::Continue(state)) => {
                     progressed = Instant::now();
@@ -156,9 +179,9 @@ impl Scaling<'_> {
         }
     }
 
-    async fn brokers(&self) -> anyhow::Result<Vec<BrokerStatus>> {
+    async fn view(&self) -> anyhow::Result<ClusterView> {
         let (security, servers) = (self.connect.security()?, self.connect.servers()?);
-        Ok(view::gather(&security, &servers, self.connect.http_limit()).await?.status.brokers)
+        view::gather(&security, &servers, self.connect.http_limit()).await
     }
 
     /// Fails unless every node that stays is running.
@@ -175,7 +198,7 @@ impl Scaling<'_> {
     async fn uncordon_drained(&self, client: &Client) -> StepResult {
         let placements = ClusterLayout::read(client, None).await?.placements;
         let is_drained = |id: NodeId| placements.iter().all(|placement| !placement.replicas.contains(&id));
-        for broker in self.brokers().await? {
+        for broker in self.view().await?.status.brokers {
             if broker.id <= self.last && broker.cordoned && is_drained(broker.id) {
                 set_cordoned(client, broker.id, false).await?;
                 output::line(&format!("node {} is uncordoned", broker.id));
@@ -202,12 +225,12 @@ impl Scaling<'_> {
             );
         }
         let leaving: Vec<NodeId> = layout.ids().into_iter().filter(|id| *id > self.last).collect();
-        let mut is_changed = !moves.is_empty();
-        for node in layout.nodes.iter().filter(|node| node.id > self.last && node.takes_replicas) {
-            set_cordoned(client, node.id, true).await?;
-            is_changed = true;
-        }
-        if is_changed {
+        // Partitions may be created until the cordon is in place, so another attempt follows it.
+        if !moves.is_empty() || (!leaving.is_empty() && !self.has_cordoned.get()) {
+            for id in &leaving {
+                set_cordoned(client, *id, true).await?;
+            }
+            self.has_cordoned.set(true);
             // New topics must fit the remaining nodes from now on.
             if default_factor(client).await?.is_some_and(|factor| factor > self.args.nodes.into()) {
                 self.set_defaults(client).await?;
@@ -232,7 +255,9 @@ impl Scaling<'_> {
     async fn unregister_leaving(&self, client: &Client) -> StepResult {
         let layout = ClusterLayout::read(client, None).await?;
         for id in layout.ids().into_iter().filter(|id| *id > self.last) {
-            anyhow::ensure!(layout.down.contains(&id), "node {id} is still running: stop it");
+            // A former voter is fenced while it restarts as an observer, and would register again.
+            let responds = self.view().await?.nodes.iter().any(|node| node.id == id && node.silent.is_none());
+            anyhow::ensure!(layout.down.contains(&id) && !responds, "node {id} is still running: stop it");
             drain::unregister(client, id).await?;
             output::line(&format!("node {id} is unregistered"));
         }
@@ -241,7 +266,7 @@ impl Scaling<'_> {
 
     /// An empty node gets its vote by itself. An observer, or a former voter on its old data directory, does not.
     async fn add_votes(&self, client: &Client) -> StepResult {
-        let (brokers, voters) = (self.brokers().await?, voters::current(client).await?);
+        let (brokers, voters) = (self.view().await?.status.brokers, voters::current(client).await?);
         let absent: Vec<NodeId> =
             (1..=self.last).filter(|id| brokers.iter().all(|one| one.id != *id)).collect();
         anyhow::ensure!(absent.is_empty(), "these nodes have not joined: {}", listed(&absent));
@@ -292,9 +317,19 @@ async fn fill_new_nodes(client: &Client) -> StepResult {
     let layout = ClusterLayout::read(client, None).await?;
     let replicas = || layout.placements.iter().flat_map(|placement| &placement.replicas);
     let total = replicas().count();
-    let is_underused =
-        |id: &NodeId| 2 * replicas().filter(|other| *other == id).count() * layout.nodes.len() < total;
-    let underused: Vec<NodeId> = layout.ids().into_iter().filter(is_underused).collect();
+    let share = total.checked_div(layout.nodes.len()).unwrap_or(0);
+    let candidates = layout.nodes.iter().filter(|node| node.takes_replicas).map(|node| node.id);
+    let underused: Vec<NodeId> =
+        candidates.filter(|id| 2 * replicas().filter(|other| *other == id).count() < share).collect();
+    if underused.is_empty() {
+        return DONE;
+    }
+    // During a rolling restart, the plan would skip the partitions of the node that is down.
+    anyhow::ensure!(
+        layout.down.is_empty(),
+        "to rebalance, these nodes must be running: {}",
+        listed(&layout.down)
+    );
     let moves = layout.rebalance();
     if moves.iter().any(|one| underused.iter().any(|id| one.to.contains(id) && !one.from.contains(id))) {
         submit(client, &moves).await?;

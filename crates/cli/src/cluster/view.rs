@@ -130,7 +130,7 @@ async fn first_status(
     for server in servers {
         match get_json::<ClusterStatus>(security, server, "/v1/cluster/status", limit).await {
             Ok(status) => {
-                let others = addresses(&status);
+                let others = addresses(&status, servers);
                 return Ok((status, others));
             }
             Err(error) => failed.push(error),
@@ -151,14 +151,28 @@ async fn first_status(
 /// Returns the address for further requests to the responding node: its registered address, otherwise the address that
 /// it responded on.
 fn own_address(status: &ClusterStatus, servers: &[String]) -> String {
-    let registered = status.broker(status.node_id).map(|broker| broker.address.clone());
+    let registered = status.broker(status.node_id).map(|broker| match uses_peer_listener(status, servers) {
+        true => broker.internal_address.clone(),
+        false => broker.address.clone(),
+    });
     registered.filter(|address| !address.is_empty()).or_else(|| servers.first().cloned()).unwrap_or_default()
 }
 
+/// Returns true if `servers` name a separate inter-broker listener. The client's security settings then fit that
+/// listener, and not necessarily the main one.
+fn uses_peer_listener(status: &ClusterStatus, servers: &[String]) -> bool {
+    let is_used = |address: &str| {
+        let port = address.rsplit(':').next();
+        servers.iter().any(|server| server.rsplit(':').next() == port)
+    };
+    status.broker(status.node_id).is_some_and(|own| is_used(&own.internal_address) && !is_used(&own.address))
+}
+
 /// Returns the addresses of the other nodes known to this node. Client addresses are preferred to inter-broker
-/// addresses.
-fn addresses(status: &ClusterStatus) -> BTreeMap<NodeId, String> {
-    let brokers = status.brokers.iter().map(|broker| (broker.id, &broker.address));
+/// addresses, unless `servers` name those.
+fn addresses(status: &ClusterStatus, servers: &[String]) -> BTreeMap<NodeId, String> {
+    let is_for_clients = !uses_peer_listener(status, servers);
+    let brokers = status.brokers.iter().filter(|_| is_for_clients).map(|broker| (broker.id, &broker.address));
     let internal = status.brokers.iter().map(|broker| (broker.id, &broker.internal_address));
     let voters = status.metadata.voters.iter().map(|voter| (voter.id, &voter.address));
     let peers = status.peers.iter().filter_map(|peer| Some((peer.id?, &peer.address)));
