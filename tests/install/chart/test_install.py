@@ -1,0 +1,167 @@
+"""Installs and upgrades the chart. The controllers create the pods, but no node runs."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+from control_plane import BROKER, Json, until
+from kubelet import Pod
+from release import CHART, REPO, Release
+
+VALUES = Path(__file__).parent / "values"
+HELMS = ["helm", pytest.param("helm3", marks=pytest.mark.long)]
+
+
+def template(*arguments: object) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", "chronik", CHART, "--namespace=shop", *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def rendered(name: str) -> dict[str, Json]:
+    """Returns the objects of a values file, by KIND/NAME."""
+    result = template("--values", VALUES / f"{name}.yaml")
+    assert result.returncode == 0, result.stderr
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(result.stdout) if one}
+
+
+def settings(release: Release, ordinal: int) -> str:
+    """Runs a pod's init container, and returns what `chronik config` prints in its main container."""
+    pod = Pod(release.kubelet, until("the pod", lambda: release.api.find(f"{release.base}/pods/chronik-{ordinal}")))
+    assert pod.bind()
+    spec = pod.manifest["spec"]
+    assert pod.execute(spec["initContainers"][0]) == 0, pod.log()
+    _, env = pod.command(spec["containers"][0])
+    result = subprocess.run([BROKER, "config", "--changed"], env=env, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr) == (0, "")
+    return result.stdout
+
+
+@pytest.mark.parametrize("release", HELMS, indirect=True)
+@pytest.mark.parametrize("name", sorted(path.stem for path in VALUES.iterdir()))
+def test_install_and_upgrade(release: Release, name: str) -> None:
+    file = VALUES / f"{name}.yaml"
+    if name == "node-port":
+        release.values["listeners.external.firstNodePort"] = 31090 if release.program == "helm" else 31190
+    for secret in ("certificate", "chronik-tls", "mine"):
+        release.put_secret(secret, dict.fromkeys(["tls.crt", "admin-password", "cluster-secret"], "unused"))
+    notes = release.helm(*release.arguments({}), "--values", file, "--no-hooks")
+    assert f"chronik.{release.namespace}.svc." in notes
+    credentials = "mine" if name == "existing-secrets" else "chronik-credentials"
+    before = release.secret(credentials)
+    # A pod exists only if it meets the Pod Security Standard.
+    assert re.search(r"^node\.id +(= )?1\b", settings(release, 0), re.MULTILINE)
+    upgraded = release.helm(*release.arguments({"replicas": 6, "image.tag": "next"}), "--values", file, "--no-hooks", "-ojson")
+    assert re.search(r"^join ", settings(release, 5), re.MULTILINE)
+    assert release.secret(credentials) == before
+    hooks = [yaml.safe_load(hook["manifest"]) for hook in json.loads(upgraded)["hooks"]]
+    assert len(hooks) == 2
+    for job in hooks:
+        dry_run = "dryRun=All&fieldValidation=Strict"
+        release.api.call("POST", f"/apis/batch/v1/namespaces/{release.namespace}/jobs?{dry_run}", job)
+        release.api.call("POST", f"{release.base}/pods?{dry_run}", {"metadata": {"name": "job"}, "spec": job["spec"]["template"]["spec"]})
+
+
+@pytest.mark.parametrize(("values", "reason"), [
+    ("replicas=0", "replicas"),
+    ("replicaCount=3", "replicaCount"),
+    ("tls.enable=true", "enable"),
+    ("persistence.size=10GB", "size"),
+    ("listeners.internal.port=80", "port"),
+    ("listeners.internal.port=9093", "are both 9093"),
+    ("listeners.internal.protocol=SSL", "needs a certificate"),
+    ("tls.enabled=true", "set either tls.existingSecret or"),
+    ("tls.existingSecret=a", "have no effect without TLS"),
+    ("listeners.external.enabled=true", "need the address of each pod"),
+    ("listeners.external.enabled=true,listeners.external.host=a", "the same external address"),
+    ("listeners.external.enabled=true,listeners.external.hosts={a,b}", "has 2 entries"),
+    ("listeners.external.enabled=true,listeners.external.hosts={a,b,c}", "full access"),
+    ("minInsyncReplicas=4", "exceeds replicationFactor"),
+    ("rack.enabled=true,rack.source=pod,rack.nodeLabel=row", "does not copy the label row"),
+    ("metrics.prometheusRule.enabled=true", "set metrics.serviceMonitor.enabled"),
+    ("config.peers=a", "derives peers from replicas"),
+    ("config.node.id=1", "derives node.id from"),
+])
+def test_bad_values_are_rejected(values: str, reason: str) -> None:
+    result = template("--set", values)
+    assert result.returncode != 0
+    assert reason in result.stderr[result.stderr.index("Error"):]
+
+
+def test_numbers_are_exact_or_rejected() -> None:
+    assert '"log.retention.bytes" = 107374182400\n' in rendered("settings")["ConfigMap/chronik"]["data"]["chronik-0.toml"]
+    assert "put it in quotes" in template("--set-json", 'config={"log.retention.ms":9223372036854775807}').stderr
+
+
+@pytest.mark.parametrize("release", HELMS, indirect=True)
+def test_changes_that_would_break_the_cluster_are_rejected(release: Release) -> None:
+    release.helm(*release.arguments({"scaling.admissionPolicy": True}), "--no-hooks")
+    for values, reason in [
+        ({"persistence.size": "40Gi"}, "enlarge-the-volumes"),
+        ({"listeners.peer.port": 9099}, "cannot change from 9093 to 9099"),
+        ({"fullnameOverride": "other"}, "would start a new cluster"),
+    ]:
+        assert reason in release.try_helm(*release.arguments(values), "--no-hooks").stderr
+
+    def kubectl_scale(replicas: int) -> tuple[int, str]:
+        return release.api.send("PATCH", f"{release.stateful_set}/scale?dryRun=All", {"spec": {"replicas": replicas}})
+
+    until("the admission policy", lambda: "run `helm upgrade`" in kubectl_scale(2)[1])
+    assert [kubectl_scale(replicas)[0] for replicas in (0, 3, 5)] == [200, 200, 422]
+
+    # What `helm template` generates cannot replace the installed secrets.
+    generated = {"data": rendered("defaults")["Secret/chronik-credentials"]["data"]}
+    assert "immutable" in release.api.send("PATCH", f"{release.base}/secrets/chronik-credentials", generated)[1]
+
+    # The guide's way to larger volumes.
+    release.api.call("DELETE", release.stateful_set, {"propagationPolicy": "Orphan"})
+    until("the deletion", lambda: not release.api.find(release.stateful_set))
+    release.helm(*release.arguments({"persistence.size": "40Gi"}), "--no-hooks")
+
+
+def test_with_existing_secrets_the_output_is_constant() -> None:
+    assert rendered("existing-secrets") == rendered("existing-secrets")
+
+
+def test_the_first_hook_passes_before_the_installation(release: Release) -> None:
+    release.run_pods()
+    job = rendered("existing-secrets")["Job/chronik-drain"]
+    job["metadata"]["namespace"] = release.namespace
+    jobs = f"/apis/batch/v1/namespaces/{release.namespace}/jobs"
+    release.api.call("POST", jobs, job)
+    until("the Job", lambda: release.api.call("GET", f"{jobs}/chronik-drain")["status"].get("succeeded"))
+
+
+def test_external_addresses_agree() -> None:
+    objects = rendered("load-balancer")
+    assert "EXTERNAL://kafka-2.example.com:9094" in objects["ConfigMap/chronik"]["data"]["chronik-1.toml"]
+    assert list(objects["Service/chronik-1-external"]["metadata"]["annotations"].values()) == ["kafka-2.example.com"]
+    names = {"kafka-2.example.com", "*.chronik-headless.shop.svc.cluster.local", "chronik.shop.svc.cluster.local"}
+    assert names <= set(objects["Certificate/chronik"]["spec"]["dnsNames"])
+    objects = rendered("node-port")
+    assert "EXTERNAL://192.0.2.10:31092" in objects["ConfigMap/chronik"]["data"]["chronik-2.toml"]
+    assert objects["Service/chronik-2-external"]["spec"]["ports"][0]["nodePort"] == 31092
+
+
+def test_alerts_and_dashboard_are_those_of_deploy() -> None:
+    def rules(spec: Json) -> list[Json]:
+        return [rule for group in spec["groups"] for rule in group["rules"]]
+
+    objects = rendered("monitoring")
+    dashboard = objects["ConfigMap/chronik-dashboard"]["data"]["chronik.json"]
+    assert dashboard == (REPO / "deploy/grafana/chronik.json").read_text()
+    originals = rules(yaml.safe_load((REPO / "deploy/prometheus/alerts.yml").read_text()))
+    job = objects["ServiceMonitor/chronik"]["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
+    for rule, original in zip(rules(objects["PrometheusRule/chronik"]["spec"]), originals, strict=True):
+        assert rule["annotations"] == original["annotations"]
+        assert f'job="{job}"' in rule["expr"] and not re.search(r"chronik_\w+\b(?!\{job)", rule["expr"])
+        unscoped = rule["expr"].replace(f'{{job="{job}"}}', "").replace(f'job="{job}", ', "")
+        assert unscoped == original["expr"].replace('{job="chronik"}', "")
+
+
+def test_the_chart_has_the_version_of_the_broker() -> None:
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    version = subprocess.run([BROKER, "--version"], capture_output=True, text=True, check=True).stdout.split()[1]
+    assert (chart["version"], chart["appVersion"]) == (version, version)

@@ -1,0 +1,5 @@
+auth: {enabled: true}
+networkPolicy:
+  enabled: true
+  from:
+    - namespaceSelector: {matchLabels: {team: billing}}

@@ -1,0 +1,1 @@
+# No value is set.

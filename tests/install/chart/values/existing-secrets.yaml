@@ -1,0 +1,3 @@
+auth: {enabled: true}
+secrets: {existingSecret: mine}
+tls: {enabled: true, existingSecret: certificate}

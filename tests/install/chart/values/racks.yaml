@@ -1,0 +1,1 @@
+rack: {enabled: true}
