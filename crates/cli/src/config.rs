@@ -60,6 +60,7 @@ pub fn run(args: &ConfigArgs, matches: &ArgMatches) -> ExitCode {
     }
     match setting_flags::load(None, &args.settings, matches) {
         Ok(settings) => {
+            let (settings, _) = crate::resources::fit(settings);
             print(args, &settings);
             settings.warnings().iter().for_each(|warning| output::warning(warning));
             ExitCode::SUCCESS

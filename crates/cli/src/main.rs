@@ -21,6 +21,7 @@ mod produce;
 mod reassignment;
 #[cfg(test)]
 mod reference;
+mod resources;
 mod schema;
 mod search;
 mod setting_flags;

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
 use crate::systemd::{NodePhase, ServiceNotifier};
-use crate::{SettingArgs, output, setting_flags};
+use crate::{SettingArgs, output, resources, setting_flags};
 
 /// The text of the long help that precedes the examples.
 macro_rules! long_help {
@@ -147,9 +147,11 @@ fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result
         settings = settings.with_derived_mode().map_err(|errors| StartError::Config(errors.to_string()))?;
         chronik_node::check_derived_mode(&settings)?;
     }
+    let (settings, memory_limit) = resources::fit(settings);
     let config = NodeConfig::from_settings(&settings);
     log_to_stderr(&config.log_level, config.log_format)?;
     let runtime = runtime(config.worker_threads)?;
+    resources::log(&settings, &config, memory_limit.as_ref(), runtime.metrics().num_workers());
     let result = runtime.block_on(serve(settings, &config));
     // Do not wait for tasks that are still running after a second signal.
     runtime.shutdown_background();
@@ -178,6 +180,7 @@ fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
 
 fn runtime(worker_threads: usize) -> Result<Runtime, StartError> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    // The default follows the CPU affinity and the cgroup's CPU quota, rounded down to at least one.
     if worker_threads > 0 {
         builder.worker_threads(worker_threads);
     }

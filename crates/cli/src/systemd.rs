@@ -128,8 +128,7 @@ impl ServiceNotifier {
 fn open(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let address = match name.as_bytes() {
         [b'/', ..] => SocketAddr::from_pathname(name)?,
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
+        [b'@', name @ ..] => chronik_node::abstract_socket_address(name)?,
         _ => return Err(io::Error::other("expected an absolute path, or @ and an abstract socket name")),
     };
     let socket = UnixDatagram::unbound()?;

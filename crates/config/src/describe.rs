@@ -34,7 +34,7 @@ impl From<&SettingSource> for ConfigSource {
             | SettingSource::Environment
             | SettingSource::KafkaVariable(_)
             | SettingSource::File { .. } => ConfigSource::StaticBroker,
-            SettingSource::Default => ConfigSource::Default,
+            SettingSource::MemoryLimit(_) | SettingSource::Default => ConfigSource::Default,
         }
     }
 }

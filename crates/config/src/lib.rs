@@ -28,6 +28,7 @@ mod listener_settings;
 mod listener_text;
 mod listeners;
 mod markdown;
+mod memory_limit;
 mod migration;
 mod mode;
 mod node;

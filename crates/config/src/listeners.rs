@@ -156,7 +156,7 @@ fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), Strin
         SettingSource::Environment => 1,
         SettingSource::KafkaVariable(_) => 2,
         SettingSource::File { .. } => 3,
-        SettingSource::Default => 4,
+        SettingSource::MemoryLimit(_) | SettingSource::Default => 4,
     };
     if rank(settings.source(name)) < rank(settings.source(other)) {
         return Ok(());

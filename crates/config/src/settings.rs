@@ -39,6 +39,8 @@ pub enum SettingSource {
         /// The line number, starting at 1.
         line: usize,
     },
+    /// A default that is lowered to fit the process's memory limit, in bytes.
+    MemoryLimit(u64),
     /// The default.
     Default,
 }
@@ -52,6 +54,7 @@ impl fmt::Display for SettingSource {
             SettingSource::Environment => f.write_str("environment"),
             SettingSource::KafkaVariable(name) => f.write_str(name),
             SettingSource::File { path, line } => write!(f, "{path}:{line}"),
+            SettingSource::MemoryLimit(bytes) => write!(f, "memory limit of {} MiB", bytes >> 20),
             SettingSource::Default => f.write_str("default"),
         }
     }

@@ -6,6 +6,7 @@
 //! A debug build that runs with the environment variable `PORTABLE_FALLBACKS` uses the fallbacks on Linux too. If the
 //! value is a directory, a process creates the file `PROGRAM.FUNCTION` there when it first uses a fallback.
 
+mod cgroup;
 #[cfg(target_os = "linux")]
 mod forced;
 #[cfg(target_os = "linux")]
@@ -22,6 +23,8 @@ use std::os::fd::BorrowedFd;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
+pub use cgroup::MemoryLimit;
+
 /// Calls the implementation for this system.
 macro_rules! dispatch {
     ($function:ident($($argument:expr),*)) => {{
@@ -35,6 +38,17 @@ macro_rules! dispatch {
         }
         portable::$function($($argument),*)
     }};
+}
+
+/// Returns the address of a Unix socket in the abstract namespace.
+///
+/// # Errors
+/// The name is too long, or the system is not Linux.
+pub fn abstract_socket_address(name: &[u8]) -> io::Result<std::os::unix::net::SocketAddr> {
+    #[cfg(target_os = "linux")]
+    return <std::os::unix::net::SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
+    #[cfg(not(target_os = "linux"))]
+    Err(io::Error::new(io::ErrorKind::Unsupported, format!("@{} is an abstract socket", name.escape_ascii())))
 }
 
 /// Blocks until the data of `file` is durable (`fdatasync`). The fallback is that of [`sync_all`].

@@ -20,6 +20,7 @@ mod isolation;
 mod joining;
 mod kraft_properties;
 mod listeners;
+mod memory_limit;
 mod offline_log;
 mod overload;
 mod proxy_protocol;

@@ -119,12 +119,13 @@ fn a_joining_node_completes_startup_and_is_probed_despite_tls() {
     );
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn an_abstract_socket_is_notified_of_startup_and_shutdown() {
-    use std::os::linux::net::SocketAddrExt;
     let name = format!("chronik-test-{}", std::process::id());
-    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap();
+    let Ok(address) = chronik_node::abstract_socket_address(name.as_bytes()) else {
+        eprintln!("skipped: this system has no abstract sockets");
+        return;
+    };
     let socket = UnixDatagram::bind_addr(&address).unwrap();
     let args = ["start", "--ephemeral", "--listen", "127.0.0.1:0"];
     let node = Node::start_command(chronik().args(args).env("NOTIFY_SOCKET", format!("@{name}")));

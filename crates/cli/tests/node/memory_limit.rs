@@ -1,0 +1,38 @@
+//! A node under a memory limit. The control group's files are replaced in a private mount namespace.
+
+use std::process::Command;
+
+use crate::common::{Node, stdout};
+
+/// Returns a command that runs the binary under a limit of 256 MiB, which is reported but not enforced.
+fn limited() -> Command {
+    let script = "mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && \
+                  echo 268435456 | tee memory.max > memory/memory.limit_in_bytes && cd / && exec \"$@\"";
+    let mut command = chronik_node_launcher::without_settings(Command::new("unshare"));
+    command.args(["--map-root-user", "--mount", "sh", "-c", script, "sh", env!("CARGO_BIN_EXE_chronik")]);
+    command
+}
+
+#[test]
+fn the_defaults_follow_the_limit_and_explicit_settings_win() {
+    let shown = limited().args(["config", "--changed", "--journal-memory-bytes", "32MiB"]).output();
+    let Some(shown) = shown.ok().filter(|output| output.status.success()).map(|output| stdout(&output))
+    else {
+        assert!(!limited().arg("--version").output().is_ok_and(|output| output.status.success()));
+        eprintln!("skipped: this user cannot create a mount namespace with `unshare`");
+        return;
+    };
+    let row = |name| shown.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("{shown}"));
+    assert!(row("queued.max.request.bytes").ends_with("memory limit of 256 MiB"), "{shown}");
+    assert!(row("journal.memory.bytes").ends_with("flag"), "{shown}");
+
+    let start = ["start", "--ephemeral", "--listen", "127.0.0.1:0"];
+    let mut node = Node::start_command(limited().args(start));
+    let line = node.expect_log("found a cgroup memory limit");
+    assert!(line.contains("limit_mib=256") && line.contains("max.connections=4096"), "{line}");
+    assert!(node.http("GET", "/metrics").contains(" 16777216\n"));
+    assert!(!node.log_lines().iter().any(|line| line.contains("can exceed the memory limit")));
+
+    let mut node = Node::start_command(limited().args(start).args(["--queued-max-request-bytes", "1GiB"]));
+    node.expect_log("can exceed the memory limit");
+}
