@@ -33,7 +33,7 @@ jobs:
           cache: false
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the tools
-        run: sudo env "PATH=$PATH" .ci/install
+        run: sudo env "PATH=$PATH" .ci/install --long
       - name: Allow the namespaces that the installation tests create
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ${{ matrix.command }}

@@ -10,6 +10,9 @@ pub fn build(release: &Release) -> Result<PathBuf> {
     let name = format!("chronik-{}-linux-{}", release.version, release.architecture.name());
     let top = release.scratch("tarball")?.join(&name);
     copy(&release.tree, &top)?;
+    for name in ["chronik.service", "chronik.sysusers", "chronik.toml"] {
+        copy(&release.root.join("deploy/linux").join(name), &top.join("share/chronik").join(name))?;
+    }
     archive(release, &top, &format!("{name}.tar.gz"))
 }
 
