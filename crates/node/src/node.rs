@@ -474,9 +474,6 @@ fn log_start(
     tracing::info!(%version, node = identity.node_id, pid = std::process::id(), "starting chronik");
     tracing::info!(path = %path.display(), ephemeral = config.ephemeral, "using data directory");
     match config.flush {
-        _ if config.ephemeral => {
-            tracing::info!("the data is deleted on shutdown, and is never fsynced (ephemeral = true)")
-        }
         Flush::Disk => tracing::info!(
             "acks=all is acknowledged after fsync (flush = disk): acknowledged records survive a power loss"
         ),

@@ -9,7 +9,6 @@ mod balancing;
 mod committed;
 mod counters;
 mod diverged;
-mod ephemeral_disk;
 mod feed;
 mod fetch_wait;
 mod follow;
@@ -45,7 +44,7 @@ use std::time::Duration;
 
 use chronik_base::Clock;
 use chronik_config::{Flush, NodeConfig};
-use chronik_log::disk::{Disk, OsDisk};
+use chronik_log::disk::OsDisk;
 use chronik_log::{
     AppendError, CleanerOptions, DataDir, FlushMode, LogError, LogManager, LogOptions, ProducerInfo,
     RecoverySummary, ScrubberOptions, Shortage,
@@ -152,9 +151,7 @@ impl OpenLog {
             keeps_reserve: true,
             ..LogOptions::default()
         };
-        let disk: Arc<dyn Disk> =
-            if config.ephemeral { Arc::new(ephemeral_disk::EphemeralDisk) } else { Arc::new(OsDisk) };
-        let (log, recovery) = LogManager::open(data_dir, disk, clock, options, storage.clone())?;
+        let (log, recovery) = LogManager::open(data_dir, Arc::new(OsDisk), clock, options, storage.clone())?;
         log.set_cleaner(cleaner_options(config));
         log.set_max_producer_ids(config.max_producer_ids_per_node);
         log.set_scrubber(scrubber_options(config));
