@@ -6,7 +6,7 @@ use super::sources::File;
 const EXEMPT: &[&str] = &["crates/platform/", "crates/cli/src/systemd.rs"];
 
 /// Files that may read `/proc` and `/sys`. They work without these directories.
-const READS_KERNEL_FILES: &[&str] = &["crates/cli/src/setting_flags.rs", "crates/node/src/cgroup"];
+const READS_KERNEL_FILES: &[&str] = &["crates/cli/src/setting_flags.rs"];
 
 const KERNEL_FILES: &[&str] = &["\"/proc", "\"/sys"];
 
