@@ -81,6 +81,14 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     ("minInsyncReplicas=4", "exceeds replicationFactor"),
     ("rack.enabled=true,rack.source=pod,rack.nodeLabel=row", "does not copy the label row"),
     ("metrics.prometheusRule.enabled=true", "set metrics.serviceMonitor.enabled"),
+    ("networkPolicy.from[0].ipBlock.cidr=10.0.0.0/8", "set networkPolicy.enabled=true"),
+    (
+        "listeners.external.enabled=true,listeners.external.type=NodePort,"
+        "listeners.external.loadBalancerSourceRanges={10.0.0.0/8}",
+        "use type LoadBalancer",
+    ),
+    ("config.sasl.users=a", "sasl.users is secret"),
+    ("config.ssl.key.password=a", "ssl.key.password is secret"),
     ("config.peers=a", "derives peers from replicas"),
     ("config.node.id=1", "derives node.id from"),
 ])

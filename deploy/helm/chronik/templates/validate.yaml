@@ -23,7 +23,14 @@
 {{- end -}}
 {{- end -}}
 
+{{- if and .Values.networkPolicy.from (not .Values.networkPolicy.enabled) -}}
+{{- fail "networkPolicy.from would restrict nothing: set networkPolicy.enabled=true, or remove it" -}}
+{{- end -}}
+
 {{- if $external.enabled -}}
+{{- if and $external.loadBalancerSourceRanges (ne $external.type "LoadBalancer") -}}
+{{- fail (printf "listeners.external.loadBalancerSourceRanges would restrict nothing with type %s: use type LoadBalancer, or remove it" $external.type) -}}
+{{- end -}}
 {{- if eq (empty $external.host) (empty $external.hosts) -}}
 {{- fail "external clients need the address of each pod: set either listeners.external.host, such as kafka-{id}.example.com, or listeners.external.hosts" -}}
 {{- end -}}
