@@ -34,7 +34,8 @@ persistence:
 
 # The node sizes its memory pools and threads from the limits. Unused memory serves as page cache.
 resources:
-  requests: {cpu: 250m, memory: 1Gi}
+  # Kubernetes sets the memory request to the limit.
+  requests: {cpu: 250m}
   limits: {memory: 1Gi}
 
 rack:
