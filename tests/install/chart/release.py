@@ -47,6 +47,9 @@ class Release:
     def arguments(self, values: dict[str, object]) -> list[object]:
         """Returns the arguments that install or upgrade the release, with these values in addition."""
         flags = [f"--set-json={name}={json.dumps(value)}" for name, value in (self.values | values).items()]
+        if self.program == "helm":
+            # Helm 4 applies on the server, which validates too. Parsing the schema is most of Helm's CPU time.
+            flags.append("--disable-openapi-validation")
         return ["upgrade", "--install", "chronik", CHART, "--reset-values", *flags]
 
     def apply(self, values: dict[str, object]) -> str:

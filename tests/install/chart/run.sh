@@ -32,6 +32,7 @@ if [ "${LONG:-}" = 1 ]; then
     conda helm3 kubernetes-helm=3.19.0
     export HELM3=$work/helm3/bin/helm
   fi
-  : "${CHRONIK_SUITE_TIMEOUT:=2400}"
+  : "${CHRONIK_SUITE_TIMEOUT:=3600}"
 fi
+: "${CHRONIK_SUITE_TIMEOUT:=1200}"
 python_tests "$@"

@@ -185,6 +185,7 @@ def test_a_pod_without_its_zone_does_not_start(release: Release) -> None:
     assert release.status()["brokers"][0]["rack"] == "zone-x"
 
 
+@pytest.mark.long
 def test_a_secured_cluster_with_racks_rolls_and_renews_its_certificate(release: Release) -> None:
     addresses = [release.kubelet.address(ordinal) for ordinal in range(3)]
     service = f"chronik.{release.namespace}.svc.cluster.local"
