@@ -103,8 +103,8 @@ mod tests {
     }
 
     #[test]
-    fn the_cgroup_reader_may_read_kernel_files_and_nothing_more() {
-        assert_eq!(count("crates/node/src/cgroup.rs", "read(\"/sys/fs/cgroup\")"), 0);
-        assert_eq!(count("crates/node/src/cgroup.rs", "libc::sysinfo"), 1);
+    fn the_mount_table_reader_may_read_kernel_files_and_nothing_more() {
+        assert_eq!(count("crates/cli/src/setting_flags.rs", "read(\"/proc/self/mounts\")"), 0);
+        assert_eq!(count("crates/cli/src/setting_flags.rs", "libc::sysinfo"), 1);
     }
 }
