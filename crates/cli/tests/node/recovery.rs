@@ -120,7 +120,8 @@ fn the_survivor_serves_the_records_that_it_knows_to_be_committed() {
     let mut fleet = cluster();
     fleet.ok("topic alter orders --set min.insync.replicas=2");
     fleet.produce("orders", "before\n");
-    wait_until("the high watermark is checkpointed", || !file(&fleet, 1, "high-watermarks.txt").is_empty());
+    // On a slow machine, the first checkpoint precedes the record.
+    wait_until("the record is checkpointed", || file(&fleet, 1, "high-watermarks.txt").contains(" 0 1 "));
     wait_for_stored_metadata(&fleet);
     power_off(&mut fleet);
     let survivor = fleet.data_dir(1);
