@@ -193,9 +193,10 @@ pub fn run(args: &Args) -> Result<()> {
     let out = std::path::absolute(args.out.clone().unwrap_or(shell::target_dir()?.join("packages")))?;
     let scratch = out.join(".staging");
     shell::remove_directory(&scratch)?;
-    let mut files = Vec::new();
+    let (mut files, mut largest_binary) = (Vec::new(), 0);
     for architecture in architectures {
         let release = stage(args.binary.as_deref(), architecture, &scratch, &out)?;
+        largest_binary = fs::metadata(release.tree.join("bin/chronik"))?.len().max(largest_binary);
         for artifact in &artifacts {
             files.extend(artifact.build(&release)?);
         }
@@ -212,7 +213,8 @@ pub fn run(args: &Args) -> Result<()> {
     for file in &files {
         shell::line(format_args!("{:>10} {}", fs::metadata(file)?.len(), file.display()));
     }
-    Ok(())
+    // This comes last, so that the artifacts of a long build can still be examined.
+    if args.binary.is_none() { binary::check_size(largest_binary) } else { Ok(()) }
 }
 
 /// Names every missing program before the long build starts.

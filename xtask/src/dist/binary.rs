@@ -15,8 +15,7 @@ pub const FEATURES: &str = "otlp";
 /// The oldest glibc that Rust supports, that of RHEL 7.
 const GLIBC: (u32, u32) = (2, 17);
 
-/// A larger binary is packaged with a warning.
-const SIZE_BYTES_TARGET: u64 = 35_000_000;
+const SIZE_BYTES_MAX: u64 = 35_000_000;
 
 /// Pinned, because the binary's bytes depend on them.
 const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
@@ -107,12 +106,14 @@ pub fn strip(binary: &Path, architecture: Architecture, to: &Path) -> Result<()>
     }
 }
 
-/// Checks the size, the glibc version and the commit of a binary, and writes and reads a record with it.
+/// Fails if a distributed binary of `size` bytes is too large.
+pub fn check_size(size: u64) -> Result<()> {
+    ensure!(size < SIZE_BYTES_MAX, "the binary has {size} bytes, and must stay below {SIZE_BYTES_MAX}");
+    Ok(())
+}
+
+/// Checks the glibc version and the commit of a binary, and writes and reads a record with it.
 pub fn check(binary: &Path, architecture: Architecture, commit: &str) -> Result<()> {
-    let size = std::fs::metadata(binary)?.len();
-    if size >= SIZE_BYTES_TARGET {
-        shell::note(format_args!("warning: the binary has {size} bytes; the target is {SIZE_BYTES_TARGET}"));
-    }
     let glibc = oldest_glibc(binary)?;
     ensure!(glibc <= GLIBC, "the binary needs glibc {}.{}", glibc.0, glibc.1);
     let version = shell::output(command(binary, architecture).args(["version", "--json"]))?;
