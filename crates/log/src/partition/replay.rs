@@ -183,18 +183,19 @@ impl PartitionLog {
         Ok(BatchHeader::parse(&head).is_err())
     }
 
-    /// Handles a possibly incomplete file of `segment`, the last one at the checkpoint.
+    /// Handles a possibly incomplete file of `segment`, the last one at the checkpoint or after a truncation. Returns
+    /// whether the segment was dropped.
     ///
     /// If the segment is entirely below the log start offset, retention may have removed it. Its journalled batches are
     /// then dropped too and the log rolls to a new segment, because batches appended after a hole could not be found.
-    pub(crate) fn leave_segment(&self, segment: i64) -> Result<(), LogError> {
+    pub(crate) fn leave_segment(&self, segment: i64) -> Result<bool, LogError> {
         let log_start = self.log_start_offset();
         let mut state = self.lock();
         let is_needed = state.tail.iter().any(|b| b.segment == segment && b.last_offset >= log_start);
         let sealed = state.sealed.iter().position(|s| s.base == segment).and_then(|i| state.stored_sealed(i));
         let stored = sealed.unwrap_or(state.stored_active());
         if is_needed || (stored.base == segment && stored.end > log_start) {
-            return Ok(());
+            return Ok(false);
         }
         let (mut memory, mut unspilled) = (0, 0);
         while let Some(batch) = state.tail.front().filter(|b| b.segment == segment) {
@@ -222,6 +223,7 @@ impl PartitionLog {
         drop(state);
         uncount(&self.shared.counters.tail_bytes, memory);
         uncount(&self.shared.counters.unspilled, unspilled);
-        self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))
+        self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))?;
+        Ok(true)
     }
 }

@@ -133,6 +133,12 @@ fn recover(
         rebuild_all(&house, &mut partitions, &mut summary)?;
     }
     odd.iter().try_for_each(MismatchedSegment::settle)?;
+    let mut is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
+    for (key, segment) in replayed.truncated_segments.iter().filter(|_| !lost) {
+        if let Some(log) = partitions.get(key).filter(|log| log.lock().usable().is_ok()) {
+            is_short |= log.leave_segment(*segment)?;
+        }
+    }
     for partition in house.partitions.changed() {
         partition.tidy()?;
     }
@@ -157,7 +163,6 @@ fn recover(
     // - Batches were truncated, and a later recovery must not replay them over newer ones.
     // - There is no checkpoint. From here on even a new directory has one, so a missing checkpoint is a lost one.
     journal.note_torn(replayed.faults);
-    let is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
     if (replayed.faults || replayed.rolled_back || lost || is_short)
         && let Err(e) = checkpoint_after_faults(&house, &replayed.damaged)
     {
@@ -215,7 +220,7 @@ impl MismatchedSegment {
         let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
         // A checkpoint covers only fsynced data.
         match decide(self.flaw, extent, true) {
-            RecoveryAction::Keep => log.leave_segment(self.segment)?,
+            RecoveryAction::Keep => _ = log.leave_segment(self.segment)?,
             RecoveryAction::Truncate => {
                 // An interrupted recovery may have recreated the file with a hole.
                 if is_outside && log.begins_with_hole(self.segment)? {

@@ -44,6 +44,8 @@ pub(crate) struct JournalReplayOutcome {
     pub(crate) damaged: Vec<u64>,
     /// Whether a log was truncated, so that new appends may reuse the positions of batches in the journal.
     pub(crate) rolled_back: bool,
+    /// The segments in which truncations ended. Retention may have removed them since.
+    pub(crate) truncated_segments: Vec<(PartitionKey, i64)>,
 }
 
 /// A direct batch that is missing from its segment. This is corruption unless a later entry explains it.
@@ -73,6 +75,7 @@ pub(crate) struct Replay<'a> {
     rolled_back: bool,
     /// Logs that were truncated and have had no appends since.
     shortened: HashSet<PartitionKey>,
+    truncated_segments: Vec<(PartitionKey, i64)>,
     /// The position up to which the journal had been fsynced.
     flushed: JournalPosition,
     summary: &'a mut RecoverySummary,
@@ -100,6 +103,7 @@ impl<'a> Replay<'a> {
             suspects: HashMap::new(),
             rolled_back: false,
             shortened: HashSet::new(),
+            truncated_segments: Vec::new(),
             flushed: JournalPosition::default(),
             summary,
             next_progress: PROGRESS,
@@ -125,7 +129,17 @@ impl<'a> Replay<'a> {
         let faults = !self.faults.is_empty();
         let damaged = self.judge();
         let rolled_back = self.rolled_back || !self.shortened.is_empty();
-        Ok(JournalReplayOutcome { partitions: self.partitions, faults, damaged, rolled_back })
+        let Self { partitions, truncated_segments, .. } = self;
+        Ok(JournalReplayOutcome { partitions, faults, damaged, rolled_back, truncated_segments })
+    }
+
+    fn truncate(&mut self, partition: &PartitionLog, point: TruncationPoint) -> Result<(), LogError> {
+        partition.apply_truncation(point)?;
+        let state = partition.lock();
+        if state.files_truncated && state.stored.position > 0 {
+            self.truncated_segments.push((partition.key(), state.stored.segment));
+        }
+        Ok(())
     }
 
     fn file(&mut self, number: u64) -> Result<(), LogError> {
@@ -288,7 +302,7 @@ impl<'a> Replay<'a> {
                         self.misses(&partition, at, &what);
                         return Ok(());
                     }
-                    partition.apply_truncation(truncation)?;
+                    self.truncate(&partition, truncation)?;
                     self.shortened.insert(key);
                 }
             }
@@ -347,7 +361,7 @@ impl<'a> Replay<'a> {
         if d.end_offset < end {
             let (segment, position) = (d.active_base, d.active_position);
             self.truncated(&partition, d.end_offset);
-            partition.apply_truncation(TruncationPoint { end: d.end_offset, segment, position })?;
+            self.truncate(&partition, TruncationPoint { end: d.end_offset, segment, position })?;
             self.rolled_back = true;
         }
         if d.end_offset > end {
@@ -481,7 +495,7 @@ impl<'a> Replay<'a> {
                         partition.write_placeholder(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    RecoveryAction::Truncate => drop(partition.apply_truncation(truncation)?),
+                    RecoveryAction::Truncate => self.truncate(&partition, truncation)?,
                     RecoveryAction::Offline => {}
                 }
                 // Further missing batches after the first add no information.

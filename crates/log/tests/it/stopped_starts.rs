@@ -370,6 +370,36 @@ fn no_log_goes_on_in_a_segment_that_retention_removed_and_a_start_made_again() {
 }
 
 #[test]
+fn retention_may_remove_the_segment_that_a_replayed_truncation_ends_in() {
+    let mut expired = 0;
+    for (cut_ends, fills) in (3..8).flat_map(|cut| (0..16).map(move |fills| (cut, fills))) {
+        let disk = new_disk();
+        let node = start(&disk);
+        node.logs[0].set_options(topic(PartitionOptions { segment_bytes: 12_000, ..Default::default() }));
+        append(&node, 5, SMALL);
+        node.manager.checkpoint().unwrap();
+        // The truncation ends in an earlier segment than the checkpoint does.
+        disk.stop_after(cut_ends);
+        assert!(node.logs[0].truncate_to(3).is_err());
+        // A full disk prevents the checkpoint after recovery, so the next recovery replays the truncation too.
+        let disk = disk.crash(Crash::Kill);
+        disk.fill_after(fills);
+        let Ok((mut node, _)) = Node::start(&disk) else { continue };
+        disk.set_capacity(None);
+        node.logs.extend(node.manager.partition(&key(0)));
+        node.expire(0);
+        expired += usize::from(node.logs[0].log_start_offset() == 3);
+        let disk = disk.crash(Crash::Kill);
+        let node = start(&disk);
+        append(&node, 1, 100);
+        node.manager.checkpoint().unwrap();
+        assert!(!batches(&node).is_empty());
+        outlives_power_losses(&disk, &node);
+    }
+    assert!(expired > 0);
+}
+
+#[test]
 fn what_a_full_disk_refused_does_not_come_back_with_a_power_loss() {
     let disk = new_disk();
     let node = start(&disk);
