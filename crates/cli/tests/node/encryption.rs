@@ -65,10 +65,14 @@ fn is_read_on_the_way(directory: &TempDir, proof: &[&str], encryption: &str) -> 
         Node::start_command(&mut command)
     });
     let wanted = Value::Bool(encryption != "off");
-    wait_for_status(&nodes[0], "both nodes are connected", |status| {
-        let links: Vec<&Value> = status["peers"].as_array().into_iter().flatten().collect();
-        links.len() == 2 && links.iter().all(|link| link["encrypted"] == wanted)
-    });
+    // The nodes connect before they register as brokers, and the topic needs both.
+    for node in &nodes {
+        wait_for_status(node, "both nodes are connected and registered", |status| {
+            let links: Vec<&Value> = status["peers"].as_array().into_iter().flatten().collect();
+            let is_registered = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 2);
+            is_registered && links.len() == 2 && links.iter().all(|link| link["encrypted"] == wanted)
+        });
+    }
     let screen = stdout(&nodes[0].admin(&["cluster", "status"]));
     let message = if encryption == "off" { "none encrypted" } else { "all encrypted" };
     assert!(screen.contains(&format!("2 inter-broker connections, {message}")), "{screen}");
