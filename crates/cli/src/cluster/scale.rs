@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use chronik_base::NodeId;
-use chronik_client::{Client, ConfigOwner};
+use chronik_base::{ErrorCode, NodeId};
+use chronik_client::{Client, ClientError, ConfigOwner, HttpError};
 use chronik_config::Peer;
 use chronik_placement::{
     ClusterLayout, Move, Placement, PlanError, evacuate, listed, ongoing, set_cordoned, summary,
@@ -120,6 +120,18 @@ pub async fn run(connect: &ConnectArgs, args: &ScaleArgs) -> anyhow::Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns whether retrying is futile. Failed authentication is retried, because nodes may be restarting with new
+/// credentials or certificates.
+fn is_permanent(error: &anyhow::Error) -> bool {
+    use ErrorCode::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
+    error.is::<ScaleRejection>()
+        || error.chain().any(|cause| {
+            let code = cause.downcast_ref().and_then(ClientError::code);
+            matches!(code, Some(ClusterAuthorizationFailed | TopicAuthorizationFailed))
+                || matches!(cause.downcast_ref(), Some(HttpError::Refused { status: 403, .. }))
+        })
+}
+
 /// Reads the number of nodes; 0 if the cluster has not been installed yet.
 fn current_nodes(file: &Path) -> anyhow::Result<u16> {
     let text = match input::read_text(file) {
@@ -163,7 +175,7 @@ impl Scaling<'_> {
                     progressed = Instant::now();
                     state
                 }
-                Err(error) if error.is::<ScaleRejection>() || progressed.elapsed() >= self.args.wait => {
+                Err(error) if is_permanent(&error) || progressed.elapsed() >= self.args.wait => {
                     return Err(error.context(format!(
                         "cannot scale to {}",
                         count(self.args.nodes.into(), "node", "nodes")
