@@ -89,6 +89,7 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     ),
     ("config.sasl.users=a", "sasl.users is secret"),
     ("config.ssl.key.password=a", "ssl.key.password is secret"),
+    ("fullnameOverride=on", "fullnameOverride"),
     ("config.peers=a", "derives peers from replicas"),
     ("config.node.id=1", "derives node.id from"),
 ])
