@@ -314,8 +314,9 @@ node_settings! {
     /// The enabled SASL mechanisms. PLAIN sends the password itself and OAUTHBEARER sends the token, so use them only
     /// with TLS.
     sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
-    /// Users in addition to those of `chronik user`, which take precedence, as in `alice="secret" bob="other"`. They
-    /// can authenticate with PLAIN and SCRAM over the Kafka protocol, but not over HTTP. Set the same users on all nodes.
+    /// Users in addition to those of `chronik user`, which take precedence, as in `alice="secret" bob="other"`.
+    /// Outside quotes, spaces, commas and semicolons separate users. They can authenticate with PLAIN and SCRAM over the
+    /// Kafka protocol, but not over HTTP, which `chronik cluster` needs. Set the same users on all nodes.
     sasl_users: ConfiguredUsers = "sasl.users", ValueType::Secret, None, None, AtStart, Security;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.

@@ -8,13 +8,18 @@ use crate::kafka_names;
 use crate::node;
 use crate::setting::ValueType;
 
-/// Returns whether a file that is not valid TOML is meant as a properties file. Quoted values indicate TOML with a
-/// syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
+/// Returns whether a file that is not valid TOML is meant as a properties file. Mostly quoted values indicate TOML with
+/// a syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
 pub(crate) fn is_properties(path: &str, entries: &[FileEntry]) -> bool {
-    let has_quotes = |entry: &FileEntry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
+    let quoted = entries.iter().filter(|entry| entry.text.as_deref().is_ok_and(is_quoted)).count();
     (has_extension(path)
         || entries.iter().any(|entry| matches!(&*entry.name, "process.roles" | "zookeeper.connect")))
-        && !entries.iter().any(has_quotes)
+        && (quoted == 0 || 2 * quoted < entries.len())
+}
+
+/// Returns whether a value begins like a quoted string.
+pub(crate) fn is_quoted(value: &str) -> bool {
+    value.starts_with(['"', '\''])
 }
 
 /// Whether the file is named like a properties file.

@@ -7,7 +7,7 @@ use chronik_node_launcher::free_ports;
 use tempfile::TempDir;
 
 use crate::cluster::{is_healthy, ok, wait_for_status};
-use crate::common::{Node, chronik, run, stderr};
+use crate::common::{Node, chronik, run, stderr, stdout};
 
 /// The tuning that Kafka's sample files have.
 const TUNING: &str = "\
@@ -118,4 +118,14 @@ fn import_reports_every_setting_and_overwrites_nothing() {
             && report["file"].is_null()
             && !std::fs::read_to_string(&out).unwrap().contains("broker.rack")
     );
+}
+
+#[test]
+fn a_file_may_be_in_latin_1_and_its_size_is_bounded() {
+    let home = TempDir::new().unwrap();
+    let file = home.path().join("server.properties");
+    std::fs::write(&file, b"# f\xfcr Z\xfcrich\nbroker.rack=Z\xfcrich\n").unwrap();
+    let shown = run(&["config", "--config", file.to_str().unwrap(), "--changed"]);
+    assert!(stdout(&shown).contains("Zürich"), "{}", stderr(&shown));
+    assert!(stderr(&run(&["config", "--config", "/dev/zero"])).contains("larger than 16777216 bytes"));
 }

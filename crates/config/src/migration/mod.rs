@@ -21,6 +21,8 @@ use crate::listener_settings::{self, key_of};
 use crate::listener_text::split_name;
 use crate::listeners::{self, Protocol};
 use crate::node::setting;
+use crate::properties;
+use crate::setting::{Setting, ValueType};
 use crate::settings::{ReadFile, SettingSource, Settings};
 use crate::value::Value;
 
@@ -67,11 +69,14 @@ struct Translation<'a> {
     settings: &'a mut Settings,
     pending: Vec<KafkaEntry>,
     read_file: Option<ReadFile>,
+    /// The lines that set nothing. They may be parts of a secret.
+    stray_lines: Vec<KafkaEntry>,
 }
 
 /// Applies `entries`, which are in order of precedence, and writes the report into `settings`.
 pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_file: Option<ReadFile>) {
-    let mut translation = Translation { settings, pending: Vec::new(), read_file };
+    let mut translation = Translation { settings, pending: Vec::new(), read_file, stray_lines: Vec::new() };
+    let in_file = entries.iter().find(|entry| !entry.is_variable()).map(|entry| entry.source.clone());
     let mut first = std::collections::BTreeMap::<String, String>::new();
     for entry in entries {
         match first.get(&entry.name) {
@@ -90,6 +95,8 @@ pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_
     for entry in std::mem::take(&mut translation.pending) {
         translation.translate_by_name(&entry);
     }
+    translation.report_stray_lines();
+    translation.check_listens_on_loopback(in_file);
     translation.keep_session_timeout();
     translation.apply_security(security, &quorum);
     translation.apply_quorum(&quorum);
@@ -128,6 +135,9 @@ impl Translation<'_> {
     /// Sets the node setting `name` on behalf of `entry`.
     fn apply(&mut self, entry: &KafkaEntry, name: &str, text: &str) {
         let Some(setting) = setting(name) else { return };
+        if !setting.inert && !self.accepts_quotes(entry, setting) {
+            return;
+        }
         let mut errors = Vec::new();
         match self.settings.line_in_file(name).filter(|_| !entry.is_variable()) {
             Some(line) => errors.push(ConfigError::duplicate(name, &entry.source, line)),
@@ -146,12 +156,49 @@ impl Translation<'_> {
     /// Sets a per-listener override on behalf of `entry`.
     fn apply_to_listener(&mut self, entry: &KafkaEntry, listener: &str, name: &str, text: &str) {
         let Some(setting) = setting(name) else { return };
+        if !self.accepts_quotes(entry, setting) {
+            return;
+        }
         let mut errors = Vec::new();
         self.settings.read_own(key_of(listener), setting, text, entry.source.clone(), &mut errors);
         let title = listener_settings::title(&key_of(listener), name);
         match errors.pop() {
             Some(error) => self.report_error(entry, &error),
             None => self.report(entry, ReportOutcome::Applied, Some(&title), ""),
+        }
+    }
+
+    /// Quotes are part of a value. That is possible for a password, and a mistake in any other setting.
+    fn accepts_quotes(&mut self, entry: &KafkaEntry, setting: &Setting) -> bool {
+        if !properties::is_quoted(&entry.value) || setting.name == "sasl.users" {
+            return true;
+        }
+        if setting.kind == ValueType::Secret {
+            self.review(
+                entry,
+                "the quotes are part of the value, as in Kafka: remove them unless that is intended",
+            );
+            return true;
+        }
+        self.reject(entry, "the quotes would be part of the value, as in Kafka: remove them");
+        false
+    }
+
+    /// Without `listeners`, Kafka listens on all addresses. `source` is a line of the file.
+    fn check_listens_on_loopback(&mut self, source: Option<SettingSource>) {
+        let Some(SettingSource::File { path, .. }) = &source else { return };
+        let listen = self.text("listen").unwrap_or_default();
+        let is_rejected = self.settings.rejections().next().is_some();
+        if is_rejected || self.is_set("listeners") || self.is_set("listen") || !listen.starts_with("127.") {
+            return;
+        }
+        let note = format!(
+            "{path}: listeners is not set, so unlike Kafka the node listens only on {listen}: to accept other \
+             machines, set listeners=PLAINTEXT://:9092"
+        );
+        if let Some(source) = source {
+            let entry = KafkaEntry { name: "listeners".to_owned(), value: String::new(), source };
+            self.report(&entry, ReportOutcome::Review, None, &note);
         }
     }
 

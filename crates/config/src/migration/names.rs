@@ -1,6 +1,6 @@
 //! Decides by its name what becomes of an entry that no other step has taken.
 
-use super::{KafkaEntry, Translation};
+use super::{KafkaEntry, ReportOutcome, Translation};
 use crate::error::{self, ConfigError};
 use crate::node::setting;
 use crate::setting::Chapter;
@@ -123,7 +123,35 @@ fn endings(name: &str) -> impl Iterator<Item = &str> + Clone {
     std::iter::once(name).chain(rest.match_indices('.').filter_map(|(at, _)| rest.get(at + 1..)))
 }
 
+/// Returns whether a line with an unknown name is not a setting at all. A secret that was wrapped without a backslash
+/// is read as such a name.
+fn is_stray(entry: &KafkaEntry) -> bool {
+    let is_word = |word: &str| {
+        !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_name = entry.name.split_once('.').is_some_and(|(first, rest)| {
+        is_word(first) && !first.contains(char::is_uppercase) && rest.split('.').all(is_word)
+    });
+    !entry.is_variable() && (!is_name || entry.value.is_empty())
+}
+
 impl Translation<'_> {
+    /// Reports the stray lines by their position only.
+    pub(super) fn report_stray_lines(&mut self) {
+        let lines = std::mem::take(&mut self.stray_lines);
+        let Some(KafkaEntry { source, .. }) = lines.first() else { return };
+        let these = match lines.len() {
+            1 => "this line sets no known setting, and is".to_owned(),
+            count => format!("this line and {} more set no known setting, and are", count - 1),
+        };
+        let note = format!(
+            "{source}: {these} ignored (the text is not shown, as it may be secret): to continue a value on the \
+             next line, end the line with a backslash"
+        );
+        let entry = KafkaEntry { name: String::new(), value: String::new(), source: source.clone() };
+        self.report(&entry, ReportOutcome::Review, None, &note);
+    }
+
     pub(super) fn translate_by_name(&mut self, entry: &KafkaEntry) {
         let (name, value) = (entry.name.as_str(), entry.value.as_str());
         match name {
@@ -133,6 +161,14 @@ impl Translation<'_> {
             }
             "queued.max.request.bytes" if value == "-1" => {
                 self.no_effect(entry, "Request memory is always bounded.")
+            }
+            "max.connections.per.ip.overrides" if !value.is_empty() => self.review(
+                entry,
+                "not enforced: max.connections.per.ip applies to every address, so set that to the highest limit, \
+                 and block addresses with ACLs or a firewall",
+            ),
+            "max.connection.creation.rate" if value != "2147483647" => {
+                self.review(entry, "not enforced: limit connections with max.connections.per.ip instead")
             }
             "delegation.token.master.key" => self.apply(entry, "delegation.token.secret.key", value),
             "ssl.enabled.protocols" => {
@@ -172,10 +208,13 @@ impl Translation<'_> {
             entry.value.starts_with("org.apache.kafka.") && BUILT_IN_CLASSES.iter().any(is_class)
         };
         let is_security = name.split('.').any(|word| SECURITY_WORDS.contains(&word));
+        let near = nearest_within(2, name, error::names()).and_then(setting);
         if let Some(why) = endings(name).find_map(why_harmless) {
             self.no_effect(entry, why);
         } else if let Some(inert) = endings(name).find_map(setting).filter(|known| known.inert) {
             self.no_effect(entry, inert.doc);
+        } else if is_stray(entry) && near.is_none() {
+            self.stray_lines.push(entry.clone());
         } else if entry.value.is_empty() {
             self.no_effect(entry, "It is empty.");
         } else if endings(name).any(is_built_in) {
@@ -195,10 +234,13 @@ impl Translation<'_> {
             self.reject(entry, &format!("{why}. Remove it to start without it"));
         } else if is_security && (name.starts_with("confluent.") || name.starts_with("ldap.")) {
             self.reject(entry, "Chronik does not have this security feature. Remove it to start without it");
-        } else if let Some(near) = nearest_within(2, name, error::names()).and_then(setting)
-            && (!entry.is_variable() || near.chapter == Chapter::Security)
-        {
+        } else if near.is_some_and(|near| !entry.is_variable() || near.chapter == Chapter::Security) {
             self.report_error(entry, &ConfigError::unknown_key(name, "", &entry.source));
+        } else if let Some(near) = near {
+            self.review(
+                entry,
+                &format!("unknown setting {name}, which is ignored (did you mean {}?)", near.name),
+            );
         } else if is_security {
             self.review(
                 entry,

@@ -228,6 +228,9 @@ impl Translation<'_> {
                 _ => self.no_effect(entry, "ZooKeeper is not used."),
             }
         }
+        if matches!(role, Ok(NodeRole::Alone | NodeRole::OnlyVoter(_))) && quorum.zookeeper.is_none() {
+            self.check_replica_counts();
+        }
         if let (Ok(NodeRole::Configured), Some(entry)) =
             (&role, quorum.roles.as_ref().filter(|_| quorum.is_controller_only()))
         {
@@ -300,6 +303,25 @@ impl Translation<'_> {
         let has_credentials = config.cluster_secret_file.is_some() || !config.cluster_principals.0.is_empty();
         if !has_credentials && (has_acls || self.protocol_of(&listener) != Protocol::Plaintext) {
             self.review(entry, "the cluster restricts clients, so its nodes must authenticate, and do not start until they can: write the same random secret into a file on each node, and set cluster.secret.file to it");
+        }
+    }
+
+    /// Warns about the replica counts that a single node cannot meet.
+    fn check_replica_counts(&mut self) {
+        if self.is_set("replication.followers") {
+            return;
+        }
+        for name in REPLICA_COUNTS {
+            let source = self.settings.source(name).clone();
+            if let Some(&Value::Int(count @ 2..)) = self.settings.get(name)
+                && matches!(source, SettingSource::File { .. } | SettingSource::KafkaVariable(_))
+            {
+                let entry = KafkaEntry { name: name.to_owned(), value: String::new(), source };
+                let note = format!(
+                    "it needs {count} brokers, but only this one is listed: unless others join, set it to 1"
+                );
+                self.review(&entry, &note);
+            }
         }
     }
 

@@ -21,7 +21,8 @@ pub enum ReportOutcome {
 /// One line of the report. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportEntry {
-    /// The property or variable, as the user wrote it. Empty for a conflict between several.
+    /// The property or variable, as the user wrote it. Empty for a conflict between several, and for lines that
+    /// are not settings.
     pub name: String,
     /// Where it was written.
     pub source: SettingSource,

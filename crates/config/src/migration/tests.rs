@@ -378,3 +378,56 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_wrapped_secret_is_never_shown() {
+    let wrapped = [
+        "ssl.keystore.password=\nhunter2",
+        "ssl.keystore.password=\nmy.hunter2",
+        "ssl.keystore.password=x\n  hunter2 and more",
+        "plugin.key=-----BEGIN KEY-----\nMIIhunter2+/x\nAhunter2==\n-----END KEY-----",
+        "plugin.token=\neyJhunter2.eyJx.y:z",
+        "plugin.jaas=x required\n  user_hunter2=\"x\";",
+    ];
+    for lines in wrapped {
+        let sources = file(&format!("listeners=PLAINTEXT://:9092\nnum.partitions=1\n{lines}\n"));
+        let (settings, import) = (load(&sources), KafkaImport::new(&sources));
+        assert!(warns(&settings, "no known setting"), "{:?}", settings.warnings());
+        let shown = format!("{:?} {:?} {:?}", settings.warnings(), import.report, import.toml);
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
+    rejected(&file("listeners=PLAINTEXT://:9092\nlistners=x"), "did you mean listeners?");
+}
+
+#[test]
+fn what_behaves_differently_needs_a_decision() {
+    let listeners = "listeners=PLAINTEXT://:9092\n";
+    assert!(warns(&load(&file("log.dirs=/a")), "listens only on 127.0.0.1:9092"));
+    assert_eq!(load(&file(listeners)).warnings(), [""; 0]);
+    assert_eq!(load(&container("KAFKA_NUM_PARTITIONS=2")).warnings(), [""; 0]);
+    for (line, warning) in [
+        ("max.connections.per.ip.overrides=10.0.0.1:0", "overrides: not enforced"),
+        ("max.connection.creation.rate=5", "rate: not enforced"),
+        ("default.replication.factor=3", "it needs 3 brokers"),
+    ] {
+        assert!(warns(&load(&file(&format!("{listeners}{line}"))), warning), "{line}");
+    }
+    assert!(warns(&load(&container("KAFKA_NUM_PARTITONS=2")), "did you mean num.partitions?"));
+    assert!(warns(&load(&container("KAFKA_MIN_INSYNC_REPLICAS=2")), "it needs 2 brokers"));
+}
+
+#[test]
+fn quotes_are_part_of_a_value() {
+    let with = |line: &str| file(&format!("listeners=PLAINTEXT://:9092\nbroker.rack=a\n{line}"));
+    rejected(
+        &with("log.dirs=\"/a,/b\""),
+        "server.properties:3: log.dirs: the quotes would be part of the value",
+    );
+    rejected(&container("KAFKA_BROKER_RACK='a'"), "KAFKA_BROKER_RACK: the quotes");
+    assert_eq!(config(&with("plugin.name=\"x\"")).broker_rack.as_deref(), Some("a"));
+    let settings = load(&with("ssl.key.password='hunter2'"));
+    assert!(warns(&settings, "the quotes are part of the value"));
+    assert_eq!(NodeConfig::from_settings(&settings).ssl_key_password.unwrap().expose(), "'hunter2'");
+    // Mostly quoted values are TOML with a mistake.
+    rejected(&file("data.dir=\"/a\"\nbroker.rack=a"), "strings must be quoted");
+}
