@@ -49,11 +49,14 @@ pub fn build(architecture: Architecture, commit: &str) -> Result<PathBuf> {
         }
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut flags = path_remappings(&root, &libraries)?;
+    // Frame pointers shrink the unwind tables, and let profilers walk the stack.
+    flags.push("-Cforce-frame-pointers=yes".to_owned());
     cargo
         .current_dir(&root)
         .env("PATH", std::env::join_paths(std::iter::once(tools).chain(std::env::split_paths(&path)))?)
         .env("SOURCE_COMMIT", commit)
-        .env("CARGO_ENCODED_RUSTFLAGS", path_remappings(&root, &libraries)?.join("\x1f"))
+        .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
         .args([
             "zigbuild",
             "--locked",
