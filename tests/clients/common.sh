@@ -117,7 +117,16 @@ python_tests() {
 install_python_packages() {
   echo "$suite: installing Python packages into $work/venv"
   rm -rf "$work/venv"
-  python3 -m venv "$work/venv" && "$work/venv/bin/pip" --quiet install -r "$here/requirements.txt"
+  virtual_environment "$work/venv" -r "$here/requirements.txt"
+}
+
+# virtual_environment DIR PIP_ARGUMENT...   creates a virtual environment, and installs packages into it.
+# All suites share one pip, because installing it takes several seconds.
+virtual_environment() {
+  local pip=$CHRONIK_CLIENTS_DIR/pip
+  (flock 9 && { [ -x "$pip/bin/pip" ] || python3 -m venv "$pip"; }) 9>"$pip.lock" &&
+    python3 -m venv --without-pip "$1" &&
+    "$pip/bin/pip" --python "$1/bin/python" --quiet --disable-pip-version-check install "${@:2}"
 }
 
 # go_tests   compiles and runs the suite's package of the Go module in tests/clients.
@@ -173,8 +182,9 @@ java_tests() {
   counted '^ok ' '^FAIL ' bash -o pipefail -c 'maven test "$@" 2>&1 | sed -u "s/\x1b\[[0-9;]*m//g"' maven "$@"
 }
 
+# The JVMs run briefly, so the optimising compiler would cost more than it saves.
 maven() {
-  mvn -B -ntp -q -Dstyle.color=never -f "$project/pom.xml" -Dwork="$work/target" \
+  MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn -B -ntp -q -Dstyle.color=never -f "$project/pom.xml" -Dwork="$work/target" \
     -Dmaven.repo.local="$packages" "$@"
 }
 

@@ -9,8 +9,7 @@ artifacts wheel
 PACKAGE=$(echo "$DIST"/chronik-*_"$(uname -m)".whl)
 export PACKAGE
 
-python3 -m venv --without-pip "$project/venv"
-"$work/venv/bin/pip" --python "$project/venv/bin/python" --quiet install --no-index "$PACKAGE"
+virtual_environment "$project/venv" --no-index "$PACKAGE"
 export PATH=$project/venv/bin:$PATH
 cd "$project" || exit
 if [ "${1:-}" = --measure ]; then
