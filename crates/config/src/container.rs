@@ -22,7 +22,7 @@ const VOLUMES: [(&str, &str); 8] = [
 /// Returns whether the node runs in a container. `properties` are the lines of a properties file.
 pub(crate) fn is_container(settings: &Settings, properties: &[KafkaEntry]) -> bool {
     match settings.source("container") {
-        SettingSource::Default => properties.iter().any(KafkaEntry::enables_container),
+        SettingSource::Default => properties.iter().find_map(KafkaEntry::container_switch).unwrap_or(false),
         _ => settings.get("container") == Some(&Value::Bool(true)),
     }
 }

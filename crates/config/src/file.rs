@@ -12,7 +12,7 @@ use crate::properties;
 pub(crate) struct FileEntry {
     /// The setting's name, with dots.
     pub(crate) name: String,
-    /// The value as text, or a description of the unsupported TOML value found instead.
+    /// The value as text, or a description of what was found instead.
     pub(crate) text: Result<String, &'static str>,
     /// The line number of the value, starting at 1.
     pub(crate) line: usize,
@@ -22,7 +22,13 @@ pub(crate) struct FileEntry {
 pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<FileEntry>, bool), Vec<ConfigError>> {
     read_toml(path, text).map(|entries| (entries, properties::has_extension(path))).or_else(|errors| {
         let entries = properties::read(text);
-        if properties::is_properties(path, &entries) { Ok((entries, true)) } else { Err(errors) }
+        if !properties::is_properties(path, &entries) {
+            return Err(errors);
+        }
+        let error =
+            |entry: &FileEntry| Some(ConfigError::file_line(path, entry.line, entry.text.as_ref().err()?));
+        let errors: Vec<ConfigError> = entries.iter().filter_map(error).collect();
+        if errors.is_empty() { Ok((entries, true)) } else { Err(errors) }
     })
 }
 

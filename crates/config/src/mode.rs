@@ -168,11 +168,19 @@ impl Settings {
                 .push(format!("ignoring environment variables that are not settings: {}", names.join(", ")));
         }
         for (setting, _, source) in self.effective().filter(|(setting, ..)| setting.inert) {
+            // The report of a properties file has one warning for all of them.
             if matches!(source, SettingSource::Flag | SettingSource::Environment | SettingSource::File { .. })
+                && self.report.iter().all(|entry| entry.source != *source)
             {
                 let why = setting.doc.trim().trim_start_matches("Accepted but has no effect: ");
                 warnings.push(format!("{} ({source}) has no effect: {why}", setting.name));
             }
+        }
+        if config.data_dir.is_empty() {
+            warnings.push(format!(
+                "data.dir ({}) is empty, so the data is in the working directory: name a directory",
+                self.source("data.dir")
+            ));
         }
         if config.proxy_protocol_trusted_addresses.iter().any(crate::ip_range::IpRange::is_everything) {
             warnings.push(

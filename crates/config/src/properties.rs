@@ -8,13 +8,19 @@ use crate::kafka_names;
 use crate::node;
 use crate::setting::ValueType;
 
+const JOINS_SETTING: &str =
+    "a backslash at the end of a line makes the following setting part of this value, as in Kafka: remove it";
+
 /// Returns whether a file that is not valid TOML is meant as a properties file. Mostly quoted values indicate TOML with
 /// a syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
 pub(crate) fn is_properties(path: &str, entries: &[FileEntry]) -> bool {
     let quoted = entries.iter().filter(|entry| entry.text.as_deref().is_ok_and(is_quoted)).count();
-    (has_extension(path)
-        || entries.iter().any(|entry| matches!(&*entry.name, "process.roles" | "zookeeper.connect")))
-        && (quoted == 0 || 2 * quoted < entries.len())
+    let is_kafkas = |entry: &FileEntry| match &*entry.name {
+        "process.roles" | "zookeeper.connect" => true,
+        "broker.id" | "log.dirs" | "listeners" => !path.ends_with(".toml"),
+        _ => false,
+    };
+    (has_extension(path) || entries.iter().any(is_kafkas)) && (quoted == 0 || 2 * quoted < entries.len())
 }
 
 /// Returns whether a value begins like a quoted string.
@@ -27,30 +33,41 @@ pub(crate) fn has_extension(path: &str) -> bool {
     path.ends_with(".properties")
 }
 
-/// Parses the `java.util.Properties` format. For a repeated key, the last line wins.
+/// Parses the `java.util.Properties` format. For a repeated key, the last line wins, and the others follow at the end.
+/// An entry whose continuation line is a setting of its own has an error instead of its text.
 pub(crate) fn read(text: &str) -> Vec<FileEntry> {
-    let mut entries = std::collections::BTreeMap::new();
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start).zip(1..);
+    let (mut entries, mut overridden) = (std::collections::BTreeMap::new(), Vec::new());
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut lines = text.split(['\r', '\n']).map(str::trim_start).zip(1..);
     while let Some((first, line)) = lines.next() {
         if first.is_empty() || first.starts_with(['#', '!']) {
             continue;
         }
-        let (mut whole, mut last) = (first.to_owned(), first);
+        let (mut whole, mut last, mut joins_setting) = (first.to_owned(), first, false);
         while continues(last) {
             whole.pop();
             last = lines.next().map_or("", |(next, _)| next);
             whole.push_str(last);
+            joins_setting |= last.split_once('=').is_some_and(|(name, _)| is_setting(name.trim_end()));
         }
         let key_end = whole.find(|c: char| matches!(c, '=' | ':') || c.is_whitespace());
         let (name, rest) = whole.split_at(key_end.unwrap_or(whole.len()));
         let rest = rest.trim_start();
         // Kafka trims values.
-        let text = Ok(unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest)).trim().to_owned());
-        entries.insert(name.to_owned(), FileEntry { name: name.to_owned(), text, line });
+        let value = unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest)).trim().to_owned();
+        // JAAS options may be named like settings.
+        let text =
+            if joins_setting && !name.ends_with("jaas.config") { Err(JOINS_SETTING) } else { Ok(value) };
+        overridden.extend(entries.insert(name.to_owned(), FileEntry { name: name.to_owned(), text, line }));
     }
     let mut entries: Vec<FileEntry> = entries.into_values().collect();
     entries.sort_by_key(|entry| entry.line);
+    entries.append(&mut overridden);
     entries
+}
+
+fn is_setting(name: &str) -> bool {
+    name.starts_with("listener.name.") || name.ends_with("jaas.config") || node::setting(name).is_some()
 }
 
 /// Parses the value of a property, which may span lines.
@@ -147,8 +164,14 @@ mod tests {
             "\u{feff}# a \\\na=0\r\n  ! b\nb : x\\:y \nc  one,\\\n    two\\\\\nd\na = \\u00e4\\n=#\ne=\\";
         let read: Vec<_> =
             read(text).into_iter().map(|one| (one.line, one.name, one.text.unwrap())).collect();
-        let expected =
-            [(4, "b", "x:y"), (5, "c", "one,two\\"), (7, "d", ""), (8, "a", "ä\n=#"), (9, "e", "")];
+        let expected = [
+            (4, "b", "x:y"),
+            (5, "c", "one,two\\"),
+            (7, "d", ""),
+            (8, "a", "ä\n=#"),
+            (9, "e", ""),
+            (2, "a", "0"),
+        ];
         assert_eq!(read, expected.map(|(line, name, value)| (line, name.to_owned(), value.to_owned())));
     }
 

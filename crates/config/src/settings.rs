@@ -483,6 +483,9 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
             parts.iter().try_for_each(|part| IpRange::parse(part).map(drop))?;
         }
         ("sasl.users", Value::Secret(text)) => return ConfiguredUsers::parse(text.expose()).map(|_| value),
+        ("broker.rack", Value::Text(rack)) if rack.len() > i16::MAX as usize => {
+            return Err(format!("Kafka's protocol allows at most {} bytes", i16::MAX));
+        }
         ("audit.topic", Value::Text(name)) => return read_topic(name).map(Value::Text),
         ("super.users" | "cluster.principals", Value::Text(text)) => {
             return Principals::parse(text).map(|_| value);

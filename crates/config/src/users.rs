@@ -69,7 +69,7 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
         let mut chars = rest.chars();
         chars.next();
         rest = if rest.starts_with("//") {
-            rest.split_once('\n').map_or("", |(_, rest)| rest)
+            rest.split_once(['\r', '\n']).map_or("", |(_, rest)| rest)
         } else if let Some(comment) = rest.strip_prefix("/*") {
             comment.split_once("*/").ok_or("a comment is not closed")?.1
         } else if is_mark(first) {

@@ -47,6 +47,12 @@ impl KafkaImport {
             );
             report.push(general(ReportOutcome::Review, note));
         }
+        if report.iter().any(|entry| entry.setting.as_ref().is_some_and(|name| name.ends_with("sasl.users")))
+        {
+            let note = "the users in sasl.users cannot authenticate over HTTP, which the console and `chronik cluster` \
+                        need: once the node runs, store each user who needs them with `chronik user create NAME`";
+            report.push(general(ReportOutcome::Review, note.to_owned()));
+        }
         report.extend(errors.iter().map(|error| general(ReportOutcome::Rejected, error.to_string())));
         report.sort_by_key(|entry| entry.outcome);
         let is_complete = report.iter().all(|entry| entry.outcome != ReportOutcome::Rejected);

@@ -42,9 +42,9 @@ impl KafkaEntry {
         Self { name: entry.name, value: entry.text.unwrap_or_default(), source }
     }
 
-    /// Returns whether the entry switches `container` on.
-    pub(crate) fn enables_container(&self) -> bool {
-        self.name == "container" && self.value.eq_ignore_ascii_case("true")
+    /// Returns the entry's value, if it sets `container`.
+    pub(crate) fn container_switch(&self) -> Option<bool> {
+        (self.name == "container").then(|| self.value.eq_ignore_ascii_case("true"))
     }
 
     fn list(&self) -> Vec<&str> {
@@ -77,12 +77,12 @@ struct Translation<'a> {
 pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_file: Option<ReadFile>) {
     let mut translation = Translation { settings, pending: Vec::new(), read_file, stray_lines: Vec::new() };
     let in_file = entries.iter().find(|entry| !entry.is_variable()).map(|entry| entry.source.clone());
-    let mut first = std::collections::BTreeMap::<String, String>::new();
+    let mut first = std::collections::BTreeMap::<String, KafkaEntry>::new();
     for entry in entries {
         match first.get(&entry.name) {
-            Some(winner) => translation.no_effect(&entry, &format!("Overridden by {winner}.")),
+            Some(winner) => translation.report_overridden(entry, winner),
             None => {
-                first.insert(entry.name.clone(), entry.title().to_owned());
+                first.insert(entry.name.clone(), entry.clone());
                 translation.pending.push(entry);
             }
         }
@@ -97,6 +97,7 @@ pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_
     }
     translation.report_stray_lines();
     translation.check_listens_on_loopback(in_file);
+    translation.check_protocols_are_mapped();
     translation.keep_session_timeout();
     translation.apply_security(security, &quorum);
     translation.apply_quorum(&quorum);
@@ -199,6 +200,30 @@ impl Translation<'_> {
         if let Some(source) = source {
             let entry = KafkaEntry { name: "listeners".to_owned(), value: String::new(), source };
             self.report(&entry, ReportOutcome::Review, None, &note);
+        }
+    }
+
+    /// Kafka does not start if a listener's name has no protocol. Chronik's listeners then follow `security`.
+    fn check_protocols_are_mapped(&mut self) {
+        if self.is_set("listener.security.protocol.map") || self.is_set("security") {
+            return;
+        }
+        let controllers = listeners::list(self.settings, "controller.listener.names");
+        let is_unmapped = |name: &String| {
+            Protocol::parse(name).is_none()
+                && !controllers.iter().any(|other| other.eq_ignore_ascii_case(name))
+        };
+        let names: Vec<String> =
+            self.protocols().into_iter().map(|(name, _)| name).filter(is_unmapped).collect();
+        let source = self.settings.source("listeners").clone();
+        if !names.is_empty() && matches!(source, SettingSource::KafkaVariable(_) | SettingSource::File { .. })
+        {
+            let note = format!(
+                "these listeners have no protocol, and accept any client without TLS or SASL: {}; name their protocols \
+                 in listener.security.protocol.map",
+                names.join(", ")
+            );
+            self.review(&KafkaEntry { name: "listeners".to_owned(), value: String::new(), source }, &note);
         }
     }
 

@@ -136,6 +136,17 @@ fn is_stray(entry: &KafkaEntry) -> bool {
 }
 
 impl Translation<'_> {
+    /// Reports an entry that has the same name as `winner`, which takes precedence.
+    pub(super) fn report_overridden(&mut self, entry: KafkaEntry, winner: &KafkaEntry) {
+        if setting(&entry.name).is_none() && is_stray(&entry) {
+            self.stray_lines.push(entry);
+        } else if winner.is_variable() || entry.value == winner.value {
+            self.no_effect(&entry, &format!("Overridden by {}.", winner.source));
+        } else {
+            self.review(&entry, &format!("{} overrides it, as in Kafka: remove one of them", winner.source));
+        }
+    }
+
     /// Reports the stray lines by their position only.
     pub(super) fn report_stray_lines(&mut self) {
         let lines = std::mem::take(&mut self.stray_lines);
@@ -234,7 +245,9 @@ impl Translation<'_> {
             self.reject(entry, &format!("{why}. Remove it to start without it"));
         } else if is_security && (name.starts_with("confluent.") || name.starts_with("ldap.")) {
             self.reject(entry, "Chronik does not have this security feature. Remove it to start without it");
-        } else if near.is_some_and(|near| !entry.is_variable() || near.chapter == Chapter::Security) {
+        } else if near
+            .is_some_and(|near| !entry.is_variable() || is_security || near.chapter == Chapter::Security)
+        {
             self.report_error(entry, &ConfigError::unknown_key(name, "", &entry.source));
         } else if let Some(near) = near {
             self.review(

@@ -116,17 +116,22 @@ impl Settings {
     pub(crate) fn report_warnings(&self) -> Vec<String> {
         let with = |outcome| self.report.iter().filter(move |entry| entry.outcome == outcome);
         let mut warnings: Vec<String> = with(ReportOutcome::Review).map(|entry| entry.note.clone()).collect();
-        // A known setting without effect in the file has its own warning.
-        let has_warning = |entry: &&ReportEntry| {
-            entry.setting.is_some() && matches!(entry.source, SettingSource::File { .. })
-        };
-        let names: Vec<&str> = with(ReportOutcome::NoEffect)
-            .filter(|entry| !has_warning(entry))
-            .map(|entry| &*entry.name)
-            .collect();
+        let names: Vec<&str> = with(ReportOutcome::NoEffect).map(|entry| &*entry.name).collect();
         if !names.is_empty() {
+            // Without a file, the command reads the node's environment.
+            let file = match self.report.first().map(|entry| &entry.source) {
+                _ if self
+                    .report
+                    .iter()
+                    .any(|entry| matches!(entry.source, SettingSource::KafkaVariable(_))) =>
+                {
+                    ""
+                }
+                Some(SettingSource::File { path, .. }) => &format!(" {path}"),
+                _ => "",
+            };
             warnings.push(format!(
-                "these Kafka settings have no effect: {}; `chronik config import --dry-run` gives the reasons, and lists \
+                "these Kafka settings have no effect: {}; `chronik config import{file} --dry-run` gives the reasons, and lists \
                  those that apply",
                 names.join(", ")
             ));

@@ -431,3 +431,74 @@ fn quotes_are_part_of_a_value() {
     // Mostly quoted values are TOML with a mistake.
     rejected(&file("data.dir=\"/a\"\nbroker.rack=a"), "strings must be quoted");
 }
+
+#[test]
+fn every_line_ending_of_java_ends_a_line() {
+    for ending in ["\n", "\r\n", "\r"] {
+        let settings = load(&file(&format!("# Kafka\n{SECURED}").replace('\n', ending)));
+        assert_eq!(settings.listeners(), load(&file(SECURED)).listeners(), "{ending:?}");
+        assert_eq!(settings.source("node.id").to_string(), "server.properties:3");
+    }
+}
+
+#[test]
+fn a_backslash_does_not_hide_the_next_setting() {
+    for next in [
+        "ssl.key.password=hunter2",
+        "authorizer.class.name = x",
+        "listener.name.a.plain.sasl.jaas.config=hunter2",
+    ] {
+        rejected(
+            &file(&format!("num.partitions=1\nbroker.rack=a\\\n{next}")),
+            "server.properties:2: a backslash",
+        );
+    }
+}
+
+#[test]
+fn a_repeated_key_is_reported() {
+    let settings = load(&file("listeners=SSL://:9092\nlisteners=PLAINTEXT://:9092\nAhunter2==\nAhunter2=="));
+    assert!(warns(&settings, "server.properties:1: listeners: server.properties:2 overrides it"));
+    assert!(!format!("{:?}", settings.warnings()).contains("hunter2"));
+    assert!(!config(&file("container=true\ncontainer=false\nbroker.rack=a")).container);
+}
+
+#[test]
+fn a_listener_without_a_protocol_is_reported() {
+    let listeners = "KAFKA_LISTENERS=EXTERNAL://:9092";
+    assert!(warns(&load(&container(listeners)), "without TLS or SASL: EXTERNAL"));
+    let misspelled = format!("{listeners}\nKAFKA_LISTENERS_SECURITY_PROTOCOL_MAP=EXTERNAL:SASL_SSL");
+    rejected(&container(&misspelled), "did you mean listener.security.protocol.map?");
+}
+
+#[test]
+fn settings_without_effect_share_one_warning() {
+    let settings = load(&file("listeners=PLAINTEXT://:9092\nnum.io.threads=8\nnum.network.threads=3"));
+    let [warning] = &settings.warnings()[..] else { panic!("{:?}", settings.warnings()) };
+    assert!(
+        warning
+            .contains("num.io.threads, num.network.threads; `chronik config import server.properties --dry")
+    );
+}
+
+#[test]
+fn a_properties_file_may_have_another_name() {
+    let named = |name: &str| Sources {
+        file: Some((name.to_owned(), "broker.id=4\nlog.dirs=/a".to_owned())),
+        ..Sources::default()
+    };
+    assert_eq!(config(&named("server.properties.bak")).data_dir, "/a");
+    rejected(&named("chronik.toml"), "use data.dir = \"/a\"");
+}
+
+#[test]
+fn the_import_names_the_remedy_for_users_over_http() {
+    let report = KafkaImport::new(&file(SECURED)).report;
+    assert!(report.iter().any(|entry| entry.note.contains("`chronik user create NAME`")), "{report:?}");
+}
+
+#[test]
+fn unusable_racks_and_directories_are_reported() {
+    rejected(&file(&format!("broker.rack={}", "a".repeat(32_768))), "at most 32767 bytes");
+    assert!(warns(&Settings::from_pairs(&[("data.dir", "")]).unwrap(), "in the working directory"));
+}
