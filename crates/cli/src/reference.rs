@@ -42,7 +42,7 @@ fn subcommands(page: &mut String, parent: &Command, common: &[String], depth: us
             command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
         let name = command.get_bin_name().unwrap();
         writeln!(page, "\n{} {name}\n{about}", "#".repeat(depth)).unwrap();
-        if command.has_subcommands() {
+        if command.is_subcommand_required_set() {
             subcommands(page, command, common, depth + 1);
             continue;
         }
@@ -54,6 +54,7 @@ fn subcommands(page: &mut String, parent: &Command, common: &[String], depth: us
             page.push_str("Accepts the [connection options](#connection-options).\n");
         }
         table(page, &own);
+        subcommands(page, command, common, depth + 1);
     }
 }
 

@@ -80,6 +80,12 @@ pub async fn run(connect: &ConnectArgs, args: &ScaleArgs) -> anyhow::Result<Exit
     for (flag, value) in [("--voters", args.voters), ("--replication-factor", args.replication_factor)] {
         anyhow::ensure!(value <= args.nodes, "{flag} {value} exceeds the number of nodes, {}", args.nodes);
     }
+    anyhow::ensure!(
+        args.min_insync_replicas <= args.replication_factor,
+        "--min-insync-replicas {} exceeds --replication-factor {}",
+        args.min_insync_replicas,
+        args.replication_factor
+    );
     if let Some(file) = &args.current_nodes_file
         && current_nodes(file)? <= args.nodes
     {

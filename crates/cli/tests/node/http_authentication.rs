@@ -131,6 +131,9 @@ fn a_flag_overrides_the_user_of_the_variable_and_a_wrong_password_is_named() {
     };
     assert_eq!(as_alice(&["topic", "list"]), "");
     assert!(as_alice(&["cluster", "status"]).contains("\"User:alice\" is not authorized"));
+    let impossible =
+        ["cluster", "scale", "1", "--voters=1", "--replication-factor=1", "--min-insync-replicas=2"];
+    assert!(as_alice(&impossible).contains("--min-insync-replicas 2 exceeds --replication-factor 1"));
     // A denial is not retried.
     let sizes = ["--voters=1", "--replication-factor=1", "--min-insync-replicas=1", "--wait=1h"];
     assert!(as_alice(&[&["cluster", "scale", "1"], &sizes[..]].concat()).contains("cannot scale to 1 node"));
