@@ -142,8 +142,8 @@ function unlinkedFile(contents) {
 }
 
 /** @type {typeof import('./index').start} */
-async function start(options = {}) {
-  const { settings = {}, dataDir, timeout = 60_000, ...unknown } = options
+async function start(options) {
+  const { settings = {}, dataDir, timeout = 60_000, ...unknown } = options ?? {}
   const [name] = Object.keys(unknown)
   if (name !== undefined) {
     throw new TypeError(`unknown option ${name}: use start({ settings: { 'num.partitions': 3 }, dataDir, timeout })`)

@@ -26,6 +26,9 @@ function resolve(settings, dataDir) {
     throw new TypeError('until.stdin.closes makes the broker exit with this process, and cannot be changed: remove it')
   }
   resolved.set('until.stdin.closes', 'true')
+  if (resolved.get('data.dir') === '') {
+    throw new TypeError('the data directory is empty: name one, or omit it to use a temporary directory')
+  }
   if (!resolved.has('ephemeral') && !resolved.has('data.dir')) resolved.set('ephemeral', 'true')
   if (!resolved.has('listen') && !resolved.has('listeners')) resolved.set('listen', '127.0.0.1:0')
   const level = resolved.get('log.level')

@@ -141,6 +141,8 @@ def start(
     when the broker stops, unless `data_dir` is given. Raises `BrokerError` if the broker exits, or is not ready
     within `timeout` seconds.
     """
+    if not (isinstance(timeout, (int, float)) and timeout >= 0):
+        raise TypeError(f"timeout must be a number of seconds, not {timeout!r}")
     resolved = _settings.resolve({} if settings is None else settings, data_dir)
     broker = Broker(_settings.to_toml(resolved))
     try:

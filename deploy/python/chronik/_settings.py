@@ -29,6 +29,8 @@ def resolve(settings: Settings, data_dir: str | os.PathLike[str] | None) -> dict
 
     if resolved.setdefault("until.stdin.closes", "true") != "true":
         raise ValueError("until.stdin.closes makes the broker exit with this process, and cannot be changed: remove it")
+    if resolved.get("data.dir") == "":
+        raise ValueError("the data directory is empty: name one, or omit it to use a temporary directory")
     if "data.dir" not in resolved:
         resolved.setdefault("ephemeral", "true")
     if "listeners" not in resolved:

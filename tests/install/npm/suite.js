@@ -165,6 +165,7 @@ test('bad options are rejected with the reason', async () => {
     [{ settings: { 'num.partitions': null } }, /not null/],
     [{ settings: { 'log.retention.ms': 2 ** 60 } }, /bigint/],
     [{ settings: { 'data.dir': 'a' }, dataDir: 'b' }, /twice/],
+    [{ dataDir: '' }, /directory is empty/],
     [{ settings: { 'until.stdin.closes': false } }, /cannot be changed/]
   ]) {
     await assert.rejects(start(options), reason)

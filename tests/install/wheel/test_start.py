@@ -95,12 +95,18 @@ def test_a_restart_keeps_the_data_and_the_port(tmp_path: Path) -> None:
         ({"num.partitions": None}, TypeError, "num.partitions must be"),
         ({"num.partitions": 1, "num-partitions": 2}, ValueError, "twice"),
         ({"until.stdin.closes": False}, ValueError, "cannot be changed"),
+        ({"data.dir": ""}, ValueError, "directory is empty"),
     ],
-    ids=["value", "name", "type", "twice", "lifetime"],
+    ids=["value", "name", "type", "twice", "lifetime", "empty"],
 )
 def test_bad_settings_are_rejected(settings: chronik.Settings, error: type[Exception], reason: str) -> None:
     with pytest.raises(error, match=reason):
         chronik.start(settings)
+
+
+def test_a_timeout_is_a_number() -> None:
+    with pytest.raises(TypeError, match="number of seconds, not '5'"):
+        chronik.start(timeout="5")
 
 
 def test_a_timeout_stops_the_broker(tmp_path: Path) -> None:
