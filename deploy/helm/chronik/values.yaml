@@ -4,7 +4,7 @@
 replicas: 3
 # The default replication factor of topics, at most `replicas`.
 replicationFactor: 3
-# The cluster-wide min.insync.replicas. 0 means a majority of three or more replicas, and otherwise 1.
+# The cluster-wide min.insync.replicas, capped at `replicas`. 0 means a majority of three or more replicas, and otherwise 1.
 minInsyncReplicas: 0
 
 image:

@@ -87,6 +87,7 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
         "listeners.external.loadBalancerSourceRanges={10.0.0.0/8}",
         "use type LoadBalancer",
     ),
+    ("config.sasl.jaas.config=a", "sasl.jaas.config is secret"),
     ("config.sasl.users=a", "sasl.users is secret"),
     ("config.ssl.key.password=a", "ssl.key.password is secret"),
     ("fullnameOverride=on", "fullnameOverride"),

@@ -21,6 +21,7 @@ pub fn chart(release: &Release) -> Result<PathBuf> {
     let top = release.scratch("chart")?.join("chronik");
     copy(&release.root.join("deploy/helm/chronik"), &top)?;
     copy(&release.root.join("LICENSE"), &top.join("LICENSE"))?;
+    copy(&release.root.join("docs/guides/kubernetes.md"), &top.join("README.md"))?;
     archive(release, &top, &format!("chronik-{}-chart.tgz", release.version))
 }
 

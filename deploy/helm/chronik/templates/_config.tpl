@@ -60,7 +60,7 @@
 {{- if or (hasKey $settings $name) (hasKey $owners $name) -}}
 {{- fail (printf "config: the chart derives %s from %s: remove it from config" $name (get $owners $name | default "its other values")) -}}
 {{- end -}}
-{{- if regexMatch `(^|\.)(password|keystore\.key|sasl\.users|secret|secret\.key)$` $name -}}
+{{- if regexMatch `(^|\.)(password|keystore\.key|sasl\.users|jaas\.config|secret|secret\.key)$` $name -}}
 {{- fail (printf "config: %s is secret, and config is stored in a ConfigMap: set it in extraEnv, from a Secret" $name) -}}
 {{- end -}}
 {{- if and (kindIs "float64" $value) (or (ge $value 9007199254740992.0) (le $value -9007199254740992.0)) -}}
