@@ -14,7 +14,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # On a tag, the second entry builds the real artifacts, and installs each of them.
+  # On a tag, the last entry builds the real artifacts, and installs each of them.
   test:
     name: ${{ matrix.command }}
     runs-on: ubuntu-24.04
@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask test --long dist"]' || '[".ci/run"]') }}
+        command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask docs", "cargo xtask test --long dist"]' || '[".ci/run", "cargo xtask docs"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -37,7 +37,7 @@ jobs:
       - name: Allow the namespaces that the installation tests create
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ${{ matrix.command }}
-      - if: matrix.command != '.ci/run'
+      - if: endsWith(matrix.command, 'dist')
         uses: actions/upload-artifact@v5
         with:
           name: chronik-${{ github.ref_name }}

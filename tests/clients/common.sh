@@ -126,7 +126,7 @@ virtual_environment() {
   local pip=$CHRONIK_CLIENTS_DIR/pip
   (flock 9 && { [ -x "$pip/bin/pip" ] || python3 -m venv "$pip"; }) 9>"$pip.lock" &&
     python3 -m venv --without-pip "$1" &&
-    "$pip/bin/pip" --python "$1/bin/python" --quiet --disable-pip-version-check install "${@:2}"
+    "$pip/bin/pip" --python "$1/bin/python" --quiet --disable-pip-version-check install --no-compile "${@:2}"
 }
 
 # go_tests   compiles and runs the suite's package of the Go module in tests/clients.

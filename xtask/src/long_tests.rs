@@ -21,8 +21,10 @@ const MACOS_TARGET: &str = "aarch64-apple-darwin";
 /// The steps, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Step {
-    /// The release build of chronik-cli.
+    /// The release build of chronik-cli, without the dependency features that only a tool enables.
     Release,
+    /// `cargo xtask docs`: rustdoc, with warnings as errors.
+    Docs,
     /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
     Dist,
     /// `cargo xtask crash --rounds 100`.
@@ -84,6 +86,7 @@ impl Step {
         let schema_tests = |filter| ignored_tests(&["--package", "chronik-schemas", "--test", "it", filter]);
         match self {
             Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
+            Self::Docs => xtask(&["docs"]),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100"]),
             Self::Fallbacks => fallbacks::full_suite(),

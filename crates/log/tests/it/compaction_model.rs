@@ -299,8 +299,7 @@ impl History {
             let most = 100 + self.random.below(most) as usize;
             let plan = leader.read(next.max(leader.log_start_offset()), most, end, true).unwrap();
             assert!(plan.next_offset > next, "nothing is read at {next} of {leader:?}");
-            let mut bytes =
-                Bytes::from(plan.chunks.iter().flat_map(|c| bytes_of(c).to_vec()).collect::<Vec<_>>());
+            let mut bytes = Bytes::from(concatenate(&plan.chunks));
             if self.mutant == Some(Mutant::SkipEmptyBatches) {
                 bytes = with_records(&bytes);
             }

@@ -89,7 +89,7 @@ fn read_from(log: &PartitionLog, mut offset: i64, max: usize, sent: &[Bytes]) ->
     while offset < end {
         let plan = log.read(offset, max, end, true)?;
         assert!(!plan.chunks.is_empty(), "nothing at {offset} of {end}, and no error");
-        let bytes: Vec<u8> = plan.chunks.iter().flat_map(|c| bytes_of(c).to_vec()).collect();
+        let bytes: Vec<u8> = concatenate(&plan.chunks);
         assert_eq!(bytes.len(), plan.bytes);
         let mut rest = Bytes::from(bytes);
         while !rest.is_empty() {

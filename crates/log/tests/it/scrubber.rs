@@ -91,8 +91,7 @@ impl Stored {
                             return true;
                         }
                     };
-                    let bytes: Vec<u8> =
-                        plan.chunks.iter().flat_map(|chunk| bytes_of(chunk).to_vec()).collect();
+                    let bytes: Vec<u8> = concatenate(&plan.chunks);
                     let mut next = offset / 2 * 2;
                     for bytes in bytes.chunks(self.batch_size) {
                         let batch = Batch::parse(bytes).unwrap();

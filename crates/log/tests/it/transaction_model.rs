@@ -393,7 +393,7 @@ impl History {
             if plan.chunks.is_empty() {
                 break;
             }
-            let bytes: Vec<u8> = plan.chunks.iter().flat_map(|chunk| bytes_of(chunk).to_vec()).collect();
+            let bytes: Vec<u8> = concatenate(&plan.chunks);
             // A replica that has just caught up has direct and journalled batches in the same segment.
             let appended = match from % 2 {
                 0 => follower.log.append_sent(Bytes::from(bytes), i32::MAX, true),
@@ -607,7 +607,7 @@ pub fn read_committed(log: &PartitionLog, from: i64, most: usize) -> BTreeMap<i6
         }
         aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
         let mut skipped = BTreeSet::new();
-        let bytes: Vec<u8> = plan.chunks.iter().flat_map(|chunk| bytes_of(chunk).to_vec()).collect();
+        let bytes: Vec<u8> = concatenate(&plan.chunks);
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let batch = Batch::parse(rest).unwrap();

@@ -261,6 +261,11 @@ pub fn bytes_of(chunk: &Chunk) -> Bytes {
     }
 }
 
+/// Returns the bytes of all chunks.
+pub fn concatenate(chunks: &[Chunk]) -> Vec<u8> {
+    chunks.iter().map(bytes_of).collect::<Vec<_>>().concat()
+}
+
 /// Reads a whole log, batch by batch, in reads of at most `max` bytes; checks that every batch is whole and
 /// in order.
 pub fn read_all(log: &PartitionLog, max: usize) -> Vec<Bytes> {
@@ -275,7 +280,7 @@ pub fn try_read_all(log: &PartitionLog, max: usize) -> Result<Vec<Bytes>, ReadEr
     while offset < end {
         let plan = log.read(offset, max, end, true)?;
         assert!(!plan.chunks.is_empty(), "nothing at {offset} of {}..{end}", log.log_start_offset());
-        let bytes: Vec<u8> = plan.chunks.iter().flat_map(|c| bytes_of(c).to_vec()).collect();
+        let bytes: Vec<u8> = concatenate(&plan.chunks);
         assert_eq!(bytes.len(), plan.bytes);
         let mut rest = Bytes::from(bytes);
         while !rest.is_empty() {
