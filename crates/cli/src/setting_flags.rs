@@ -11,7 +11,7 @@ use clap::{Arg, ArgMatches, Command};
 
 use crate::{SettingArgs, home};
 
-/// The maximum size of a configuration file, and of a file that it refers to.
+/// The maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Adds a flag for each setting that has an effect. `-h` shows the node's basic settings, `--help` all.
@@ -164,8 +164,10 @@ fn read_settings(path: &str) -> io::Result<String> {
 
 /// Reads a file that Kafka's configuration refers to.
 pub fn read_file(path: &str) -> io::Result<String> {
-    if !std::fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
+    const BYTES_MAX: u64 = 4 << 20;
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > BYTES_MAX {
+        return Err(io::Error::other(format!("not a regular file of at most {BYTES_MAX} bytes")));
     }
     read_settings(path)
 }
