@@ -66,8 +66,14 @@ proptest! {
             prop_assert_eq!(again.get(name), Some(effective));
             prop_assert_eq!(NodeConfig::from_settings(&again), config);
         }
-        let described = describe_node(&loaded);
-        prop_assert!(described.iter().any(|d| d.name == name && d.value.as_deref() == Some(&canonical).filter(|_| !is_hidden).map(String::as_str)));
+        let described = describe_node(&loaded).into_iter().find(|d| d.name == name).unwrap().value;
+        if ["listeners", "advertised.listeners"].contains(&name) {
+            // Tools read the effective listeners from these, in Kafka's form, even if they are unset.
+            let described = described.unwrap();
+            prop_assert_eq!(described.matches("://").count(), loaded.listeners().len(), "{}", described);
+        } else {
+            prop_assert_eq!(described, Some(canonical).filter(|_| !is_hidden));
+        }
     }
 
     #[test]
