@@ -217,6 +217,6 @@ mod tests {
     #[test]
     fn the_codec_has_what_clients_use() {
         assert_eq!(ApiKey::Produce.codec_versions(), Some(3..=13));
-        assert_eq!(ApiKey::ShareFetch.codec_versions(), None);
+        assert_eq!(ApiKey::LeaderAndIsr.codec_versions(), None);
     }
 }

@@ -11,8 +11,12 @@ pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
+pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
+pub mod consumer_group_describe;
+pub mod consumer_group_heartbeat;
+pub mod consumer_group_records;
 pub mod consumer_protocol;
 pub mod create_acls;
 pub mod create_delegation_token;
@@ -21,6 +25,7 @@ pub mod create_topics;
 pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
+pub mod delete_share_group_offsets;
 pub mod delete_topics;
 pub mod describe_acls;
 pub mod describe_client_quotas;
@@ -31,6 +36,7 @@ pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_quorum;
+pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
@@ -39,6 +45,7 @@ pub mod end_txn;
 pub mod expire_delegation_token;
 pub mod fetch;
 pub mod find_coordinator;
+pub mod get_telemetry_subscriptions;
 pub mod group_records;
 pub mod heartbeat;
 pub mod incremental_alter_configs;
@@ -56,14 +63,25 @@ pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+pub mod push_telemetry;
 pub mod remove_raft_voter;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
+pub mod share_acknowledge;
+pub mod share_fetch;
+pub mod share_group_describe;
+pub mod share_group_heartbeat;
+pub mod share_group_records;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
+pub mod streams_group_records;
+pub mod streams_group_topology_description_update;
 pub mod sync_group;
 pub mod transaction_records;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
+pub mod unregister_controller;
 pub mod update_features;
 pub mod write_txn_markers;
 
@@ -77,8 +95,11 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::AlterConfigs => 0..=2,
         ApiKey::AlterPartitionReassignments => 0..=1,
         ApiKey::AlterReplicaLogDirs => 1..=2,
+        ApiKey::AlterShareGroupOffsets => 0..=0,
         ApiKey::AlterUserScramCredentials => 0..=0,
         ApiKey::ApiVersions => 0..=5,
+        ApiKey::ConsumerGroupDescribe => 0..=1,
+        ApiKey::ConsumerGroupHeartbeat => 0..=1,
         ApiKey::CreateAcls => 1..=3,
         ApiKey::CreateDelegationToken => 0..=3,
         ApiKey::CreatePartitions => 0..=3,
@@ -86,6 +107,7 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::DeleteAcls => 1..=3,
         ApiKey::DeleteGroups => 0..=3,
         ApiKey::DeleteRecords => 0..=2,
+        ApiKey::DeleteShareGroupOffsets => 0..=0,
         ApiKey::DeleteTopics => 1..=6,
         ApiKey::DescribeAcls => 1..=3,
         ApiKey::DescribeClientQuotas => 0..=1,
@@ -96,6 +118,7 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::DescribeLogDirs => 1..=5,
         ApiKey::DescribeProducers => 0..=0,
         ApiKey::DescribeQuorum => 0..=2,
+        ApiKey::DescribeShareGroupOffsets => 0..=1,
         ApiKey::DescribeTopicPartitions => 0..=0,
         ApiKey::DescribeTransactions => 0..=0,
         ApiKey::DescribeUserScramCredentials => 0..=0,
@@ -104,6 +127,7 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::ExpireDelegationToken => 0..=2,
         ApiKey::Fetch => 4..=18,
         ApiKey::FindCoordinator => 0..=6,
+        ApiKey::GetTelemetrySubscriptions => 0..=0,
         ApiKey::Heartbeat => 0..=4,
         ApiKey::IncrementalAlterConfigs => 0..=1,
         ApiKey::InitProducerId => 0..=6,
@@ -120,13 +144,22 @@ pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
         ApiKey::OffsetFetch => 1..=10,
         ApiKey::OffsetForLeaderEpoch => 2..=4,
         ApiKey::Produce => 3..=13,
+        ApiKey::PushTelemetry => 0..=0,
         ApiKey::RemoveRaftVoter => 0..=0,
         ApiKey::RenewDelegationToken => 0..=2,
         ApiKey::SaslAuthenticate => 0..=2,
         ApiKey::SaslHandshake => 0..=1,
+        ApiKey::ShareAcknowledge => 1..=2,
+        ApiKey::ShareFetch => 1..=2,
+        ApiKey::ShareGroupDescribe => 1..=1,
+        ApiKey::ShareGroupHeartbeat => 1..=1,
+        ApiKey::StreamsGroupDescribe => 0..=1,
+        ApiKey::StreamsGroupHeartbeat => 0..=1,
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => 0..=0,
         ApiKey::SyncGroup => 0..=5,
         ApiKey::TxnOffsetCommit => 0..=6,
         ApiKey::UnregisterBroker => 0..=0,
+        ApiKey::UnregisterController => 0..=0,
         ApiKey::UpdateFeatures => 0..=2,
         ApiKey::WriteTxnMarkers => 1..=2,
         _ => return None,
@@ -144,13 +177,17 @@ pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> 
         ApiKey::AlterConfigs => (0, 0),
         ApiKey::AlterPartitionReassignments => (0, 0),
         ApiKey::AlterReplicaLogDirs => (0, 0),
+        ApiKey::AlterShareGroupOffsets => (0, 0),
         ApiKey::AlterUserScramCredentials => (0, 0),
+        ApiKey::ConsumerGroupDescribe => (0, 0),
+        ApiKey::ConsumerGroupHeartbeat => (0, 0),
         ApiKey::CreateAcls => (0, 0),
         ApiKey::CreatePartitions => (0, 0),
         ApiKey::CreateTopics => (0, 0),
         ApiKey::DeleteAcls => (0, 0),
         ApiKey::DeleteGroups => (0, 0),
         ApiKey::DeleteRecords => (0, 0),
+        ApiKey::DeleteShareGroupOffsets => (0, 0),
         ApiKey::DeleteTopics => (0, 0),
         ApiKey::DescribeAcls => (0, 0),
         ApiKey::DescribeClientQuotas => (0, 0),
@@ -159,6 +196,7 @@ pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> 
         ApiKey::DescribeGroups => (1, 0),
         ApiKey::DescribeLogDirs => (0, 0),
         ApiKey::DescribeProducers => (0, 0),
+        ApiKey::DescribeShareGroupOffsets => (0, 0),
         ApiKey::DescribeTopicPartitions => (0, 0),
         ApiKey::DescribeTransactions => (0, 0),
         ApiKey::DescribeUserScramCredentials => (0, 0),
@@ -166,6 +204,7 @@ pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> 
         ApiKey::EndTxn => (0, 0),
         ApiKey::Fetch => (0, 0),
         ApiKey::FindCoordinator => (1, 0),
+        ApiKey::GetTelemetrySubscriptions => (0, 0),
         ApiKey::Heartbeat => (1, 0),
         ApiKey::IncrementalAlterConfigs => (0, 0),
         ApiKey::InitProducerId => (0, 0),
@@ -181,10 +220,19 @@ pub(crate) const fn throttle_time_position(key: ApiKey) -> Option<(i16, usize)> 
         ApiKey::OffsetDelete => (0, 2),
         ApiKey::OffsetFetch => (3, 0),
         ApiKey::OffsetForLeaderEpoch => (0, 0),
+        ApiKey::PushTelemetry => (0, 0),
         ApiKey::RemoveRaftVoter => (0, 0),
+        ApiKey::ShareAcknowledge => (0, 0),
+        ApiKey::ShareFetch => (0, 0),
+        ApiKey::ShareGroupDescribe => (0, 0),
+        ApiKey::ShareGroupHeartbeat => (0, 0),
+        ApiKey::StreamsGroupDescribe => (0, 0),
+        ApiKey::StreamsGroupHeartbeat => (0, 0),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => (0, 0),
         ApiKey::SyncGroup => (1, 0),
         ApiKey::TxnOffsetCommit => (0, 0),
         ApiKey::UnregisterBroker => (0, 0),
+        ApiKey::UnregisterController => (0, 0),
         ApiKey::UpdateFeatures => (0, 0),
         _ => return None,
     })
@@ -202,8 +250,11 @@ macro_rules! with_each_api {
             alter_configs AlterConfigsRequest AlterConfigsResponse;
             alter_partition_reassignments AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse;
             alter_replica_log_dirs AlterReplicaLogDirsRequest AlterReplicaLogDirsResponse;
+            alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse;
             alter_user_scram_credentials AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse;
             api_versions ApiVersionsRequest ApiVersionsResponse;
+            consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+            consumer_group_heartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
             create_acls CreateAclsRequest CreateAclsResponse;
             create_delegation_token CreateDelegationTokenRequest CreateDelegationTokenResponse;
             create_partitions CreatePartitionsRequest CreatePartitionsResponse;
@@ -211,6 +262,7 @@ macro_rules! with_each_api {
             delete_acls DeleteAclsRequest DeleteAclsResponse;
             delete_groups DeleteGroupsRequest DeleteGroupsResponse;
             delete_records DeleteRecordsRequest DeleteRecordsResponse;
+            delete_share_group_offsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse;
             delete_topics DeleteTopicsRequest DeleteTopicsResponse;
             describe_acls DescribeAclsRequest DescribeAclsResponse;
             describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse;
@@ -221,6 +273,7 @@ macro_rules! with_each_api {
             describe_log_dirs DescribeLogDirsRequest DescribeLogDirsResponse;
             describe_producers DescribeProducersRequest DescribeProducersResponse;
             describe_quorum DescribeQuorumRequest DescribeQuorumResponse;
+            describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse;
             describe_topic_partitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse;
             describe_transactions DescribeTransactionsRequest DescribeTransactionsResponse;
             describe_user_scram_credentials DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse;
@@ -229,6 +282,7 @@ macro_rules! with_each_api {
             expire_delegation_token ExpireDelegationTokenRequest ExpireDelegationTokenResponse;
             fetch FetchRequest FetchResponse;
             find_coordinator FindCoordinatorRequest FindCoordinatorResponse;
+            get_telemetry_subscriptions GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse;
             heartbeat HeartbeatRequest HeartbeatResponse;
             incremental_alter_configs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;
             init_producer_id InitProducerIdRequest InitProducerIdResponse;
@@ -245,13 +299,22 @@ macro_rules! with_each_api {
             offset_fetch OffsetFetchRequest OffsetFetchResponse;
             offset_for_leader_epoch OffsetForLeaderEpochRequest OffsetForLeaderEpochResponse;
             produce ProduceRequest ProduceResponse;
+            push_telemetry PushTelemetryRequest PushTelemetryResponse;
             remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse;
             renew_delegation_token RenewDelegationTokenRequest RenewDelegationTokenResponse;
             sasl_authenticate SaslAuthenticateRequest SaslAuthenticateResponse;
             sasl_handshake SaslHandshakeRequest SaslHandshakeResponse;
+            share_acknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse;
+            share_fetch ShareFetchRequest ShareFetchResponse;
+            share_group_describe ShareGroupDescribeRequest ShareGroupDescribeResponse;
+            share_group_heartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse;
+            streams_group_describe StreamsGroupDescribeRequest StreamsGroupDescribeResponse;
+            streams_group_heartbeat StreamsGroupHeartbeatRequest StreamsGroupHeartbeatResponse;
+            streams_group_topology_description_update StreamsGroupTopologyDescriptionUpdateRequest StreamsGroupTopologyDescriptionUpdateResponse;
             sync_group SyncGroupRequest SyncGroupResponse;
             txn_offset_commit TxnOffsetCommitRequest TxnOffsetCommitResponse;
             unregister_broker UnregisterBrokerRequest UnregisterBrokerResponse;
+            unregister_controller UnregisterControllerRequest UnregisterControllerResponse;
             update_features UpdateFeaturesRequest UpdateFeaturesResponse;
             write_txn_markers WriteTxnMarkersRequest WriteTxnMarkersResponse;
         }

@@ -304,3 +304,100 @@ impl Encode for MemberMetadata {
         w.no_tags(flexible);
     }
 }
+
+/// A record payload. On the wire, it is prefixed with its version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ModernGroupKey {
+    /// The group's id.
+    pub group: Str,
+}
+
+impl Decode for ModernGroupKey {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        Reader::check_version("ModernGroupKey", version, 3, 1001)?;
+        let flexible = false;
+        let out = Self { group: r.string(flexible, "ModernGroupKey.group")? };
+        Ok(out)
+    }
+}
+
+impl Versioned for ModernGroupKey {
+    const VERSIONS: RangeInclusive<i16> = 3..=1001;
+}
+
+impl Encode for ModernGroupKey {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = false;
+        w.string(flexible, &self.group);
+    }
+}
+
+/// A record payload. On the wire, it is prefixed with its version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ModernGroupEntryKey {
+    /// The group's id.
+    pub group: Str,
+    /// A member id or a regular expression.
+    pub entry: Str,
+}
+
+impl Decode for ModernGroupEntryKey {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        Reader::check_version("ModernGroupEntryKey", version, 3, 1001)?;
+        let flexible = false;
+        let out = Self {
+            group: r.string(flexible, "ModernGroupEntryKey.group")?,
+            entry: r.string(flexible, "ModernGroupEntryKey.entry")?,
+        };
+        Ok(out)
+    }
+}
+
+impl Versioned for ModernGroupEntryKey {
+    const VERSIONS: RangeInclusive<i16> = 3..=1001;
+}
+
+impl Encode for ModernGroupEntryKey {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = false;
+        w.string(flexible, &self.group);
+        w.string(flexible, &self.entry);
+    }
+}
+
+/// A record payload. On the wire, it is prefixed with its version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ShareStateKey {
+    /// The group's id.
+    pub group: Str,
+    /// The topic's id (KIP-516), zero if unknown.
+    pub topic_id: Uuid,
+    /// The partition's index.
+    pub partition: i32,
+}
+
+impl Decode for ShareStateKey {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        Reader::check_version("ShareStateKey", version, 1000, 1000)?;
+        let flexible = false;
+        let out = Self {
+            group: r.string(flexible, "ShareStateKey.group")?,
+            topic_id: r.uuid("ShareStateKey.topic_id")?,
+            partition: r.i32("ShareStateKey.partition")?,
+        };
+        Ok(out)
+    }
+}
+
+impl Versioned for ShareStateKey {
+    const VERSIONS: RangeInclusive<i16> = 1000..=1000;
+}
+
+impl Encode for ShareStateKey {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = false;
+        w.string(flexible, &self.group);
+        w.uuid(self.topic_id);
+        w.i32(self.partition);
+    }
+}
