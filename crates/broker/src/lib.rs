@@ -15,6 +15,7 @@ mod audit_topic;
 mod balancer;
 mod broker;
 mod call;
+mod client_metrics;
 mod cluster;
 mod coordinators;
 mod dispatch;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::client_metrics::subscription_setting;
 use crate::error::ConfigError;
+use crate::group::group_setting;
 use crate::node;
 use crate::setting::ValueType;
 use crate::settings::Settings;
@@ -38,8 +40,10 @@ pub enum AlterScope {
     Topic,
     /// A node's settings.
     Node,
-    /// Another resource type, which has no settings in Chronik.
-    Other,
+    /// A group's configs.
+    Group,
+    /// The configs of a client metrics subscription.
+    ClientMetrics,
 }
 
 /// One change: `Some` sets the value, `None` removes it.
@@ -71,7 +75,12 @@ pub fn alter(
         }
         AlterScope::Node => node::setting(name)
             .map(|setting| (setting.kind, settings.get(name).map(ToString::to_string).unwrap_or_default())),
-        AlterScope::Other => None,
+        AlterScope::Group => {
+            group_setting(name).map(|setting| (setting.kind, setting.default_value(settings).to_string()))
+        }
+        AlterScope::ClientMetrics => {
+            subscription_setting(name).map(|setting| (setting.kind, setting.default.to_owned()))
+        }
     };
     let default = match (scope, known) {
         (_, Some((ValueType::List(_), default))) => default,
@@ -116,8 +125,11 @@ pub fn changed(current: &BTreeMap<String, String>, changes: &[SettingChange]) ->
 /// Normalizes a value for storage in the metadata. Validation accepts `True` for a boolean, as Kafka does, but readers
 /// of the metadata compare with `true`.
 pub fn kept(name: &str, value: &str) -> String {
-    let kinds =
-        [topic_setting(name).map(|setting| setting.kind), node::setting(name).map(|setting| setting.kind)];
+    let kinds = [
+        topic_setting(name).map(|setting| setting.kind),
+        node::setting(name).map(|setting| setting.kind),
+        group_setting(name).map(|setting| setting.kind),
+    ];
     if kinds.contains(&Some(ValueType::Bool)) { value.trim().to_ascii_lowercase() } else { value.to_owned() }
 }
 
@@ -147,7 +159,7 @@ mod tests {
         for (scope, name) in [
             (AlterScope::Topic, "retention.ms"),
             (AlterScope::Topic, "no.such"),
-            (AlterScope::Other, "no.such"),
+            (AlterScope::Group, "no.such"),
         ] {
             assert_eq!(
                 error(scope, name, AlterOp::Append),
@@ -161,7 +173,7 @@ mod tests {
     fn delete_goes_back_to_the_default_and_takes_unknown_names() {
         let settings = Settings::defaults();
         let current = BTreeMap::from([("retention.ms".to_owned(), "1".to_owned())]);
-        for scope in [AlterScope::Topic, AlterScope::Node, AlterScope::Other] {
+        for scope in [AlterScope::Topic, AlterScope::Node, AlterScope::Group] {
             for name in ["retention.ms", "no.such"] {
                 let change = alter(scope, name, AlterOp::Delete, "", &current, &settings).unwrap();
                 assert_eq!(change, (name.to_owned(), None));

@@ -1,7 +1,10 @@
-//! DescribeConfigs results for topics and nodes: every setting with its value, source and synonyms (KIP-226, KIP-569).
+//! DescribeConfigs results for each resource type: every setting with its value, source and synonyms (KIP-226,
+//! KIP-569).
 
 use std::collections::BTreeMap;
 
+use crate::client_metrics::{SUBSCRIPTION_SETTINGS, SubscriptionSetting};
+use crate::group::{GroupDefault, GroupSetting, group_settings};
 use crate::listeners::ListenerConfig;
 use crate::node;
 use crate::setting::{Setting, UpdateMode, ValueType};
@@ -23,6 +26,10 @@ pub enum ConfigSource {
     StaticBroker = 4,
     /// The setting has its default.
     Default = 5,
+    /// A config of a client metrics subscription.
+    DynamicClientMetrics = 7,
+    /// A group-level override.
+    DynamicGroup = 8,
 }
 
 impl From<&SettingSource> for ConfigSource {
@@ -100,15 +107,68 @@ fn describe_topic_setting(
             synonyms.push(Synonym { name: default.name, value: layer.value.to_string(), source });
         }
     }
+    let value = own.unwrap_or_else(|| setting.default_value(settings).to_string());
+    describe_dynamic(setting.name, setting.kind, setting.doc.trim_start(), Some(value), synonyms)
+}
+
+/// Describes the configs of a group with `overrides`, on a node with `settings`.
+pub fn describe_group(overrides: &BTreeMap<String, String>, settings: &Settings) -> Vec<DescribedSetting> {
+    let describe = |setting: &GroupSetting| {
+        let value = setting.effective(overrides, settings).to_string();
+        let mut synonyms = Vec::new();
+        if overrides.contains_key(setting.name) {
+            synonyms.push(Synonym {
+                name: setting.name,
+                value: value.clone(),
+                source: ConfigSource::DynamicGroup,
+            });
+        }
+        if let GroupDefault::Node(name) = setting.default {
+            synonyms.extend(settings.layers(name).iter().map(|layer| Synonym {
+                name,
+                value: layer.value.to_string(),
+                source: ConfigSource::from(&layer.source),
+            }));
+        }
+        describe_dynamic(setting.name, setting.kind, setting.doc.trim_start(), Some(value), synonyms)
+    };
+    let listed =
+        group_settings().iter().filter(|setting| !setting.internal || overrides.contains_key(setting.name));
+    listed.map(describe).collect()
+}
+
+/// Describes the configs of a client metrics subscription.
+pub fn describe_subscription(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting> {
+    let describe = |setting: &SubscriptionSetting| {
+        let value = setting.value(configs).ok().map(|value| value.to_string());
+        let own = value.clone().filter(|_| configs.contains_key(setting.name));
+        let own = own.map(|value| Synonym {
+            name: setting.name,
+            value,
+            source: ConfigSource::DynamicClientMetrics,
+        });
+        describe_dynamic(setting.name, setting.kind, setting.doc, value, own.into_iter().collect())
+    };
+    SUBSCRIPTION_SETTINGS.iter().map(describe).collect()
+}
+
+/// Describes a setting that can be altered and is not secret. Its source is that of the first synonym.
+fn describe_dynamic(
+    name: &'static str,
+    kind: ValueType,
+    documentation: &'static str,
+    value: Option<String>,
+    synonyms: Vec<Synonym>,
+) -> DescribedSetting {
     DescribedSetting {
-        name: setting.name,
-        value: Some(own.unwrap_or_else(|| setting.default_value(settings).to_string())),
+        name,
+        value,
         read_only: false,
         is_sensitive: false,
         source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
         synonyms,
-        config_type: setting.kind.describe_configs_type(),
-        documentation: setting.doc.trim_start(),
+        config_type: kind.describe_configs_type(),
+        documentation,
     }
 }
 

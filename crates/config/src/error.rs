@@ -1,5 +1,6 @@
 //! Configuration errors.
 
+use crate::group;
 use crate::kafka_names;
 use crate::node;
 use crate::setting::{Setting, VARIABLE_PREFIX, ValueType};
@@ -75,6 +76,11 @@ impl ConfigError {
     pub(crate) fn unknown_topic_setting(name: &str) -> Self {
         let near = nearest(name, topic::topic_settings().iter().map(|setting| setting.name));
         Self(format!("Unknown topic config name: {name}{}", suggestion(near.map(str::to_owned))))
+    }
+
+    pub(crate) fn unknown_group_setting(name: &str) -> Self {
+        let near = nearest(name, group::group_settings().iter().map(|setting| setting.name));
+        Self(format!("Unknown group config name: {name}{}", suggestion(near.map(str::to_owned))))
     }
 
     pub(crate) fn unknown_key(name: &str, value: &str, source: &SettingSource) -> Self {

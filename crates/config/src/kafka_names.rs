@@ -126,9 +126,54 @@ pub(crate) static KAFKA_DIFFERENCES: &[KafkaDifference] = &[
         why: "A new group should not wait seconds for its first message.",
     },
     KafkaDifference {
-        name: "group.coordinator.rebalance.protocols",
-        kafka: "`classic,consumer,streams`",
-        why: "The others are not supported yet.",
+        name: "group.consumer.assignment.interval.ms",
+        kafka: "`1000`",
+        why: "Members get their assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.consumer.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "Members learn of a new assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.consumer.min.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "It equals the default interval.",
+    },
+    KafkaDifference {
+        name: "group.share.assignment.interval.ms",
+        kafka: "`1000`",
+        why: "Members get their assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.share.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "Members learn of a new assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.share.min.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "It equals the default interval.",
+    },
+    KafkaDifference {
+        name: "group.streams.assignment.interval.ms",
+        kafka: "`1000`",
+        why: "Members get their assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.streams.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "Members learn of a new assignment sooner.",
+    },
+    KafkaDifference {
+        name: "group.streams.min.heartbeat.interval.ms",
+        kafka: "`5000`",
+        why: "It equals the default interval.",
+    },
+    KafkaDifference {
+        name: "group.streams.initial.rebalance.delay.ms",
+        kafka: "`3000`",
+        why: "Same as `group.initial.rebalance.delay.ms`.",
     },
     KafkaDifference {
         name: "listener.security.protocol.map",

@@ -1,4 +1,4 @@
-//! All node and topic settings: name, type, range, default, source and validation.
+//! All node, topic and group settings: name, type, range, default, source and validation.
 //!
 //! This crate does no I/O: the caller passes the text of the configuration file, the environment and the flags as
 //! [`Sources`]. [`Settings`] merges them and records the source of each value. [`NodeConfig`] and [`TopicConfig`] hold
@@ -17,10 +17,12 @@
 
 mod address;
 mod alter;
+mod client_metrics;
 mod container;
 mod describe;
 mod error;
 mod file;
+mod group;
 mod ip_range;
 mod kafka;
 mod kafka_names;
@@ -44,10 +46,13 @@ mod value;
 
 pub use address::{HostPort, Peer};
 pub use alter::{AlterOp, AlterScope, SettingChange as ConfigChange, alter, changed, kept};
+pub use client_metrics::{SubscriptionConfig, SubscriptionSetting, subscription_setting};
 pub use describe::{
-    ConfigSource, DescribedSetting, Synonym, describe_cluster_defaults, describe_node, describe_topic,
+    ConfigSource, DescribedSetting, Synonym, describe_cluster_defaults, describe_group, describe_node,
+    describe_subscription, describe_topic,
 };
 pub use error::{ConfigError, ConfigErrors};
+pub use group::{GroupConfig, GroupSetting, ShareOffsetReset, group_setting, group_settings, validate_group};
 pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
 pub use listeners::{ListenerConfig, Protocol};

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use crate::group::{GroupDefault, group_settings};
 use crate::kafka::WITHOUT_EFFECT;
 use crate::kafka_names::{KAFKA_DIFFERENCES, READ_AT_START, REFUSED, RENAMED};
 use crate::node;
@@ -55,6 +56,15 @@ pub fn render_markdown() -> String {
             defaults.join(", "),
             setting.doc.trim()
         );
+    }
+    page.push_str(GROUPS);
+    for setting in group_settings() {
+        let default = match setting.default {
+            GroupDefault::Fixed("") => "none".to_owned(),
+            GroupDefault::Fixed(text) | GroupDefault::Node(text) => format!("`{text}`"),
+        };
+        let kind = kind(setting.kind, setting.unit);
+        let _ = writeln!(page, "| `{}` | {kind} | {default} | {} |", setting.name, setting.doc.trim());
     }
     kafka(&mut page);
     page
@@ -198,6 +208,16 @@ the first setting in that column that is set.
 
 | setting | type and range | default | node default | description |
 |---|---|---|---|---|
+";
+
+const GROUPS: &str = "
+## Group configs
+
+Set them with `kafka-configs.sh --entity-type groups` or any Kafka admin client, also before the group exists. They do not apply to the classic protocol.
+The node settings `group.*.min.*` and `group.*.max.*` bound them. At most 50,000 groups can have configs.
+
+| config | type and range | default | description |
+|---|---|---|---|
 ";
 
 #[cfg(test)]

@@ -419,6 +419,105 @@ node_settings! {
     /// The maximum bytes of group ids, member ids, subscriptions, assignments and offset metadata across all groups
     /// that one node coordinates.
     max_group_bytes_per_node: usize = "max.group.bytes.per.node", ValueType::Long { min: 1024, max: 1 << 40 }, Bytes, Some("256MiB"), Running, Groups;
+    /// The enabled group protocols. As in Kafka, share groups depend only on the feature `share.version`.
+    group_coordinator_rebalance_protocols: Vec<String> = "group.coordinator.rebalance.protocols", ValueType::List(&["consumer", "classic", "share", "streams"]), None, Some("classic,consumer,streams"), AtStart, Groups;
+    /// Default for the group config `consumer.session.timeout.ms`.
+    group_consumer_session_timeout_ms: i32 = "group.consumer.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The minimum of the group config `consumer.session.timeout.ms`.
+    group_consumer_min_session_timeout_ms: i32 = "group.consumer.min.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The maximum of the group config `consumer.session.timeout.ms`.
+    group_consumer_max_session_timeout_ms: i32 = "group.consumer.max.session.timeout.ms", ValueType::int_from(1), Millis, Some("60s"), AtStart, Groups;
+    /// Default for the group config `consumer.heartbeat.interval.ms`.
+    group_consumer_heartbeat_interval_ms: i32 = "group.consumer.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The minimum of the group config `consumer.heartbeat.interval.ms`.
+    group_consumer_min_heartbeat_interval_ms: i32 = "group.consumer.min.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The maximum of the group config `consumer.heartbeat.interval.ms`.
+    group_consumer_max_heartbeat_interval_ms: i32 = "group.consumer.max.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("15s"), AtStart, Groups;
+    /// Default for the group config `consumer.assignment.interval.ms`.
+    group_consumer_assignment_interval_ms: i32 = "group.consumer.assignment.interval.ms", ValueType::int_from(0), Millis, Some("100ms"), Running, Groups;
+    /// The minimum of the group config `consumer.assignment.interval.ms`.
+    group_consumer_min_assignment_interval_ms: i32 = "group.consumer.min.assignment.interval.ms", ValueType::int_from(0), Millis, Some("0"), AtStart, Groups;
+    /// The maximum of the group config `consumer.assignment.interval.ms`.
+    group_consumer_max_assignment_interval_ms: i32 = "group.consumer.max.assignment.interval.ms", ValueType::int_from(0), Millis, Some("15s"), AtStart, Groups;
+    /// The maximum number of members in one consumer group (KIP-848).
+    group_consumer_max_size: usize = "group.consumer.max.size", ValueType::int_from(1), None, Some("2147483647"), AtStart, Groups;
+    /// The assignors that members of a consumer group may select: `uniform` and `range`. The first is the default.
+    group_consumer_assignors: Vec<String> = "group.consumer.assignors", ValueType::List(&[]), None, Some("uniform,range"), AtStart, Groups;
+    /// Whether a group with members may be converted from the classic protocol to the consumer protocol (`upgrade`),
+    /// back (`downgrade`), or both.
+    group_consumer_migration_policy: String = "group.consumer.migration.policy", ValueType::Choice(&["disabled", "downgrade", "upgrade", "bidirectional"]), None, Some("bidirectional"), AtStart, Groups;
+    /// Default for the group config `share.session.timeout.ms`.
+    group_share_session_timeout_ms: i32 = "group.share.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The minimum of the group config `share.session.timeout.ms`.
+    group_share_min_session_timeout_ms: i32 = "group.share.min.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The maximum of the group config `share.session.timeout.ms`.
+    group_share_max_session_timeout_ms: i32 = "group.share.max.session.timeout.ms", ValueType::int_from(1), Millis, Some("60s"), AtStart, Groups;
+    /// Default for the group config `share.heartbeat.interval.ms`.
+    group_share_heartbeat_interval_ms: i32 = "group.share.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The minimum of the group config `share.heartbeat.interval.ms`.
+    group_share_min_heartbeat_interval_ms: i32 = "group.share.min.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The maximum of the group config `share.heartbeat.interval.ms`.
+    group_share_max_heartbeat_interval_ms: i32 = "group.share.max.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("15s"), AtStart, Groups;
+    /// Default for the group config `share.assignment.interval.ms`.
+    group_share_assignment_interval_ms: i32 = "group.share.assignment.interval.ms", ValueType::int_from(0), Millis, Some("100ms"), Running, Groups;
+    /// The minimum of the group config `share.assignment.interval.ms`.
+    group_share_min_assignment_interval_ms: i32 = "group.share.min.assignment.interval.ms", ValueType::int_from(0), Millis, Some("0"), AtStart, Groups;
+    /// The maximum of the group config `share.assignment.interval.ms`.
+    group_share_max_assignment_interval_ms: i32 = "group.share.max.assignment.interval.ms", ValueType::int_from(0), Millis, Some("15s"), AtStart, Groups;
+    /// The maximum number of members in one share group.
+    group_share_max_size: usize = "group.share.max.size", ValueType::Int { min: 1, max: 1000 }, None, Some("200"), AtStart, Groups;
+    /// Default for the group config `share.delivery.count.limit`.
+    group_share_delivery_count_limit: i32 = "group.share.delivery.count.limit", ValueType::Int { min: 2, max: 10 }, None, Some("5"), AtStart, Groups;
+    /// The minimum of the group config `share.delivery.count.limit`.
+    group_share_min_delivery_count_limit: i32 = "group.share.min.delivery.count.limit", ValueType::Int { min: 2, max: 5 }, None, Some("2"), AtStart, Groups;
+    /// The maximum of the group config `share.delivery.count.limit`.
+    group_share_max_delivery_count_limit: i32 = "group.share.max.delivery.count.limit", ValueType::Int { min: 5, max: 25 }, None, Some("10"), AtStart, Groups;
+    /// Default for the group config `share.record.lock.duration.ms`.
+    group_share_record_lock_duration_ms: i32 = "group.share.record.lock.duration.ms", ValueType::Int { min: 1_000, max: 3_600_000 }, Millis, Some("30s"), AtStart, Groups;
+    /// The minimum of the group config `share.record.lock.duration.ms`.
+    group_share_min_record_lock_duration_ms: i32 = "group.share.min.record.lock.duration.ms", ValueType::Int { min: 1_000, max: 30_000 }, Millis, Some("15s"), AtStart, Groups;
+    /// The maximum of the group config `share.record.lock.duration.ms`.
+    group_share_max_record_lock_duration_ms: i32 = "group.share.max.record.lock.duration.ms", ValueType::Int { min: 30_000, max: 3_600_000 }, Millis, Some("60s"), AtStart, Groups;
+    /// Default for the group config `share.partition.max.record.locks`.
+    group_share_partition_max_record_locks: i32 = "group.share.partition.max.record.locks", ValueType::Int { min: 100, max: 10_000 }, None, Some("2000"), AtStart, Groups;
+    /// The minimum of the group config `share.partition.max.record.locks`.
+    group_share_min_partition_max_record_locks: i32 = "group.share.min.partition.max.record.locks", ValueType::Int { min: 100, max: 2_000 }, None, Some("100"), AtStart, Groups;
+    /// The maximum of the group config `share.partition.max.record.locks`.
+    group_share_max_partition_max_record_locks: i32 = "group.share.max.partition.max.record.locks", ValueType::Int { min: 2_000, max: 10_000 }, None, Some("4000"), AtStart, Groups;
+    /// The maximum number of share sessions on one node. A share consumer has one on each node that it fetches from.
+    group_share_max_share_sessions: usize = "group.share.max.share.sessions", ValueType::int_from(1), None, Some("2000"), AtStart, Groups;
+    /// Create a share group's dead-letter topic if it does not exist.
+    errors_deadletterqueue_auto_create_topics_enable: bool = "errors.deadletterqueue.auto.create.topics.enable", ValueType::Bool, None, Some("false"), Running, Groups;
+    /// The prefix that the name of a dead-letter topic must have. If empty, any name is allowed.
+    errors_deadletterqueue_topic_name_prefix: String = "errors.deadletterqueue.topic.name.prefix", ValueType::Text, None, Some("dlq."), Running, Groups;
+    /// Default for the group config `streams.session.timeout.ms`.
+    group_streams_session_timeout_ms: i32 = "group.streams.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The minimum of the group config `streams.session.timeout.ms`.
+    group_streams_min_session_timeout_ms: i32 = "group.streams.min.session.timeout.ms", ValueType::int_from(1), Millis, Some("45s"), AtStart, Groups;
+    /// The maximum of the group config `streams.session.timeout.ms`.
+    group_streams_max_session_timeout_ms: i32 = "group.streams.max.session.timeout.ms", ValueType::int_from(1), Millis, Some("60s"), AtStart, Groups;
+    /// Default for the group config `streams.heartbeat.interval.ms`.
+    group_streams_heartbeat_interval_ms: i32 = "group.streams.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The minimum of the group config `streams.heartbeat.interval.ms`.
+    group_streams_min_heartbeat_interval_ms: i32 = "group.streams.min.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("1s"), AtStart, Groups;
+    /// The maximum of the group config `streams.heartbeat.interval.ms`.
+    group_streams_max_heartbeat_interval_ms: i32 = "group.streams.max.heartbeat.interval.ms", ValueType::int_from(1), Millis, Some("15s"), AtStart, Groups;
+    /// Default for the group config `streams.assignment.interval.ms`.
+    group_streams_assignment_interval_ms: i32 = "group.streams.assignment.interval.ms", ValueType::int_from(0), Millis, Some("100ms"), Running, Groups;
+    /// The minimum of the group config `streams.assignment.interval.ms`.
+    group_streams_min_assignment_interval_ms: i32 = "group.streams.min.assignment.interval.ms", ValueType::int_from(0), Millis, Some("0"), AtStart, Groups;
+    /// The maximum of the group config `streams.assignment.interval.ms`.
+    group_streams_max_assignment_interval_ms: i32 = "group.streams.max.assignment.interval.ms", ValueType::int_from(0), Millis, Some("15s"), AtStart, Groups;
+    /// The maximum number of members in one Streams group.
+    group_streams_max_size: usize = "group.streams.max.size", ValueType::int_from(1), None, Some("2147483647"), AtStart, Groups;
+    /// Default for the group config `streams.initial.rebalance.delay.ms`.
+    group_streams_initial_rebalance_delay_ms: i32 = "group.streams.initial.rebalance.delay.ms", ValueType::int_from(0), Millis, Some("50ms"), AtStart, Groups;
+    /// Default for the group config `streams.num.standby.replicas`.
+    group_streams_num_standby_replicas: i32 = "group.streams.num.standby.replicas", ValueType::int_from(0), None, Some("0"), AtStart, Groups;
+    /// The maximum of the group config `streams.num.standby.replicas`.
+    group_streams_max_standby_replicas: i32 = "group.streams.max.standby.replicas", ValueType::int_from(0), None, Some("2"), AtStart, Groups;
+    /// Default for the group config `streams.rack.aware.assignment.tags`.
+    group_streams_rack_aware_assignment_tags: Vec<String> = "group.streams.rack.aware.assignment.tags", ValueType::List(&[]), None, Some(""), AtStart, Groups;
 
     /// The maximum transaction timeout that a producer may request.
     transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms", ValueType::int_from(1), Millis, Some("15min"), AtStart, Transactions;
@@ -499,6 +598,8 @@ node_settings! {
     metrics_partitions_max: usize = "metrics.partitions.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// The maximum number of series per consumer group and partition for each metric, like `metrics.partitions.max`.
     metrics_groups_max: usize = "metrics.groups.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
+    /// The maximum size of the metrics that a client pushes in one request (KIP-714), as sent.
+    telemetry_max_bytes: usize = "telemetry.max.bytes", ValueType::int_from(1), Bytes, Some("1MiB"), AtStart, Observability;
     /// A request that takes longer than this is logged with a latency breakdown; 0 disables the slow request log. The
     /// wait time requested by a fetch or a group member does not count.
     slow_request_ms: u64 = "slow.request.ms", ValueType::long_from(0), Millis, Some("1s"), AtStart, Observability;

@@ -99,10 +99,8 @@ topic_settings! {
     /// How long a tombstone is retained in a compacted topic after its key was cleaned, so that consumers can see it.
     delete_retention_ms: i64 = "delete.retention.ms", ValueType::long_from(0), Millis, "1d",
         ["log.cleaner.delete.retention.ms" Millis Some("1d")];
-    /// Accepted but has no effect: share groups, which would use the topic as a dead-letter queue, are not supported
-    /// yet.
-    errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable", ValueType::Bool, None, "false",
-        [], inert;
+    /// Allow share groups to use the topic as their dead-letter topic (KIP-1191).
+    errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable", ValueType::Bool, None, "false", [];
     /// Accepted but has no effect: a deleted segment's files are removed when their last reader closes them.
     file_delete_delay_ms: i64 = "file.delete.delay.ms", ValueType::long_from(0), Millis, "60000",
         ["log.segment.delete.delay.ms" Millis Some("60000")], inert;

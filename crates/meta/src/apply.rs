@@ -46,7 +46,7 @@ impl Image {
             Command::AlterBrokerConfigs { broker: Some(id), .. } if !self.brokers.contains_key(id) => {
                 Err(MetaError::UnknownBroker(*id))
             }
-            Command::AlterBrokerConfigs { .. } => Ok(()),
+            Command::AlterBrokerConfigs { .. } | Command::AlterResourceConfigs { .. } => Ok(()),
             Command::AllocateProducerIds { count } => {
                 match (count, self.next_producer_id.checked_add(i64::from(*count))) {
                     (1.., Some(_)) => Ok(()),
@@ -220,6 +220,9 @@ impl Image {
                     self.broker_configs.insert(*id, Arc::new(configs));
                 }
             }
+            Command::AlterResourceConfigs { kind, name, changes } => {
+                self.resource_configs.alter(*kind, name, changes)
+            }
             Command::AllocateProducerIds { count } => {
                 let first = self.next_producer_id;
                 self.next_producer_id = first.saturating_add(i64::from(*count));
@@ -311,7 +314,7 @@ impl Partition {
     }
 }
 
-fn change_configs(configs: &mut Configs, changes: &ConfigChanges) {
+pub(crate) fn change_configs(configs: &mut Configs, changes: &ConfigChanges) {
     for (name, value) in changes {
         match value {
             Some(value) => configs.insert(name.clone(), value.clone()),

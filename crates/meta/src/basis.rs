@@ -17,7 +17,12 @@ const BASIS: &str = "based on ";
 impl Command {
     /// Whether the command changes settings.
     pub fn alters_settings(&self) -> bool {
-        matches!(self, Command::AlterTopicConfigs { .. } | Command::AlterBrokerConfigs { .. })
+        matches!(
+            self,
+            Command::AlterTopicConfigs { .. }
+                | Command::AlterBrokerConfigs { .. }
+                | Command::AlterResourceConfigs { .. }
+        )
     }
 }
 
@@ -26,8 +31,9 @@ impl Image {
     /// are returned unchanged.
     pub fn bind(&self, mut command: Command) -> Command {
         let basis = self.basis(&command);
-        if let Command::AlterTopicConfigs { changes, .. } | Command::AlterBrokerConfigs { changes, .. } =
-            &mut command
+        if let Command::AlterTopicConfigs { changes, .. }
+        | Command::AlterBrokerConfigs { changes, .. }
+        | Command::AlterResourceConfigs { changes, .. } = &mut command
         {
             changes.insert(0, (basis, None));
         }
@@ -41,9 +47,9 @@ impl Image {
     /// [`MetaError::SettingsChanged`].
     pub fn check_basis(&self, command: &Command) -> Result<(), MetaError> {
         let first = match command {
-            Command::AlterTopicConfigs { changes, .. } | Command::AlterBrokerConfigs { changes, .. } => {
-                changes.first()
-            }
+            Command::AlterTopicConfigs { changes, .. }
+            | Command::AlterBrokerConfigs { changes, .. }
+            | Command::AlterResourceConfigs { changes, .. } => changes.first(),
             _ => None,
         };
         match first {
@@ -63,6 +69,9 @@ impl Image {
                 self.broker_configs(*id).map(|configs| &**configs)
             }
             Command::AlterBrokerConfigs { broker: None, .. } => Some(&**self.default_broker_configs()),
+            Command::AlterResourceConfigs { kind, name, .. } => {
+                self.resource_configs(*kind, name).map(|configs| &**configs)
+            }
             _ => None,
         };
         format!("{BASIS}{:016x}", fingerprint(configs.unwrap_or(&none)))

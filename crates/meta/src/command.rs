@@ -6,6 +6,7 @@ use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::image::{Configs, Endpoint};
 use crate::level::FeatureLevel;
+use crate::resource_configs::ConfigResourceKind;
 use crate::tokens::DelegationToken;
 
 /// A change of settings: `Some` sets a value, `None` removes it.
@@ -121,6 +122,15 @@ pub enum Command {
     AlterBrokerConfigs {
         /// The broker; `None` for all.
         broker: Option<NodeId>,
+        /// The config changes.
+        changes: ConfigChanges,
+    },
+    /// Changes the configs of a group or of a client metrics subscription.
+    AlterResourceConfigs {
+        /// The resource type.
+        kind: ConfigResourceKind,
+        /// The group id or the subscription's name.
+        name: String,
         /// The config changes.
         changes: ConfigChanges,
     },

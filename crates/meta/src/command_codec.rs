@@ -7,6 +7,7 @@ use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange};
 use crate::image::{Configs, Endpoint};
 use crate::level::FeatureLevel;
+use crate::resource_configs::ConfigResourceKind;
 use crate::security_codec::{
     get_acls, get_credential, get_credential_key, get_entity, get_limit, put_acls, put_credential,
     put_credential_key, put_entity, put_limit,
@@ -41,6 +42,7 @@ const RENEW_TOKEN: u8 = 25;
 const DELETE_TOKENS: u8 = 26;
 const BEGIN_EPOCH: u8 = 27;
 const RAISE_EPOCHS: u8 = 28;
+const ALTER_RESOURCE_CONFIGS: u8 = 29;
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -73,6 +75,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         DELETE_TOKENS => ("DeleteTokens", 0),
         BEGIN_EPOCH => ("BeginEpoch", 0),
         RAISE_EPOCHS => ("RaiseEpochs", 0),
+        ALTER_RESOURCE_CONFIGS => ("AlterResourceConfigs", 0),
         _ => return None,
     })
 }
@@ -121,6 +124,11 @@ impl Command {
                 if let Some(broker) = broker {
                     out.signed(i64::from(*broker));
                 }
+                put_changes(&mut out, changes);
+            }
+            Command::AlterResourceConfigs { kind, name, changes } => {
+                out.u8(*kind as u8);
+                out.text(name);
                 put_changes(&mut out, changes);
             }
             Command::AllocateProducerIds { count } => out.unsigned(u64::from(*count)),
@@ -210,6 +218,11 @@ impl Command {
                 broker: if input.flag("a flag")? { Some(input.number("a broker id")?) } else { None },
                 changes: get_changes(&mut input)?,
             },
+            ALTER_RESOURCE_CONFIGS => Command::AlterResourceConfigs {
+                kind: ConfigResourceKind::decode(&mut input)?,
+                name: input.text("a resource's name")?.to_owned(),
+                changes: get_changes(&mut input)?,
+            },
             ALLOCATE_PRODUCER_IDS => {
                 let count = input.unsigned("a count of producer ids")?;
                 let count =
@@ -290,6 +303,7 @@ impl Command {
             Command::DeleteTokens { .. } => DELETE_TOKENS,
             Command::BeginEpoch { .. } => BEGIN_EPOCH,
             Command::RaiseEpochs { .. } => RAISE_EPOCHS,
+            Command::AlterResourceConfigs { .. } => ALTER_RESOURCE_CONFIGS,
         }
     }
 

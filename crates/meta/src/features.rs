@@ -33,19 +33,23 @@ pub struct Feature {
 /// All features, ordered by name. To add a cluster-wide capability, add a row or raise the highest level of an existing
 /// one.
 ///
-/// Clients that see `group.version` above 0 use the new group protocol, so it stays at 0 until that is served. Features
-/// with a single level cannot be changed: they describe fixed behaviour.
+/// Features with a single level cannot be changed: they describe fixed behaviour.
 pub static FEATURES: &[Feature] = &[
     // Raised automatically by the first command that needs a higher level.
     Feature { name: METADATA_LEVEL, levels: 1..=LEVEL, usual: 1, needs: &[] },
     // Eligible leader replicas (KIP-966).
     Feature { name: "eligible.leader.replicas.version", levels: 1..=1, usual: 1, needs: &[] },
-    Feature { name: "group.version", levels: 0..=0, usual: 0, needs: &[] },
+    // 1: the consumer group protocol (KIP-848).
+    Feature { name: "group.version", levels: 0..=1, usual: 1, needs: &[] },
     // Dynamic voter sets (KIP-853).
     Feature { name: "kraft.version", levels: 1..=1, usual: 1, needs: &[] },
     // Tools infer the Kafka version and its capabilities from this. 33 is Kafka 4.4, whose APIs are served. 29 (Kafka
     // 4.2) is the highest that the releases of some tools know; with a higher level they offer less.
     Feature { name: "metadata.version", levels: 29..=33, usual: 29, needs: &[] },
+    // 1: share groups (KIP-932). 2: their dead-letter topics (KIP-1191).
+    Feature { name: "share.version", levels: 0..=2, usual: 2, needs: &[] },
+    // 1: Streams groups (KIP-1071).
+    Feature { name: "streams.version", levels: 0..=1, usual: 1, needs: &[] },
     #[cfg(test)]
     Feature { name: "test.version", levels: 0..=3, usual: 2, needs: &[(3, METADATA_LEVEL, LEVEL)] },
     // 2: an epoch bump per transaction, and partitions are added implicitly by produce requests (KIP-890).
@@ -194,7 +198,13 @@ mod tests {
         );
         assert_eq!(image.due_features(), None);
         image.apply(&register(2, feature_endpoints().collect()));
-        let due = update(&[(TEST, 2), ("transaction.version", 2)]);
+        let due = update(&[
+            ("group.version", 1),
+            ("share.version", 2),
+            ("streams.version", 1),
+            (TEST, 2),
+            ("transaction.version", 2),
+        ]);
         assert_eq!(image.due_features(), Some(due.clone()));
         image.apply(&due);
         assert_eq!((image.feature(TEST), image.due_features()), (2, None));
@@ -205,10 +215,11 @@ mod tests {
         );
         assert!(matches!(
             image.check(&old),
-            Err(MetaError::FeatureUnknown { broker: 3, level: 0, needed: 2, .. })
+            Err(MetaError::FeatureUnknown { broker: 3, level: 0, needed: 1, .. })
         ));
         // A downgrade by an operator is not reverted automatically.
-        image.apply(&update(&[(TEST, 0), ("transaction.version", 0)]));
+        let all = ["group.version", "share.version", "streams.version", TEST, "transaction.version"];
+        image.apply(&update(&all.map(|name| (name, 0))));
         assert_eq!((image.feature(TEST), image.due_features()), (0, None));
         assert_eq!(image.check(&old), Ok(()));
     }

@@ -12,6 +12,7 @@ use crate::level::FeatureLevel;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;
+use crate::resource_configs::ResourceConfigs;
 use crate::security::SecurityMetadata;
 use crate::tokens::DelegationToken;
 
@@ -34,6 +35,7 @@ pub struct Image {
     pub(crate) alike: OrderedMap<Arc<str>, Arc<str>>,
     pub(crate) broker_configs: OrderedMap<NodeId, Arc<Configs>>,
     pub(crate) default_broker_configs: Arc<Configs>,
+    pub(crate) resource_configs: ResourceConfigs,
     pub(crate) next_producer_id: i64,
     pub(crate) partition_count: usize,
     pub(crate) tally: ElectionCounts,

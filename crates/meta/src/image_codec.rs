@@ -13,12 +13,13 @@ use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
 use crate::level::FeatureLevel;
 use crate::lineage::{get_epoch, put_epoch};
 use crate::partitions::Partitions;
+use crate::resource_configs::ResourceConfigs;
 use crate::security_codec::{get_security, put_security};
 use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
-/// added features and delegation tokens; 4 added the history epochs.
-const VERSION: u8 = 4;
+/// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics.
+const VERSION: u8 = 5;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -27,6 +28,7 @@ fn version_for(level: FeatureLevel) -> u8 {
         0 | 1 => 1,
         2 => 2,
         3 => 3,
+        4 => 4,
         _ => VERSION,
     }
 }
@@ -69,6 +71,9 @@ impl Image {
         }
         if version > 3 {
             out.list(self.epochs.iter(), put_epoch);
+        }
+        if version > 4 {
+            self.resource_configs.encode(&mut out);
         }
         out.bytes
     }
@@ -113,6 +118,9 @@ impl Image {
         }
         if version > 3 {
             image.epochs = Arc::new(input.list("epochs", get_epoch)?);
+        }
+        if version > 4 {
+            image.resource_configs = ResourceConfigs::decode(&mut input)?;
         }
         input.finish()?;
         Ok(image)

@@ -5,41 +5,82 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{
-    AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_topic,
+    AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_group, validate_topic,
 };
-use chronik_meta::{Command, Configs, Image, topic_name_problem};
+use chronik_meta::{Command, ConfigResourceKind, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
+use crate::client_metrics::Subscription;
 use crate::refusal::RequestError;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
-const CLIENT_METRICS: i8 = 16;
+pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
+
+/// The maximum bytes in the name of a group with configs, or of a subscription.
+const RESOURCE_NAME_MAX: usize = 1024;
+/// The maximum number of groups with configs, and the maximum bytes in the configs of one.
+const GROUPS_MAX: usize = 50_000;
+const GROUP_BYTES_MAX: usize = 4 << 10;
+/// The same for subscriptions. Each is matched against every client.
+const SUBSCRIPTIONS_MAX: usize = 100;
+const SUBSCRIPTION_BYTES_MAX: usize = 16 << 10;
+
+/// Rejects the planned commands that would exceed the number of groups with configs, or of subscriptions.
+pub(crate) fn limit_new_resources(image: &Image, plans: &mut [Result<Option<Command>, RequestError>]) {
+    for (limited, max, what) in [
+        (ConfigResourceKind::Group, GROUPS_MAX, "groups with configs"),
+        (ConfigResourceKind::ClientMetrics, SUBSCRIPTIONS_MAX, "client metrics subscriptions"),
+    ] {
+        let is_new = |plan: &&mut Result<Option<Command>, RequestError>| {
+            matches!(plan, Ok(Some(Command::AlterResourceConfigs { kind, name, .. }))
+                if *kind == limited && image.resource_configs(limited, name).is_none())
+        };
+        let room = max.saturating_sub(image.configured_resource_count(limited));
+        for plan in plans.iter_mut().filter(is_new).skip(room) {
+            let message =
+                format!("A cluster can have at most {max} {what}: delete the configs of unused ones first.");
+            *plan = Err(RequestError::new(ErrorCode::PolicyViolation, message));
+        }
+    }
+}
+
+/// Checks the size of a group's or a subscription's name and configs, which every node keeps in memory.
+fn check_size(name: &str, configs: &Configs, max: usize) -> Result<(), RequestError> {
+    let bytes: usize = configs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let (what, bytes, max) = match name.len() {
+        length if length > RESOURCE_NAME_MAX => ("name", length, RESOURCE_NAME_MAX),
+        _ if bytes > max => ("configs", bytes, max),
+        _ => return Ok(()),
+    };
+    let message = format!("The resource's {what} would take {bytes} bytes: shorten to at most {max}.");
+    Err(RequestError::new(ErrorCode::PolicyViolation, message))
+}
 
 /// A resource that has configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConfigTarget {
+pub(crate) enum ConfigTarget<'a> {
     /// A topic.
     Topic(TopicId),
     /// One node.
     Node(NodeId),
     /// The cluster-wide default for all nodes.
     AllNodes,
-    /// A consumer group. No group configs are supported.
-    Group,
-    /// A client metrics subscription. No such configs are supported.
-    ClientMetrics,
+    /// A group, by id. It need not exist.
+    Group(&'a str),
+    /// A client metrics subscription, by name.
+    ClientMetrics(&'a str),
 }
 
-impl ConfigTarget {
+impl<'a> ConfigTarget<'a> {
     /// Resolves a request's resource type and name.
     pub(crate) fn find(
         administration: &Administration,
         image: &Image,
         kind: i8,
-        name: &str,
+        name: &'a str,
     ) -> Result<Self, RequestError> {
         let bad = |message: String| Err(RequestError::new(ErrorCode::InvalidRequest, message));
         match kind {
@@ -59,12 +100,12 @@ impl ConfigTarget {
                 Err(_) => bad(format!("Broker id must be an integer, but it is: {name}")),
             },
             GROUP if name.is_empty() => bad("Default group resources are not allowed.".to_owned()),
-            GROUP => Ok(ConfigTarget::Group),
+            GROUP => Ok(ConfigTarget::Group(name)),
             CLIENT_METRICS if name.is_empty() => bad("Subscription name can't be empty".to_owned()),
-            CLIENT_METRICS => Ok(ConfigTarget::ClientMetrics),
+            CLIENT_METRICS => Ok(ConfigTarget::ClientMetrics(name)),
             _ => bad(format!(
-                "Unsupported resource type {kind}: only topics ({TOPIC}) and brokers ({BROKER}) have \
-                 configs"
+                "Unsupported resource type {kind}: only topics ({TOPIC}), brokers ({BROKER}), client metrics \
+                 ({CLIENT_METRICS}) and groups ({GROUP}) have configs"
             )),
         }
     }
@@ -73,7 +114,8 @@ impl ConfigTarget {
         match self {
             ConfigTarget::Topic(_) => AlterScope::Topic,
             ConfigTarget::Node(_) | ConfigTarget::AllNodes => AlterScope::Node,
-            ConfigTarget::Group | ConfigTarget::ClientMetrics => AlterScope::Other,
+            ConfigTarget::Group(_) => AlterScope::Group,
+            ConfigTarget::ClientMetrics(_) => AlterScope::ClientMetrics,
         }
     }
 
@@ -85,15 +127,20 @@ impl ConfigTarget {
             }
             ConfigTarget::Node(id) => image.broker_configs(id).cloned().unwrap_or_default(),
             ConfigTarget::AllNodes => image.default_broker_configs().clone(),
-            ConfigTarget::Group | ConfigTarget::ClientMetrics => Arc::default(),
+            ConfigTarget::Group(name) => {
+                image.resource_configs(ConfigResourceKind::Group, name).cloned().unwrap_or_default()
+            }
+            ConfigTarget::ClientMetrics(name) => {
+                image.resource_configs(ConfigResourceKind::ClientMetrics, name).cloned().unwrap_or_default()
+            }
         }
     }
 
     /// Returns the error code and message that Kafka clients expect for this resource type.
     fn refusal(self, error: &ConfigError) -> RequestError {
         let code = match self {
-            ConfigTarget::Topic(_) | ConfigTarget::Group => ErrorCode::InvalidConfig,
-            ConfigTarget::Node(_) | ConfigTarget::AllNodes | ConfigTarget::ClientMetrics => {
+            ConfigTarget::Topic(_) | ConfigTarget::Group(_) => ErrorCode::InvalidConfig,
+            ConfigTarget::Node(_) | ConfigTarget::AllNodes | ConfigTarget::ClientMetrics(_) => {
                 ErrorCode::InvalidRequest
             }
         };
@@ -165,23 +212,21 @@ impl ConfigTarget {
                 validate_topic(&next, settings).map_err(refuse)?;
                 Ok(Some(image.bind(Command::AlterTopicConfigs { topic, changes })))
             }
-            ConfigTarget::Group | ConfigTarget::ClientMetrics => match next.keys().next() {
-                None => Ok(None),
-                Some(name) if self == ConfigTarget::Group => {
-                    let message = format!(
-                        "Unknown group config name: {name} (group configs, KIP-848, are not supported \
-                         yet)"
-                    );
-                    Err(RequestError::new(ErrorCode::InvalidConfig, message))
-                }
-                Some(name) => {
-                    let message = format!(
-                        "Unknown client metrics configuration: {name} (client metrics are not supported \
-                         yet)"
-                    );
-                    Err(RequestError::new(ErrorCode::InvalidRequest, message))
-                }
-            },
+            ConfigTarget::Group(_) | ConfigTarget::ClientMetrics(_) if next == *self.current(image) => {
+                Ok(None)
+            }
+            ConfigTarget::Group(name) => {
+                validate_group(&next, settings).map_err(refuse)?;
+                check_size(name, &next, GROUP_BYTES_MAX)?;
+                let (kind, name) = (ConfigResourceKind::Group, name.to_owned());
+                Ok(Some(image.bind(Command::AlterResourceConfigs { kind, name, changes })))
+            }
+            ConfigTarget::ClientMetrics(name) => {
+                check_size(name, &next, SUBSCRIPTION_BYTES_MAX)?;
+                Subscription::parse(&next)?;
+                let (kind, name) = (ConfigResourceKind::ClientMetrics, name.to_owned());
+                Ok(Some(image.bind(Command::AlterResourceConfigs { kind, name, changes })))
+            }
             ConfigTarget::Node(_) | ConfigTarget::AllNodes => {
                 validate_dynamic(&next).map_err(refuse)?;
                 self.check_per_broker(administration, image, &changes)

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
-use chronik_config::{HIDDEN, ValueType, topic_setting};
+use chronik_config::{HIDDEN, ValueType, group_setting, subscription_setting, topic_setting};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
 
 use crate::access::RequestContext;
-use crate::administration::{Administration, ConfigTarget, GROUP, NO_TIMEOUT, TOPIC};
+use crate::administration::{
+    Administration, CLIENT_METRICS, ConfigTarget, GROUP, NO_TIMEOUT, TOPIC, limit_new_resources,
+};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -32,7 +34,7 @@ pub(super) trait ConfigAlteration: Send + Sync + 'static {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: ConfigTarget,
+        resource: ConfigTarget<'_>,
     ) -> Result<Option<Command>, RequestError>;
 }
 
@@ -123,7 +125,9 @@ fn plan_all(
             found => one.plan(administration, &image, found?),
         }
     });
-    plans.collect()
+    let mut plans: Vec<_> = plans.collect();
+    limit_new_resources(&image, &mut plans);
+    plans
 }
 
 /// Rejects duplicate configs and missing values.
@@ -154,6 +158,11 @@ pub(super) fn changes(
         match kind {
             TOPIC => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Topic, name, error, what),
             GROUP => AuditEntry::new(Operation::AlterConfigs, ResourceKind::Group, name, error, what),
+            CLIENT_METRICS => AuditEntry::of_cluster(
+                Operation::AlterConfigs,
+                error,
+                format!("client metrics {name}: {what}"),
+            ),
             _ if name.is_empty() => {
                 AuditEntry::of_cluster(Operation::AlterConfigs, error, format!("all brokers: {what}"))
             }
@@ -167,6 +176,8 @@ pub(super) fn changes(
 /// means a reset to the default.
 pub(super) fn format_setting(name: &str, sign: &str, value: Option<&str>) -> String {
     let is_public = topic_setting(name).is_some()
+        || group_setting(name).is_some()
+        || subscription_setting(name).is_some()
         || chronik_config::setting(name).is_some_and(|setting| setting.kind != ValueType::Secret);
     match value {
         None => format!("{name} to its default"),

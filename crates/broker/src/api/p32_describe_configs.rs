@@ -1,5 +1,5 @@
-//! DescribeConfigs (32), versions 1 to 4: returns the configs of topics and of this node, with sources and synonyms
-//! (KIP-226, KIP-569).
+//! DescribeConfigs (32), versions 1 to 4: returns the configs of topics, groups, client metrics subscriptions and this
+//! node, with sources and synonyms (KIP-226, KIP-569).
 //!
 //! - A broker resource with an empty name has the cluster-wide dynamic defaults.
 //! - As in Kafka, another node's configs must be requested from that node, because only it knows its config file.
@@ -8,14 +8,17 @@
 //! - `default.replication.factor` is the value that new topics get, even if it is set to automatic (-1).
 //! - Duplicate resources are listed again, up to a limit.
 //!
-//! Gaps: client metrics and groups have no configs, and broker loggers get `INVALID_REQUEST`.
+//! Gaps: broker loggers get `INVALID_REQUEST`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
-use chronik_config::{DescribedSetting, describe_cluster_defaults, describe_node, describe_topic};
+use chronik_config::{
+    DescribedSetting, describe_cluster_defaults, describe_group, describe_node, describe_subscription,
+    describe_topic,
+};
 use chronik_meta::Image;
 use chronik_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -112,7 +115,8 @@ fn describe(
             return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
         ConfigTarget::AllNodes => describe_cluster_defaults(&current),
-        ConfigTarget::Group | ConfigTarget::ClientMetrics => Vec::new(),
+        ConfigTarget::Group(_) => describe_group(&current, settings),
+        ConfigTarget::ClientMetrics(_) => describe_subscription(&current),
     })
 }
 

@@ -1,4 +1,5 @@
-//! AlterConfigs (33), versions 0 to 2: replaces all configs of a topic, or all dynamic configs of a node.
+//! AlterConfigs (33), versions 0 to 2: replaces all configs of a topic, a group or a client metrics subscription, or
+//! all dynamic configs of a node.
 //!
 //! - Configs that the request omits are reset to their defaults. Clients should prefer IncrementalAlterConfigs.
 //! - All resources share one fsync, and each has its own outcome.
@@ -66,7 +67,7 @@ impl ConfigAlteration for AlterConfigsResource {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: ConfigTarget,
+        resource: ConfigTarget<'_>,
     ) -> Result<Option<Command>, RequestError> {
         let mut changes: BTreeMap<String, Option<String>> =
             resource.current(image).keys().map(|name| (name.clone(), None)).collect();

@@ -1,4 +1,5 @@
-//! IncrementalAlterConfigs (44), versions 0 to 1: alters individual configs of topics and nodes (KIP-339).
+//! IncrementalAlterConfigs (44), versions 0 to 1: alters individual configs of topics, nodes, groups and client metrics
+//! subscriptions (KIP-339).
 //!
 //! - Supports SET and DELETE, and APPEND and SUBTRACT for lists. List operations start from the effective value, even
 //!   if several clients change it concurrently.
@@ -80,7 +81,7 @@ impl ConfigAlteration for AlterConfigsResource {
         &self,
         administration: &Administration,
         image: &Image,
-        resource: ConfigTarget,
+        resource: ConfigTarget<'_>,
     ) -> Result<Option<Command>, RequestError> {
         let current = resource.current(image);
         let settings = &administration.settings().settings;

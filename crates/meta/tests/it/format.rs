@@ -15,8 +15,8 @@ use chronik_access::{
 };
 use chronik_base::{DATA_FORMAT_VERSION, Uuid};
 use chronik_meta::{
-    AlterPartition, CodecError, Command, DelegationToken, Endpoint, FeatureLevel, Image, METADATA_LEVEL,
-    MetaStore, PartitionChange, StoreOptions,
+    AlterPartition, CodecError, Command, ConfigResourceKind, DelegationToken, Endpoint, FeatureLevel, Image,
+    METADATA_LEVEL, MetaStore, PartitionChange, StoreOptions,
 };
 
 fn fixtures(version: &str) -> PathBuf {
@@ -198,13 +198,30 @@ fn commands_on_history() -> Vec<Command> {
     vec![register_at(4), unfence, epoch(1), topic, epoch(2), Command::RaiseEpochs { by: 300 }]
 }
 
+/// The commands that came with data format 5.
+fn commands_on_resources() -> Vec<Command> {
+    let set = |kind, name: &str, config: &str, value: Option<&str>| Command::AlterResourceConfigs {
+        kind,
+        name: name.to_owned(),
+        changes: vec![(config.to_owned(), value.map(str::to_owned))],
+    };
+    vec![
+        register_at(5),
+        set(ConfigResourceKind::Group, "workers", "share.auto.offset.reset", Some("earliest")),
+        set(ConfigResourceKind::Group, "gone", "share.delivery.count.limit", Some("3")),
+        set(ConfigResourceKind::Group, "gone", "share.delivery.count.limit", None),
+        set(ConfigResourceKind::ClientMetrics, "all", "metrics", Some("*")),
+    ]
+}
+
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 4] {
+fn todays() -> [(&'static str, Vec<Command>); 5] {
     [
         ("v2", commands()),
         ("v3", commands_on_security()),
         ("v4", commands_on_features()),
         ("v5", commands_on_history()),
+        ("v6", commands_on_resources()),
     ]
 }
 
@@ -325,6 +342,17 @@ fn the_fixtures_of_version_5_are_read() {
     let position = image.position().unwrap();
     assert_eq!((image.level(), position.offset, position.epoch_start), (4, 6, 5));
     assert_eq!(image.partition("first", 0).unwrap().leader_epoch, 300);
+}
+
+#[test]
+fn the_fixtures_of_version_6_are_read() {
+    let image = read("v6", commands_on_resources().len());
+    let listed = |kind| {
+        let resources = image.configured_resources(kind);
+        resources.map(|(name, configs)| format!("{name} {configs:?}")).collect::<Vec<_>>()
+    };
+    assert_eq!(listed(ConfigResourceKind::Group), [r#"workers {"share.auto.offset.reset": "earliest"}"#]);
+    assert_eq!(listed(ConfigResourceKind::ClientMetrics), [r#"all {"metrics": "*"}"#]);
 }
 
 #[test]
