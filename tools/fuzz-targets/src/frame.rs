@@ -4,9 +4,6 @@ use bytes::Bytes;
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
-use chronik_protocol::messages::group_records::{
-    GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
-};
 use chronik_protocol::{
     Decode, Encode, Reader, Request, RequestHeader, Versioned, Writer, decode_member_payload, decode_payload,
     first_bytes,
@@ -16,7 +13,7 @@ use chronik_protocol::{
 const FRAME_MAX: u32 = 100 << 20;
 
 /// Reads `data` as the first bytes of a connection, as a request (header and body, without the length), as a response,
-/// and as group member payloads. Everything that decodes must survive a round trip.
+/// and as group records and member payloads. Everything that decodes must survive a round trip.
 pub fn frame(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let _ = first_bytes(data, FRAME_MAX);
@@ -72,10 +69,22 @@ fn write<T: Encode>(message: &T, version: i16) -> Bytes {
 }
 
 fn payloads(bytes: &Bytes) {
-    payload::<OffsetCommitKey>(bytes);
-    payload::<OffsetCommitValue>(bytes);
-    payload::<GroupMetadataKey>(bytes);
-    payload::<GroupMetadataValue>(bytes);
+    macro_rules! records {
+        ($($module:ident $($name:ident)*;)*) => {
+            $($(payload::<chronik_protocol::messages::$module::$name>(bytes);)*)*
+        };
+    }
+    records! {
+        group_records OffsetCommitKey OffsetCommitValue GroupMetadataKey GroupMetadataValue
+            ModernGroupKey ModernGroupEntryKey ShareStateKey;
+        consumer_group_records ConsumerGroupMetadataValue ConsumerGroupMemberMetadataValue
+            ConsumerGroupTargetAssignmentMetadataValue ConsumerGroupTargetAssignmentMemberValue
+            ConsumerGroupCurrentMemberAssignmentValue ConsumerGroupRegularExpressionValue;
+        share_group_records ShareGroupMetadataValue ShareGroupMemberMetadataValue
+            ShareGroupCurrentMemberAssignmentValue ShareStateValue ShareStateCall ShareStateResult;
+        streams_group_records StreamsGroupMetadataValue StreamsGroupMemberMetadataValue
+            StreamsGroupTargetAssignmentMemberValue StreamsGroupCurrentMemberAssignmentValue;
+    }
     let _ = decode_member_payload::<ConsumerProtocolSubscription>(bytes.clone());
     let _ = decode_member_payload::<ConsumerProtocolAssignment>(bytes.clone());
 }

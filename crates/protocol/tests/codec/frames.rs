@@ -13,7 +13,7 @@ use chronik_protocol::messages::produce::{
 use chronik_protocol::{ApiKey, Decode, Reader, RequestHeader, Str, request_frame, response_frame};
 
 /// Parses hexadecimal digits, ignoring spaces.
-fn hex(text: &str) -> Vec<u8> {
+pub fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }

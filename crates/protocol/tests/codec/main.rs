@@ -1,7 +1,8 @@
 //! Compares the codec with an independent implementation, kafka-protocol, and feeds it malformed input.
 //!
 //! An interpreter of the schema tables generates random messages ([`wire`]). Both codecs must decode the same bytes and
-//! re-encode them unchanged, which shows that each can read what the other writes.
+//! re-encode them unchanged, which shows that each can read what the other writes. Versions that kafka-protocol lacks
+//! have a sample from Apache Kafka's own codec (`Samples.java`).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test may end by panicking")]
 
@@ -31,8 +32,21 @@ struct Case {
     name: &'static str,
     versions: std::ops::RangeInclusive<i16>,
     ours: ReadAndWrite<DecodeError>,
-    their_versions: std::ops::RangeInclusive<i16>,
-    theirs: ReadAndWrite<String>,
+    /// `None` if the reference codec lacks the message.
+    theirs: Option<ReferenceCodec>,
+}
+
+struct ReferenceCodec {
+    versions: std::ops::RangeInclusive<i16>,
+    read_and_write: ReadAndWrite<String>,
+}
+
+impl Case {
+    /// Returns the reference codec's round-trip function, if it knows the message at this version.
+    fn theirs(&self, version: i16) -> Option<ReadAndWrite<String>> {
+        let theirs = self.theirs.as_ref()?;
+        theirs.versions.contains(&version).then_some(theirs.read_and_write)
+    }
 }
 
 fn ours<T: Decode + Encode>(bytes: Bytes, version: i16) -> Result<(Vec<u8>, usize), DecodeError> {
@@ -56,17 +70,37 @@ fn theirs<T: Decodable + Encodable + Debug>(
     Ok((out.to_vec(), bytes.len()))
 }
 
-fn case<O: Decode + Encode + Versioned, T: Decodable + Encodable + Debug + Message>(
+fn reference<T: Decodable + Encodable + Debug + Message>() -> ReferenceCodec {
+    ReferenceCodec { versions: T::VERSIONS.min..=T::VERSIONS.max, read_and_write: theirs::<T> }
+}
+
+fn case<O: Decode + Encode + Versioned>(
     module: &'static str,
     name: &'static str,
+    theirs: Option<ReferenceCodec>,
 ) -> Case {
-    let their_versions = T::VERSIONS.min..=T::VERSIONS.max;
-    Case { module, name, versions: O::VERSIONS, ours: ours::<O>, their_versions, theirs: theirs::<T> }
+    Case { module, name, versions: O::VERSIONS, ours: ours::<O>, theirs }
+}
+
+/// The reference codec of a message. It lacks the modules that are listed here.
+#[rustfmt::skip]
+macro_rules! reference {
+    (streams_group_describe $name:ident) => { None };
+    (streams_group_heartbeat $name:ident) => { None };
+    (streams_group_topology_description_update $name:ident) => { None };
+    (unregister_controller $name:ident) => { None };
+    ($module:ident $name:ident) => { Some(reference::<theirs::$name>()) };
 }
 
 macro_rules! cases {
     ($($module:ident $($name:ident)*;)*) => {
-        vec![$($(case::<messages::$module::$name, theirs::$name>(stringify!($module), stringify!($name)),)*)*]
+        vec![$($(case::<messages::$module::$name>(stringify!($module), stringify!($name), reference!($module $name)),)*)*]
+    };
+}
+
+macro_rules! record_cases {
+    ($($module:ident $($name:ident)*;)*) => {
+        vec![$($(case::<messages::$module::$name>(stringify!($module), stringify!($name), None),)*)*]
     };
 }
 
@@ -118,14 +152,38 @@ fn every_message_of_the_tables_is_tested() {
     }
 }
 
+/// Returns the messages that Apache Kafka encoded, each with its name and version.
+fn samples() -> Vec<(&'static str, i16, Vec<u8>)> {
+    let sample = |line: &'static str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        (words[0], words[1].parse().unwrap(), frames::hex(words[2]))
+    };
+    include_str!("samples.txt").lines().map(sample).collect()
+}
+
+#[test]
+fn samples_of_apache_kafka_round_trip() {
+    let cases = cases();
+    for (name, version, bytes) in samples() {
+        let case = cases.iter().find(|case| case.name == name).unwrap();
+        assert_eq!(
+            (case.ours)(Bytes::from(bytes.clone()), version),
+            Ok((bytes, 0)),
+            "{name} version {version}"
+        );
+    }
+}
+
 #[test]
 fn versions_known_to_both_are_many() {
-    // The reference codec stops at Kafka 4.1. Every message known to both it and the tables is compared.
-    let both: usize = cases()
-        .iter()
-        .map(|case| case.versions.clone().filter(|version| case.their_versions.contains(version)).count())
-        .sum();
-    let ours: usize = cases().iter().map(|case| case.versions.clone().count()).sum();
+    // The reference codec stops at Kafka 4.1. Later versions count if they have a sample.
+    let samples = samples();
+    let (mut both, mut ours) = (0, 0);
+    for case in cases() {
+        let has_sample = |version| samples.iter().any(|sample| (sample.0, sample.1) == (case.name, version));
+        both += case.versions.clone().filter(|v| case.theirs(*v).is_some() || has_sample(*v)).count();
+        ours += case.versions.clone().count();
+    }
     assert!(both * 100 >= ours * 95, "{both} of {ours}");
 }
 
@@ -138,8 +196,8 @@ proptest! {
             let bytes = Bytes::from(bytes);
             let at = format!("{} version {version} of seed {seed}", case.name);
             assert_eq!((case.ours)(bytes.clone(), version), Ok((bytes.to_vec(), 0)), "ours, {at}");
-            if case.their_versions.contains(&version) {
-                assert_eq!((case.theirs)(bytes.clone(), version), Ok((bytes.to_vec(), 0)), "theirs, {at}");
+            if let Some(theirs) = case.theirs(version) {
+                assert_eq!(theirs(bytes.clone(), version), Ok((bytes.to_vec(), 0)), "theirs, {at}");
             }
         });
     }
@@ -186,26 +244,30 @@ proptest! {
 
 #[test]
 fn group_records_round_trip() {
-    use chronik_protocol::messages::group_records::*;
-    let schemas = schemas();
-    let schema = schemas.iter().find(|schema| schema.module == "group_records").unwrap();
-    for block in schema.blocks.iter().filter(|block| block.role == Role::Data) {
-        let read_and_write = match block.body.name.as_str() {
-            "OffsetCommitKey" => ours::<OffsetCommitKey>,
-            "OffsetCommitValue" => ours::<OffsetCommitValue>,
-            "GroupMetadataKey" => ours::<GroupMetadataKey>,
-            "GroupMetadataValue" => ours::<GroupMetadataValue>,
-            other => panic!("{other} is not tested"),
-        };
-        for version in block.versions.first..=block.versions.last {
-            for seed in 0..50 {
-                let bytes = wire::message(schema, block, version, &mut Random(seed));
-                assert_eq!(
-                    read_and_write(Bytes::from(bytes.clone()), version),
-                    Ok((bytes, 0)),
-                    "{} version {version} of seed {seed}",
-                    block.body.name
-                );
+    let cases = record_cases! {
+        group_records OffsetCommitKey OffsetCommitValue GroupMetadataKey GroupMetadataValue
+            ModernGroupKey ModernGroupEntryKey ShareStateKey;
+        consumer_group_records ConsumerGroupMetadataValue ConsumerGroupMemberMetadataValue
+            ConsumerGroupTargetAssignmentMetadataValue ConsumerGroupTargetAssignmentMemberValue
+            ConsumerGroupCurrentMemberAssignmentValue ConsumerGroupRegularExpressionValue;
+        share_group_records ShareGroupMetadataValue ShareGroupMemberMetadataValue
+            ShareGroupCurrentMemberAssignmentValue ShareStateValue ShareStateCall ShareStateResult;
+        streams_group_records StreamsGroupMetadataValue StreamsGroupMemberMetadataValue
+            StreamsGroupTargetAssignmentMemberValue StreamsGroupCurrentMemberAssignmentValue;
+    };
+    for schema in schemas().iter().filter(|schema| schema.module.ends_with("group_records")) {
+        for block in schema.blocks.iter().filter(|block| block.role == Role::Data) {
+            let name = &block.body.name;
+            let case = cases.iter().find(|case| case.name == name);
+            let case = case.unwrap_or_else(|| panic!("{name} has no case"));
+            // A key's version is its record type. The types in use are at both ends of the range.
+            let is_used = |version: &i16| *version < 32 || *version >= 1000;
+            for version in case.versions.clone().filter(is_used) {
+                for seed in 0..50 {
+                    let bytes = wire::message(schema, block, version, &mut Random(seed));
+                    let result = (case.ours)(Bytes::from(bytes.clone()), version);
+                    assert_eq!(result, Ok((bytes, 0)), "{name} version {version} of seed {seed}");
+                }
             }
         }
     }

@@ -78,8 +78,11 @@ impl Wire<'_> {
 
     /// Writes a non-default value, because a tagged field with its default value is omitted.
     fn tagged_value(&mut self, field: &Field) {
-        assert!(field.null.is_none() || matches!(field.kind, Type::String | Type::Array(_)));
-        self.value(&field.kind, true);
+        let is_nullable_struct = field.null.is_some() && matches!(field.kind, Type::Struct(_));
+        if is_nullable_struct {
+            self.out.push(1);
+        }
+        self.value(&field.kind, !is_nullable_struct);
     }
 
     fn value(&mut self, kind: &Type, substantial: bool) {
