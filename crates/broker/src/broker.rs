@@ -28,6 +28,7 @@ use crate::administration::Administration;
 use crate::audit::{Audit, AuditEntry, HttpChange};
 use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
+use crate::client_metrics::ClientMetrics;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::fetches::Fetches;
 use crate::groups::{ConsumerGroups, Groups};
@@ -144,6 +145,7 @@ impl Broker {
         let parts = Arc::new(Parts {
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
             quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
+            client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),
             schemas: Arc::default(),
             requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
             fetches: Arc::new(Fetches::new(
@@ -373,6 +375,7 @@ impl Broker {
     pub fn write_metrics(&self, page: &mut MetricsPage) {
         self.parts.requests.write_metrics(page);
         self.parts.quotas.write_metrics(page);
+        self.parts.client_metrics.write_metrics(page);
         self.parts.access.write_metrics(page);
         self.parts.audit.write_metrics(page);
         self.parts.replicas.write_metrics(page);
@@ -510,6 +513,7 @@ impl Parts {
             self.balancer.on_settings();
             self.replicas.follow_cordon_and_maintenance(before, after);
         }
+        self.client_metrics.follow(before, after);
         self.quotas.follow(before, after);
         self.balancer.follow(after);
         let changes = Image::changed_partitions(before, after);

@@ -52,7 +52,7 @@ pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
 pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
-pub use metric_families::METRIC_SECTIONS;
+pub use metric_families::{CLIENT_FAMILIES, METRIC_SECTIONS};
 pub use node_calls::BESIDE_BROKER;
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};

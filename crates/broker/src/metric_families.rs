@@ -175,6 +175,20 @@ families! {
     METADATA_FENCED = counter "chronik_metadata_fenced_brokers" [], "Brokers that this node fenced as metadata leader";
 }
 
+families! {
+    CLIENT_SECTION, "Client metrics",
+    "Metrics that [clients push](../guides/client-metrics.md) to this node. A pushed series also has its attributes \
+     as labels.";
+    CLIENT_GAUGE = gauge "chronik_client_gauge" ["metric", "client_id", "client_instance_id", "principal"], "The latest value of a gauge that a client pushed";
+    CLIENT_COUNTER = counter "chronik_client_counter" ["metric", "client_id", "client_instance_id", "principal"], "The latest value of a cumulative counter that a client pushed";
+    CLIENT_INSTANCES = gauge "chronik_client_instances" [], "Client instances whose latest push has not expired";
+    CLIENT_PUSHES = counter "chronik_client_pushes" ["error"], "PushTelemetry requests, by error code; NONE counts the accepted ones";
+    CLIENT_DROPPED = counter "chronik_client_dropped_points" [], "Pushed data points that were dropped because of metrics.clients.max or the limits of one push";
+}
+
+/// The names of the families whose number of series is limited by `metrics.clients.max`.
+pub const CLIENT_FAMILIES: [&str; 2] = [CLIENT_GAUGE.name, CLIENT_COUNTER.name];
+
 /// All metric families of the broker, by section.
 pub const METRIC_SECTIONS: &[Section] = &[
     REQUEST_SECTION,
@@ -188,4 +202,5 @@ pub const METRIC_SECTIONS: &[Section] = &[
     COORDINATOR_SECTION,
     BALANCER_SECTION,
     QUORUM_SECTION,
+    CLIENT_SECTION,
 ];

@@ -8,6 +8,7 @@ use crate::access::Access;
 use crate::administration::Administration;
 use crate::audit::Audit;
 use crate::balancer::Balancer;
+use crate::client_metrics::ClientMetrics;
 use crate::cluster::Cluster;
 use crate::fetches::Fetches;
 use crate::groups::Groups;
@@ -37,6 +38,8 @@ pub(crate) struct Parts {
     pub(crate) audit: Arc<Audit>,
     /// Quotas and throttling.
     pub(crate) quotas: Arc<QuotaManager>,
+    /// Metrics that clients push.
+    pub(crate) client_metrics: Arc<ClientMetrics>,
     /// Request metrics and logging.
     pub(crate) requests: Arc<Requests>,
     /// The committed metadata, and the way to change it.

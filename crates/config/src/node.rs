@@ -598,7 +598,9 @@ node_settings! {
     metrics_partitions_max: usize = "metrics.partitions.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// The maximum number of series per consumer group and partition for each metric, like `metrics.partitions.max`.
     metrics_groups_max: usize = "metrics.groups.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
-    /// The maximum size of the metrics that a client pushes in one request (KIP-714), as sent.
+    /// The maximum number of series of client metrics (KIP-714) that the node exports. Further ones are dropped.
+    metrics_clients_max: usize = "metrics.clients.max", ValueType::Int { min: 0, max: 1_000_000 }, None, Some("10000"), AtStart, Observability;
+    /// The maximum size of the metrics that a client pushes in one request, both as sent and decompressed.
     telemetry_max_bytes: usize = "telemetry.max.bytes", ValueType::int_from(1), Bytes, Some("1MiB"), AtStart, Observability;
     /// A request that takes longer than this is logged with a latency breakdown; 0 disables the slow request log. The
     /// wait time requested by a fetch or a group member does not count.

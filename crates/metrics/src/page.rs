@@ -51,6 +51,31 @@ impl MetricsPage {
         self.repeat_under_deprecated_name(family, start);
     }
 
+    /// Like [`MetricsPage::lines`], with further labels for each metric, as names and values. The names must be valid
+    /// and distinct, and the family must have labels of its own.
+    pub fn lines_with_attributes<'a, const N: usize>(
+        &mut self,
+        family: &Family,
+        lines: impl IntoIterator<Item = ([&'a str; N], &'a [(String, String)], f64)>,
+    ) {
+        debug_assert!(N > 0 && family.labels.len() == N, "{}", family.name);
+        let (start, name) = (self.text.len(), family.line_name());
+        for (values, attributes, number) in lines {
+            if self.text.len() == start {
+                self.head(family);
+            }
+            self.text.push_str(&name);
+            let attributes = attributes.iter().map(|(label, value)| (label.as_str(), value.as_str()));
+            for (at, (label, value)) in
+                family.labels.iter().copied().zip(values).chain(attributes).enumerate()
+            {
+                self.text.push(if at == 0 { '{' } else { ',' });
+                self.label(label, value);
+            }
+            let _ = writeln!(self.text, "}} {number}");
+        }
+    }
+
     /// Writes a family of histograms, as [`MetricsPage::lines`] does.
     pub fn histograms<'a, const N: usize, S: AsRef<str>>(
         &mut self,

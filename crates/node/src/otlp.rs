@@ -39,6 +39,9 @@ impl Export {
             version: env!("CARGO_PKG_VERSION"),
             metrics_interval: std::time::Duration::from_millis(config.otlp_metrics_interval_ms),
             sections: crate::metric_sections(),
+            cardinality_limits: chronik_broker::CLIENT_FAMILIES
+                .map(|name| (name, config.metrics_clients_max))
+                .to_vec(),
             page: Box::new(move || chronik_http::NodeStatus::metrics(&*status)),
             runtime: tokio::runtime::Handle::current(),
         });

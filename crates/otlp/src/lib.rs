@@ -35,6 +35,8 @@ pub struct OtlpOptions {
     pub metrics_interval: Duration,
     /// All metric families.
     pub sections: Vec<Section>,
+    /// The maximum number of series of the families that may exceed the library's default of 2,000, by name.
+    pub cardinality_limits: Vec<(&'static str, usize)>,
     /// Returns the current metrics as OpenMetrics text.
     pub page: Box<dyn Fn() -> String + Send + Sync>,
     /// The runtime for connections to the collector.
@@ -80,7 +82,16 @@ impl Exporter {
     /// # Errors
     /// Fails if an endpoint is invalid. An unreachable collector is only logged later.
     pub fn start(options: OtlpOptions) -> Result<Self, OtlpError> {
-        let OtlpOptions { endpoints, node_id, version, metrics_interval, sections, page, runtime } = options;
+        let OtlpOptions {
+            endpoints,
+            node_id,
+            version,
+            metrics_interval,
+            sections,
+            cardinality_limits,
+            page,
+            runtime,
+        } = options;
         endpoints.iter().try_for_each(client::check)?;
         let client = CollectorClient::new(runtime);
         let resource = resource(node_id, version);
@@ -94,7 +105,15 @@ impl Exporter {
             traces = traces.with_batch_exporter(exporter);
         }
         let traces = traces.build();
-        let metrics = metrics::start(client, endpoints.metrics, resource, metrics_interval, &sections, page)?;
+        let metrics = metrics::start(
+            client,
+            endpoints.metrics,
+            resource,
+            metrics_interval,
+            &sections,
+            cardinality_limits,
+            page,
+        )?;
         let tracer = traces.tracer("chronik");
         Ok(Self { traces, tracer, metrics })
     }

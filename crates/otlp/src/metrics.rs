@@ -9,7 +9,7 @@ use opentelemetry::KeyValue;
 use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
 use opentelemetry_otlp::{ExporterBuildError, MetricExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::metrics::{PeriodicReader, SdkMeterProvider};
+use opentelemetry_sdk::metrics::{Instrument, PeriodicReader, SdkMeterProvider, Stream};
 use parking_lot::Mutex;
 
 use crate::client::CollectorClient;
@@ -58,9 +58,14 @@ pub(crate) fn start(
     resource: Resource,
     interval: Duration,
     sections: &[Section],
+    cardinality_limits: Vec<(&'static str, usize)>,
     source: Box<dyn Fn() -> String + Send + Sync>,
 ) -> Result<SdkMeterProvider, ExporterBuildError> {
-    let mut provider = SdkMeterProvider::builder().with_resource(resource);
+    let mut provider =
+        SdkMeterProvider::builder().with_resource(resource).with_view(move |instrument: &Instrument| {
+            let (_, limit) = cardinality_limits.iter().find(|(name, _)| *name == instrument.name())?;
+            Stream::builder().with_cardinality_limit(*limit).build().ok()
+        });
     if let Some(endpoint) = endpoint {
         let exporter = MetricExporter::builder()
             .with_http()

@@ -18,7 +18,8 @@ use prost::Message;
 
 static CONNECTIONS: Family = Family::gauge("chronik_connections", "Open connections", &["protocol"]);
 static APPENDED: Family = Family::counter("chronik_appended_batches", "Batches appended", &[]);
-static FAMILIES: [&Family; 2] = [&CONNECTIONS, &APPENDED];
+static PUSHED: Family = Family::gauge("chronik_client_gauge", "Pushed gauges", &["metric"]);
+static FAMILIES: [&Family; 3] = [&CONNECTIONS, &APPENDED, &PUSHED];
 
 /// Collects the path and body of each request, and responds with an empty message.
 fn collector() -> (SocketAddr, Receiver<(String, Vec<u8>)>) {
@@ -58,6 +59,8 @@ async fn a_collector_gets_traces_and_metrics() {
     let (address, requests) = collector();
     let sections = vec![Section { title: "Test", about: "", families: &FAMILIES }];
     let page = "chronik_connections{protocol=\"kafka\"} 3\nchronik_appended_batches_total 17\n# EOF\n";
+    let pushed = (0..2500).map(|index| format!("chronik_client_gauge{{metric=\"m\",topic=\"{index}\"}} 1\n"));
+    let page = pushed.collect::<String>() + page;
     let exporter = Exporter::start(OtlpOptions {
         endpoints: Endpoints::find(None, |name| {
             (name == "OTEL_EXPORTER_OTLP_ENDPOINT").then(|| format!("http://{address}"))
@@ -66,7 +69,8 @@ async fn a_collector_gets_traces_and_metrics() {
         version: "1.2.3",
         metrics_interval: Duration::from_secs(3600),
         sections,
-        page: Box::new(|| page.to_owned()),
+        cardinality_limits: vec![("chronik_client_gauge", 2500)],
+        page: Box::new(move || page.clone()),
         runtime: tokio::runtime::Handle::current(),
     })
     .unwrap();
@@ -129,6 +133,9 @@ async fn a_collector_gets_traces_and_metrics() {
     };
     assert_eq!(value("chronik_connections"), (Some(Value::AsDouble(3.0)), 1));
     assert_eq!(value("chronik_appended_batches"), (Some(Value::AsDouble(17.0)), 0));
+    let pushed = metrics.iter().find(|metric| metric.name == "chronik_client_gauge").unwrap();
+    let Some(Data::Gauge(pushed)) = &pushed.data else { panic!("{pushed:?}") };
+    assert_eq!(pushed.data_points.iter().filter(|point| point.attributes.len() == 2).count(), 2500);
 }
 
 /// Repeats the test in a process whose environment sets the service name.

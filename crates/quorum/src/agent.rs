@@ -59,6 +59,11 @@ impl Agent {
         {
             commands.push(Command::UnfenceBroker { id: self.context.me(), epoch: broker.epoch });
         }
+        // Enabled with the registration, so that the first client finds them.
+        let is_allowed = |due: &Command| {
+            !self.submitter.manual_feature_upgrades && self.context.image().check_level(due).is_ok()
+        };
+        commands.extend(next.due_features().filter(is_allowed));
         for result in self.submitter.commit(commands).await {
             result?;
         }

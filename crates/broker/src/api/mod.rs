@@ -68,10 +68,13 @@ mod p61_describe_producers;
 mod p64_unregister_broker;
 mod p65_describe_transactions;
 mod p66_list_transactions;
+mod p71_get_telemetry_subscriptions;
+mod p72_push_telemetry;
 mod p74_list_config_resources;
 mod p75_describe_topic_partitions;
 mod p80_add_raft_voter;
 mod p81_remove_raft_voter;
+mod p94_unregister_controller;
 mod recorded;
 mod repeats;
 mod transaction_requests;
@@ -217,10 +220,13 @@ serve! {
     UnregisterBroker 0..=0, p64_unregister_broker(administration), cluster Alter, recorded;
     DescribeTransactions 0..=0, p65_describe_transactions(transactions), each, unrecorded;
     ListTransactions 0..=2, p66_list_transactions(transactions), each, unrecorded;
+    GetTelemetrySubscriptions 0..=0, p71_get_telemetry_subscriptions(client_metrics), anyone, unrecorded;
+    PushTelemetry 0..=0, p72_push_telemetry(client_metrics), anyone, unrecorded;
     ListConfigResources 0..=1, p74_list_config_resources(cluster), cluster DescribeConfigs, unrecorded;
     DescribeTopicPartitions 0..=0, p75_describe_topic_partitions(cluster), each, unrecorded;
     AddRaftVoter 0..=1, p80_add_raft_voter(metadata), cluster Alter, recorded;
     RemoveRaftVoter 0..=0, p81_remove_raft_voter(metadata), cluster Alter, recorded;
+    UnregisterController 0..=0, p94_unregister_controller(metadata, administration), cluster Alter, recorded;
 }
 
 /// Returns the table in wire format. Like Kafka 4 (KAFKA-18659), it advertises Produce from version 0, because

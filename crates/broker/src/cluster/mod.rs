@@ -125,16 +125,21 @@ impl Cluster {
         self.metadata.image()
     }
 
-    /// Returns whether this node started less than `within` ago, and the cluster has not admitted it yet.
+    /// Returns whether this node started less than `within` ago, and the cluster has not admitted it or enabled
+    /// its features yet.
     pub(crate) fn is_starting(&self, within: Duration) -> bool {
         Duration::from_millis(self.node.now_ms().saturating_sub(self.started_ms)) < within
-            && self.metadata.quorum().not_ready().is_some()
+            && (self.metadata.quorum().not_ready().is_some() || self.metadata.has_due_features())
     }
 
-    /// Waits up to `most` for the cluster to form and admit this node.
+    /// Waits up to `most` for the cluster to form, admit this node and enable its features. A client that finds a
+    /// group protocol disabled does not retry.
     pub(crate) async fn formed(&self, most: Duration) {
         // After a timeout, the caller sees the state in the metadata.
         let _ = self.metadata.quorum().wait_ready(most).await;
+        while self.is_starting(most) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Returns the brokers to list for clients: the unfenced and the recently fenced ones. Brokers without the client's

@@ -56,6 +56,7 @@ pub(crate) type Follow = Box<dyn Fn(&Image, &Arc<Image>) + Send + Sync>;
 pub(crate) struct Metadata {
     quorum: Quorum,
     followed: Arc<AppliedImage>,
+    manual_feature_upgrades: bool,
 }
 
 /// The latest image that the node has applied.
@@ -122,7 +123,7 @@ impl Metadata {
             on_restart: options.membership.on_restart,
         })
         .await?;
-        Ok(Self { quorum, followed })
+        Ok(Self { quorum, followed, manual_feature_upgrades: options.manual_feature_upgrades })
     }
 
     /// Applies the current image and all later ones through `follow`. The current one is applied when this returns.
@@ -140,6 +141,11 @@ impl Metadata {
     /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.quorum.image()
+    }
+
+    /// Returns whether the metadata leader is about to enable features.
+    pub(crate) fn has_due_features(&self) -> bool {
+        !self.manual_feature_upgrades && self.image().due_features().is_some()
     }
 
     /// Commits and applies commands, with one result each. The node serves the new state once this completes.

@@ -71,7 +71,7 @@ async fn create(
     broker.send(7, &request).await.topics
 }
 
-async fn describe(broker: &TestBroker, kind: i8, name: &str) -> DescribeConfigsResult {
+pub(crate) async fn describe(broker: &TestBroker, kind: i8, name: &str) -> DescribeConfigsResult {
     let resource = DescribeConfigsResource {
         resource_type: kind,
         resource_name: Str::from(name),
@@ -82,12 +82,12 @@ async fn describe(broker: &TestBroker, kind: i8, name: &str) -> DescribeConfigsR
     broker.send(4, &request).await.results.remove(0)
 }
 
-fn value(result: &DescribeConfigsResult, name: &str) -> (String, i8) {
+pub(crate) fn value(result: &DescribeConfigsResult, name: &str) -> (String, i8) {
     let config = result.configs.iter().find(|config| *config.name == *name).unwrap();
     (config.value.clone().unwrap_or_default().to_string(), config.config_source)
 }
 
-async fn alter(
+pub(crate) async fn alter(
     broker: &TestBroker,
     kind: i8,
     name: &str,

@@ -49,6 +49,7 @@ use chronik_protocol::messages::offset_delete::{
 use chronik_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use chronik_protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use chronik_protocol::messages::unregister_broker::UnregisterBrokerRequest;
+use chronik_protocol::messages::unregister_controller::UnregisterControllerRequest;
 use chronik_protocol::messages::update_features::{FeatureUpdate, UpdateFeaturesRequest};
 use chronik_protocol::{Request, Str};
 use chronik_records::Batches;
@@ -396,6 +397,10 @@ async fn acls_quotas_and_the_cluster() {
         [
             "User:admin UnregisterBroker: Alter Cluster kafka-cluster failed, BROKER_ID_NOT_REGISTERED, broker 7"
         ]
+    );
+    assert_eq!(
+        world.by_alice(0, &UnregisterControllerRequest { controller_id: 7 }).await,
+        [format!("User:alice UnregisterController: Alter Cluster {denied}, controller 7")]
     );
     let request = RemoveRaftVoterRequest { voter_id: 1, ..Default::default() };
     assert_eq!(

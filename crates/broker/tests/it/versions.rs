@@ -108,15 +108,6 @@ async fn a_client_that_expects_another_node_must_rebootstrap() {
 async fn features_match_the_emulated_kafka_version() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path(), &[]).await;
-    // The cluster finalizes it once all of its nodes have reported support.
-    while !api_versions(&broker, 5, None, -1)
-        .await
-        .finalized_features
-        .iter()
-        .any(|f| &*f.name == "transaction.version")
-    {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
     for version in 3..=5 {
         let response = api_versions(&broker, version, None, -1).await;
         let finalized: Vec<_> = response
@@ -126,9 +117,9 @@ async fn features_match_the_emulated_kafka_version() {
             .collect();
         // No release of Kafbat UI up to 1.5 knows level 30: it would offer neither quotas nor ACL changes.
         assert!(finalized.contains(&("metadata.version", 29, 29)), "{finalized:?}");
-        // Clients that see these would use unsupported APIs.
-        for absent in ["group.version", "share.version", "streams.version"] {
-            assert!(finalized.iter().all(|(name, ..)| *name != absent), "{absent}");
+        // A new node has enabled these before its first request.
+        for enabled in [("group.version", 1, 1), ("share.version", 2, 2), ("streams.version", 1, 1)] {
+            assert!(finalized.contains(&enabled), "{finalized:?}");
         }
         assert!(finalized.contains(&("transaction.version", 2, 2)), "{finalized:?}");
         let supported = response.supported_features.iter().map(|f| (&*f.name, f.min_version, f.max_version));
