@@ -132,7 +132,10 @@ const LOG: DependencyTable = &[
 /// The broker's components, each with its own interface, and the layers between them and the requests.
 const BROKER: DependencyTable = &[
     ("access", &["audit", "metadata", "metric_families", "node", "outcome", "settings", "tokens"]),
-    ("administration", &["audit", "metadata", "node", "refusal", "settings", "topic_names", "util"]),
+    (
+        "administration",
+        &["audit", "client_metrics", "metadata", "node", "refusal", "settings", "topic_names", "util"],
+    ),
     (
         "api",
         &[
@@ -140,6 +143,7 @@ const BROKER: DependencyTable = &[
             "administration",
             "audit",
             "call",
+            "client_metrics",
             "cluster",
             "coordinators",
             "fetches",
@@ -178,6 +182,7 @@ const BROKER: DependencyTable = &[
             "audit",
             "audit_topic",
             "balancer",
+            "client_metrics",
             "cluster",
             "dispatch",
             "fetches",
@@ -200,6 +205,7 @@ const BROKER: DependencyTable = &[
         ],
     ),
     ("call", &["access", "outcome"]),
+    ("client_metrics", &["access", "call", "metric_families", "node", "refusal"]),
     ("cluster", &["access", "metadata", "node"]),
     ("coordinators", &["administration", "audit", "metadata", "node", "replicas", "settings", "util"]),
     ("dispatch", &["access", "api", "call", "outcome", "parts", "requests"]),
@@ -221,6 +227,7 @@ const BROKER: DependencyTable = &[
             "administration",
             "audit",
             "balancer",
+            "client_metrics",
             "cluster",
             "fetches",
             "groups",

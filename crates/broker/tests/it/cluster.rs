@@ -46,7 +46,6 @@ use chronik_protocol::messages::produce::{
 };
 use chronik_protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use chronik_protocol::messages::unregister_broker::UnregisterBrokerRequest;
-use chronik_protocol::messages::unregister_controller::UnregisterControllerRequest;
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_status::{MetadataRole, PromoteRequest};
 
@@ -625,27 +624,6 @@ async fn a_broker_that_is_gone_is_forgotten_once_it_holds_nothing() {
     assert_eq!(broker.send(6, &delete).await.responses[0].error_code, 0);
     assert_eq!(unregister(OTHER).await, 0);
     assert!(image(&broker).broker(OTHER).is_none());
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_a_dedicated_controller_without_a_vote_is_unregistered_as_a_controller() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = start(directory.path()).await;
-    let endpoints = feature_endpoints().chain([Endpoint::controller_only()]).collect();
-    let id = Uuid([3; 16]);
-    decide(&broker, Command::RegisterBroker { id: 3, rack: None, endpoints, incarnation: id, directory: id })
-        .await;
-    for (controller_id, expected) in [
-        (1, ErrorCode::InvalidRequest),
-        (OTHER, ErrorCode::ControllerIdNotRegistered),
-        (3, ErrorCode::None),
-        (3, ErrorCode::ControllerIdNotRegistered),
-    ] {
-        let response = broker.send(0, &UnregisterControllerRequest { controller_id }).await;
-        assert_eq!(response.error_code, expected.code(), "{controller_id}");
-    }
-    assert_eq!(image(&broker).brokers().map(|node| node.id).collect::<Vec<_>>(), [1, OTHER]);
     broker.stop().await;
 }
 

@@ -10,6 +10,7 @@ mod authentication;
 mod client_metrics;
 mod cluster;
 mod common;
+mod controllers;
 mod docs;
 mod errors;
 mod group_configs;
