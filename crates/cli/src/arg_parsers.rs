@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronik_base::units;
+use chronik_client::GroupType;
 use chronik_config::ValueType;
 
 /// The maximum timeout of a request, which carries its milliseconds in 32 bits.
@@ -81,6 +82,30 @@ pub fn group_state(text: &str) -> Result<String, String> {
     ];
     let state = STATES.into_iter().find(|state| state.eq_ignore_ascii_case(text.trim()));
     state.map(str::to_owned).ok_or_else(|| format!("expected one of {}", STATES.join(", ")))
+}
+
+/// Parses a group type, ignoring case.
+///
+/// # Errors
+/// A message that lists the valid types.
+pub fn group_type(text: &str) -> Result<GroupType, String> {
+    let types = || GroupType::ALL.map(GroupType::name).join(", ");
+    GroupType::from_name(text.trim()).ok_or_else(|| format!("expected one of {}", types()))
+}
+
+/// Parses a group config into its name and its value in wire form. Durations may have a unit.
+///
+/// # Errors
+/// A message that describes the expected form. The broker validates names and ranges.
+pub fn group_config(text: &str) -> Result<(String, String), String> {
+    let (name, value) =
+        pair(text).ok_or("expected NAME=VALUE, for example share.record.lock.duration.ms=45s")?;
+    if !name.ends_with(".ms") || value.trim().parse::<i64>().is_ok() {
+        return Ok((name, value));
+    }
+    let duration =
+        units::duration(&value).ok_or("expected milliseconds, or a duration such as 500ms or 45s")?;
+    Ok((name, duration.as_millis().to_string()))
 }
 
 /// Parses a record header into its name and value.

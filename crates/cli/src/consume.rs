@@ -14,10 +14,10 @@ use clap::Args;
 use crate::arg_parsers::{self, Separator};
 use crate::connect::{self, ConnectArgs};
 use crate::schema::{DecodedPart, SchemaReader, record_part, registry_url};
-use crate::{names, output};
+use crate::{consume_share, names, output};
 
 const EXAMPLES: &str = "Prints the existing records and exits; with --follow it runs until interrupted. It does not join a group or
-commit offsets.
+commit offsets, unless --share-group is given.
 
 Examples:
   chronik consume orders
@@ -27,6 +27,7 @@ Examples:
   chronik consume orders --from 2026-01-31T12:00:00Z
   chronik consume orders --key-separator : > orders.txt          (the input format of `chronik produce`)
   chronik consume orders --schema                                (Avro, Protobuf and JSON Schema, as JSON)
+  chronik consume jobs --share-group workers --follow            (each record goes to one of the group's members)
 
 --schema decodes values that reference a registered schema, in a prefix or in a header.
 Other values are printed unchanged.";
@@ -40,9 +41,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub struct ConsumeArgs {
     /// The topic
     #[arg(value_parser = topic_name)]
-    topic: String,
+    pub(crate) topic: String,
     #[command(flatten)]
-    cluster: ConnectArgs,
+    pub(crate) cluster: ConnectArgs,
     /// Only this partition
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<i32>)]
     partition: Option<i32>,
@@ -50,12 +51,17 @@ pub struct ConsumeArgs {
     /// 1h (ago), or @MILLISECONDS since the Unix epoch
     #[arg(long, default_value = "earliest", value_parser = parse_from)]
     from: StartPosition,
+    /// Join this share group, and acknowledge each record after printing it. Without --follow, exit after a second
+    /// without records
+    #[arg(long, value_name = "GROUP", value_parser = arg_parsers::group)]
+    #[arg(conflicts_with_all = ["partition", "from", "uncommitted"])]
+    share_group: Option<String>,
     /// Wait for new records at the end of the log
     #[arg(long, short)]
-    follow: bool,
+    pub(crate) follow: bool,
     /// Exit after this many records
     #[arg(long, short = 'n', value_name = "N", value_parser = arg_parsers::number::<u64>)]
-    max: Option<u64>,
+    pub(crate) max: Option<u64>,
     /// Include records of open and aborted transactions (read_uncommitted)
     #[arg(long)]
     uncommitted: bool,
@@ -140,7 +146,32 @@ pub fn run(args: &ConsumeArgs) -> ExitCode {
 
 async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
     let topic = names::topic(client, &args.topic, false).await?;
-    let mut partitions: Vec<i32> = topic.partitions.into_keys().collect();
+    let mut schemas = match args.schema.as_slice() {
+        [] => None,
+        parts => Some(SchemaReader::new(&args.cluster, &args.schema_registry, &args.topic, parts)?),
+    };
+    let failure = match &args.share_group {
+        Some(group) => consume_share::run(args, client, group, &mut schemas).await,
+        None => read(args, client, topic.partitions.into_keys().collect(), &mut schemas).await,
+    };
+    if let Some(schemas) = schemas {
+        schemas.finish();
+    }
+    let is_unread = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
+    match failure {
+        // The reader closed the pipe.
+        Err(error) if error.downcast_ref().is_some_and(is_unread) => Ok(()),
+        other => other,
+    }
+}
+
+/// Prints the records of a topic with these partitions, outside any group.
+async fn read(
+    args: &ConsumeArgs,
+    client: &Client,
+    mut partitions: Vec<i32>,
+    schemas: &mut Option<SchemaReader>,
+) -> anyhow::Result<()> {
     if let Some(wanted) = args.partition {
         let last = partitions.last().copied().unwrap_or_default();
         anyhow::ensure!(
@@ -154,15 +185,11 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
     let options = ReadOptions { read_committed: args.is_read_committed()?, ..ReadOptions::default() };
     let mut left = args.max.unwrap_or(u64::MAX);
     let mut reader = client.read(&args.topic, positions, options);
-    let mut schemas = match args.schema.as_slice() {
-        [] => None,
-        parts => Some(SchemaReader::new(&args.cluster, &args.schema_registry, &args.topic, parts)?),
-    };
     let (mut failure, mut last_response_at) = (Ok(()), Instant::now());
     while left > 0 && failure.is_ok() {
         let mut stdout = std::io::stdout().lock();
         let read = reader.poll(|partition, record| {
-            failure = show(args, schemas.as_mut(), &mut stdout, partition, record);
+            failure = show(args, schemas.as_mut(), &mut stdout, partition, record, None);
             left -= 1;
             left > 0 && failure.is_ok()
         });
@@ -180,15 +207,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
             break;
         }
     }
-    if let Some(schemas) = schemas {
-        schemas.finish();
-    }
-    let is_unread = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
-    match failure {
-        // The reader closed the pipe.
-        Err(error) if error.downcast_ref().is_some_and(is_unread) => Ok(()),
-        other => other,
-    }
+    failure
 }
 
 /// Returns whether no node was reachable, or a node disconnected before responding.
@@ -241,12 +260,14 @@ async fn starts(
     Ok(positions)
 }
 
-fn show(
+/// Prints a record. Only share groups have a `delivery_count`.
+pub(crate) fn show(
     args: &ConsumeArgs,
     schemas: Option<&mut SchemaReader>,
     out: &mut impl Write,
     partition: i32,
     record: &Record<'_>,
+    delivery_count: Option<i16>,
 ) -> anyhow::Result<()> {
     let (mut key, mut value) = (None, None);
     if let Some(schemas) = schemas {
@@ -255,7 +276,7 @@ fn show(
         }
         value = schemas.read(RecordPart::Value, partition, record)?;
     }
-    Ok(print(args, out, partition, record, key, value)?)
+    Ok(print(args, out, partition, record, delivery_count, key, value)?)
 }
 
 fn print(
@@ -263,11 +284,16 @@ fn print(
     out: &mut impl Write,
     partition: i32,
     record: &Record<'_>,
+    delivery_count: Option<i16>,
     key: Option<DecodedPart>,
     value: Option<DecodedPart>,
 ) -> io::Result<()> {
     if args.cluster.json {
-        serde_json::to_writer(&mut *out, &as_json(&args.topic, partition, record, key, value))?;
+        let mut json = as_json(&args.topic, partition, record, key, value);
+        if let Some(count) = delivery_count {
+            json.add_delivery_count(count);
+        }
+        serde_json::to_writer(&mut *out, &json)?;
     } else {
         let separator = args.key_separator.as_ref().map(|separator| &separator.0[..]);
         if let Some(separator) = separator.or(args.keys.then_some(b"\t")) {

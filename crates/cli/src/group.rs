@@ -1,9 +1,10 @@
-//! `chronik group`: lists, describes, resets and deletes consumer groups of any Kafka cluster.
+//! `chronik group`: lists, describes, configures, resets and deletes groups of every type, in any Kafka cluster.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use chronik_base::ErrorCode;
-use chronik_client::{Client, GroupListing, To};
+use chronik_base::{ErrorCode, topic_name};
+use chronik_client::{Client, ClientError, ConfigOwner, GroupListing, GroupType, To};
 use chronik_config::nearest;
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -16,9 +17,12 @@ use crate::{arg_parsers, output};
 
 const EXAMPLES: &str = "Examples:
   chronik group list --state Stable
+  chronik group list --type share,streams
   chronik group describe billing
+  chronik group alter workers --set share.auto.offset.reset=earliest --set share.record.lock.duration.ms=45s
   chronik group reset-offsets billing --topic orders --to-earliest             (dry run)
   chronik group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute
+  chronik group delete-offsets billing --topic orders
   chronik group delete billing";
 
 /// Arguments of `chronik group`.
@@ -35,18 +39,50 @@ pub struct GroupArgs {
 enum GroupCommand {
     /// List groups
     List {
-        /// Only groups in this state: Empty, PreparingRebalance, CompletingRebalance, Stable, Dead
+        /// Only groups in this state: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling,
+        /// NotReady, Stable, Dead
         #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = arg_parsers::group_state)]
         state: Vec<String>,
+        /// Only groups of this type: classic, consumer, share, streams
+        #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', value_parser = arg_parsers::group_type)]
+        types: Vec<GroupType>,
     },
-    /// Show a group's members, committed offsets and lag
+    /// Show a group's members, offsets, lag and config overrides, and why members get no records
     Describe {
         /// Groups
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Reset the committed offsets of an empty group
+    /// Show all configs of a group, which need not exist
+    Configs {
+        /// The group
+        #[arg(value_parser = arg_parsers::group)]
+        group: String,
+    },
+    /// Set and unset configs of a group, which need not exist
+    Alter {
+        /// The group
+        #[arg(value_parser = arg_parsers::group)]
+        group: String,
+        /// Set a config; durations may have a unit (consumer.session.timeout.ms=1m)
+        #[arg(long, value_name = "NAME=VALUE", value_parser = arg_parsers::group_config)]
+        #[arg(required_unless_present = "unset")]
+        set: Vec<(String, String)>,
+        /// Reset a config to the broker's default
+        #[arg(long, value_name = "NAME")]
+        unset: Vec<String>,
+    },
+    /// Reset the offsets of an empty group
     ResetOffsets(ResetOffsetsArgs),
+    /// Delete a group's offsets in topics that it no longer consumes
+    DeleteOffsets {
+        /// The group; a share group must have no active members
+        #[arg(value_parser = arg_parsers::group)]
+        group: String,
+        /// A topic
+        #[arg(long, value_name = "TOPIC", required = true, value_parser = topic_name)]
+        topic: Vec<String>,
+    },
     /// Delete empty groups and their offsets
     Delete {
         /// Groups
@@ -59,14 +95,23 @@ enum GroupCommand {
 pub fn run(args: &GroupArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            GroupCommand::List { .. } | GroupCommand::Describe { .. } => args.cluster.connect().await?,
+            GroupCommand::List { .. } | GroupCommand::Describe { .. } | GroupCommand::Configs { .. } => {
+                args.cluster.connect().await?
+            }
             _ => args.cluster.connect_to_change().await?,
         };
         match &args.action {
-            GroupCommand::List { state } => list(args, &client, state).await,
+            GroupCommand::List { state, types } => list(args, &client, state, types).await,
             GroupCommand::Describe { groups } => {
                 group_describe::run(args.cluster.json, &client, groups).await
             }
+            GroupCommand::Configs { group } => configs(args, &client, group).await,
+            GroupCommand::Alter { group, set, unset } => {
+                client.alter_configs(ConfigOwner::Group(group), set, unset, false).await?;
+                print_done(args, "altered", vec![group]);
+                Ok(ExitCode::SUCCESS)
+            }
+            GroupCommand::DeleteOffsets { group, topic } => delete_offsets(args, &client, group, topic).await,
             GroupCommand::ResetOffsets(reset) => group_reset::run(args.cluster.json, &client, reset).await,
             GroupCommand::Delete { groups } => delete(args, &client, groups).await,
         }
@@ -78,10 +123,16 @@ pub fn named(group: &str) -> String {
     if group.is_empty() { "group \"\"".to_owned() } else { format!("group {group}") }
 }
 
-async fn list(args: &GroupArgs, client: &Client, states: &[String]) -> anyhow::Result<ExitCode> {
+async fn list(
+    args: &GroupArgs,
+    client: &Client,
+    states: &[String],
+    types: &[GroupType],
+) -> anyhow::Result<ExitCode> {
     let GroupListing { mut groups, rejections: refused } = client.groups(states).await?;
     let mut rejections = RejectionCounter::default();
     refused.iter().for_each(|error| rejections.note(error));
+    groups.retain(|group| types.is_empty() || types.contains(&group.group_type()));
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     if args.cluster.json {
         output::json(&groups);
@@ -118,10 +169,50 @@ async fn delete(args: &GroupArgs, client: &Client, groups: &[String]) -> anyhow:
             }
         }
     }
-    if args.cluster.json {
-        output::json(&deleted);
-    } else {
-        deleted.iter().for_each(|group| output::line(&format!("deleted {group}")));
-    }
+    print_done(args, "deleted", deleted);
     Ok(rejections.exit_code())
+}
+
+async fn delete_offsets(
+    args: &GroupArgs,
+    client: &Client,
+    group: &str,
+    topics: &[String],
+) -> anyhow::Result<ExitCode> {
+    let mut rejections = RejectionCounter::default();
+    let mut deleted = Vec::new();
+    for topic in topics {
+        match client.delete_offsets(group, topic).await {
+            Ok(()) => deleted.push(topic),
+            Err(ClientError::Refused { what, code, message }) => {
+                let message = hint(client, code, group).await.or(message);
+                rejections.check(code, message.as_deref(), || what);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    print_done(args, "deleted the offsets in", deleted);
+    Ok(rejections.exit_code())
+}
+
+async fn configs(args: &GroupArgs, client: &Client, group: &str) -> anyhow::Result<ExitCode> {
+    let configs = client.configs(ConfigOwner::Group(group), None).await?;
+    let by_name: BTreeMap<&str, Option<&str>> =
+        configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
+    if args.cluster.json {
+        output::json(&by_name);
+    } else {
+        by_name
+            .iter()
+            .for_each(|(name, value)| output::line(&format!("{name} = {}", value.unwrap_or_default())));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_done(args: &GroupArgs, done: &str, names: Vec<&String>) {
+    if args.cluster.json {
+        output::json(&names);
+    } else {
+        names.iter().for_each(|name| output::line(&format!("{done} {name}")));
+    }
 }

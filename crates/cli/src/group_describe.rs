@@ -1,12 +1,21 @@
-//! `chronik group describe`: the members of a group, its committed offsets, and its lag.
+//! `chronik group describe`: the members of a group, its offsets, its lag and its config overrides.
 
 use std::process::ExitCode;
 
-use chronik_client::{Client, ClientError, GroupDescription};
+use chronik_client::{Client, ClientError, GroupDescription, GroupType};
+use serde::Serialize;
 
 use crate::connect::RejectionCounter;
 use crate::group::{hint, named};
 use crate::output;
+use crate::topic_describe::ConfigOverride;
+
+#[derive(Serialize)]
+struct ConfiguredGroup {
+    #[serde(flatten)]
+    group: GroupDescription,
+    configs: Vec<ConfigOverride>,
+}
 
 /// Prints groups.
 pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::Result<ExitCode> {
@@ -14,7 +23,14 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
     let mut all = Vec::new();
     for group in groups {
         match client.describe_group(group).await {
-            Ok(described) => all.push(described),
+            Ok(described) => {
+                // Configs do not apply to classic groups, and older brokers have none.
+                let is_classic = described.r#type == GroupType::Classic;
+                let set = if is_classic { Vec::new() } else { client.group_overrides(group).await? };
+                let configs =
+                    set.into_iter().map(|(name, value)| ConfigOverride { name, value: Some(value) });
+                all.push(ConfiguredGroup { group: described, configs: configs.collect() });
+            }
             Err(ClientError::Refused { code, message, .. }) => {
                 let message = hint(client, code, group).await.or(message);
                 rejections.check(code, message.as_deref(), || named(group));
@@ -30,8 +46,17 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
     Ok(rejections.exit_code())
 }
 
-fn print(group: &GroupDescription) {
+fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
     output::line(&format!("group {} ({}), {} members", group.group, group.state, group.members.len()));
+    if let Some(epoch) = group.epoch {
+        let assignor =
+            if group.protocol.is_empty() { String::new() } else { format!(", assignor {}", group.protocol) };
+        output::line(&format!("  type {}, epoch {epoch}{assignor}", group.r#type.name()));
+    }
+    for config in configs {
+        output::line(&format!("  {} = {}", config.name, config.value.as_deref().unwrap_or_default()));
+    }
+    let is_share = group.r#type == GroupType::Share;
     let number = |offset: Option<i64>| offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
     let rows = group.offsets.iter().map(|offset| {
         [
@@ -43,12 +68,23 @@ fn print(group: &GroupDescription) {
             offset.client_id.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     });
-    output::table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "CLIENT"], rows);
+    let position = if is_share { "START" } else { "COMMITTED" };
+    output::table(["TOPIC", "PARTITION", position, "END", "LAG", "CLIENT"], rows);
     if !group.members.is_empty() {
         let rows = group.members.iter().map(|member| {
             let instance = member.instance_id.clone().unwrap_or_else(|| "-".to_owned());
             [member.id.clone(), instance, member.host.clone(), member.partitions.len().to_string()]
         });
         output::table(["MEMBER", "INSTANCE", "HOST", "PARTITIONS"], rows);
+    }
+    for member in &group.members {
+        for (role, tasks) in [("active", &member.active_tasks), ("standby", &member.standby_tasks)] {
+            if let Some(tasks) = tasks.as_ref().filter(|tasks| !tasks.is_empty()) {
+                output::line(&format!("member {} has {role} tasks {}", member.id, tasks.join(", ")));
+            }
+        }
+        if let Some(problem) = &member.problem {
+            output::line(&format!("member {}: {problem}", member.id));
+        }
     }
 }

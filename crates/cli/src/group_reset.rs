@@ -1,4 +1,4 @@
-//! `chronik group reset-offsets`: resets the committed offsets of a group.
+//! `chronik group reset-offsets`: resets the committed offsets of a group, or the start offsets of a share group.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{anyhow, ensure};
 use chronik_base::topic_name;
 use chronik_client::timestamp;
-use chronik_client::{Client, MoveTo, OffsetMove, TopicPartition};
+use chronik_client::{Client, MoveTo, TopicPartition};
 use clap::Args;
 
 use crate::connect::RejectionCounter;
@@ -26,6 +26,9 @@ pub struct ResetOffsetsArgs {
     all_topics: bool,
     #[command(flatten)]
     target: ResetTargetArgs,
+    /// Create the group as a share group if it does not exist; the type of an existing group is detected
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets; without this flag, only show them
     #[arg(long)]
     execute: bool,
@@ -67,12 +70,12 @@ impl ResetTargetArgs {
 
 /// Runs the command.
 pub async fn run(is_json: bool, client: &Client, reset: &ResetOffsetsArgs) -> anyhow::Result<ExitCode> {
-    let committed = client.committed_offsets(&reset.group).await?;
-    let partitions = partitions(client, reset, &committed).await?;
-    let moves = client.plan_moves(&partitions, &committed, reset.target.position()).await?;
+    let positions = client.group_positions(&reset.group, reset.share).await?;
+    let partitions = partitions(client, reset, &positions.committed).await?;
+    let moves = client.plan_moves(&partitions, &positions.committed, reset.target.position()).await?;
     let mut rejections = RejectionCounter::default();
     if reset.execute {
-        let refused = client.commit_offsets(&reset.group, moves.iter().map(OffsetMove::commit)).await?;
+        let refused = client.reset_offsets(&positions, &moves).await?;
         refused.iter().for_each(|error| rejections.note(error));
     }
     if is_json {

@@ -7,6 +7,7 @@ mod completions;
 mod config;
 mod connect;
 mod consume;
+mod consume_share;
 mod elect;
 mod group;
 mod group_describe;
@@ -75,7 +76,7 @@ enum TopLevelCommand {
     Topic(topic::TopicArgs),
     /// Show cluster health, reassign replicas, and manage nodes and voters
     Cluster(cluster::ClusterArgs),
-    /// List, describe, reset and delete consumer groups
+    /// List, describe, configure, reset and delete consumer, share and Streams groups
     Group(group::GroupArgs),
     /// List, describe and abort transactions
     Transaction(transaction::TransactionArgs),

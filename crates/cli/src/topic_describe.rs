@@ -26,10 +26,11 @@ struct TopicDetails {
     partitions: Vec<PartitionDetails>,
 }
 
+/// A config that is set for a topic or a group.
 #[derive(Serialize)]
-struct ConfigOverride {
-    name: String,
-    value: Option<String>,
+pub struct ConfigOverride {
+    pub name: String,
+    pub value: Option<String>,
 }
 
 #[derive(Serialize)]

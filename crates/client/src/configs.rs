@@ -1,4 +1,4 @@
-//! Topic and broker configs.
+//! Topic, broker and group configs.
 
 use chronik_base::NodeId;
 use chronik_protocol::Str;
@@ -14,6 +14,10 @@ use crate::{Client, ClientError, To};
 /// The config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+
+/// The DescribeConfigs source of a group's override.
+const SET_FOR_THE_GROUP: i8 = 8;
 
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
@@ -28,6 +32,8 @@ pub enum ConfigOwner<'a> {
     Broker(NodeId),
     /// The cluster-wide defaults for brokers.
     AllBrokers,
+    /// A group, which need not exist.
+    Group(&'a str),
 }
 
 impl ConfigOwner<'_> {
@@ -36,6 +42,7 @@ impl ConfigOwner<'_> {
             Self::Topic(name) => (TOPIC, Str::from(name)),
             Self::Broker(id) => (BROKER, Str::from(id.to_string())),
             Self::AllBrokers => (BROKER, Str::EMPTY),
+            Self::Group(name) => (GROUP, Str::from(name)),
         }
     }
 
@@ -44,6 +51,7 @@ impl ConfigOwner<'_> {
             Self::Topic(name) => format!("topic {name}"),
             Self::Broker(id) => format!("broker {id}"),
             Self::AllBrokers => "all brokers".to_owned(),
+            Self::Group(name) => format!("group {name}"),
         })
     }
 }
@@ -71,6 +79,23 @@ impl Client {
             configs.extend(result.configs);
         }
         Ok(configs)
+    }
+
+    /// Returns the name and value of each config that is set for a group. Returns none if the principal may not describe
+    /// them, or the broker has no group configs.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn group_overrides(&self, group: &str) -> Result<Vec<(String, String)>, ClientError> {
+        let configs = match self.configs(ConfigOwner::Group(group), None).await {
+            Err(ClientError::Refused { .. }) => Vec::new(),
+            configs => configs?,
+        };
+        let set = configs.iter().filter(|config| config.config_source == SET_FOR_THE_GROUP);
+        let pair = |config: &DescribeConfigsResourceResult| {
+            (config.name.to_string(), config.value.as_deref().unwrap_or_default().to_owned())
+        };
+        Ok(set.map(pair).collect())
     }
 
     /// Sets some configs and resets others to their defaults, or only validates the change.

@@ -1,10 +1,13 @@
-//! Consumer groups: listing, members, committed offsets and lag.
+//! Groups of every type: listing, members, offsets and lag.
+
+mod members;
+mod offsets;
+mod problems;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_protocol::Str;
-use chronik_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroup};
 use chronik_protocol::messages::list_groups::ListGroupsRequest;
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -15,13 +18,49 @@ use chronik_protocol::messages::offset_fetch::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::member::assigned;
+pub use self::offsets::GroupPositions;
+use self::offsets::share_offsets_in;
 use crate::read::{EARLIEST, LATEST};
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// The last versions that identify topics by name.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
 const OFFSET_COMMIT_BY_NAME: i16 = 9;
+
+/// The protocol by which a group's members coordinate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup.
+    #[default]
+    Classic,
+    /// The consumer protocol (KIP-848).
+    Consumer,
+    /// A queue (KIP-932).
+    Share,
+    /// The Streams protocol (KIP-1071).
+    Streams,
+}
+
+impl GroupType {
+    /// All types.
+    pub const ALL: [Self; 4] = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
+
+    /// Returns Kafka's name of the type.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+
+    /// Parses a name, ignoring case.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(name))
+    }
+}
 
 /// A group in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -30,10 +69,17 @@ pub struct GroupSummary {
     pub group: String,
     /// `Stable`, `Empty`, and so on.
     pub state: String,
-    /// `classic`, `consumer`, and so on.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub r#type: String,
     /// The protocol type: `consumer` for consumer groups.
     pub protocol: String,
+}
+
+impl GroupSummary {
+    /// Returns the type. Brokers that report none have only classic groups.
+    pub fn group_type(&self) -> GroupType {
+        GroupType::from_name(&self.r#type).unwrap_or_default()
+    }
 }
 
 /// A listing of groups.
@@ -46,22 +92,39 @@ pub struct GroupListing {
 }
 
 /// A group with its members, offsets and lag.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupDescription {
     /// The group id.
     pub group: String,
+    /// The group type.
+    pub r#type: GroupType,
     /// `Stable`, `Empty`, and so on.
     pub state: String,
     /// The partition assignor: `range`, `cooperative-sticky`, and so on.
     pub protocol: String,
+    /// The group epoch; null for a classic group.
+    pub epoch: Option<i32>,
+    /// The group epoch for which the target assignment was computed; null for a classic group.
+    pub assignment_epoch: Option<i32>,
+    /// The topics of a Streams group.
+    pub topology: Option<TopologyTopics>,
     /// The members.
     pub members: Vec<GroupMember>,
     /// The partitions that have a committed offset or are assigned to a member.
     pub offsets: Vec<GroupOffset>,
 }
 
-/// A member of a group.
+/// The topics of a Streams group's topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct TopologyTopics {
+    /// The topics that the application consumes.
+    pub source_topics: Vec<String>,
+    /// The repartition and changelog topics.
+    pub internal_topics: Vec<String>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupMember {
     /// The member id.
     pub id: String,
@@ -73,37 +136,59 @@ pub struct GroupMember {
     pub host: String,
     /// The assigned partitions, such as `orders-0`.
     pub partitions: Vec<String>,
+    /// The member epoch, which is -2 for a static member that has left; null in a classic group.
+    pub epoch: Option<i32>,
+    /// Whether the member uses the classic protocol, as it may in a consumer group during a migration.
+    pub is_classic: bool,
+    /// The subscribed topics; null for members of a Streams group, and for those that are not consumers.
+    pub topics: Option<Vec<String>>,
+    /// The subscribed regular expression, if the broker evaluates it.
+    pub regex: Option<String>,
+    /// The partitions that the member has once the rebalance ends; null in classic and share groups.
+    pub target_partitions: Option<Vec<String>>,
+    /// The active tasks in a Streams group, such as `0_1`.
+    pub active_tasks: Option<Vec<String>>,
+    /// The standby tasks in a Streams group.
+    pub standby_tasks: Option<Vec<String>>,
+    /// Why the member gets no records, or none from some of its target partitions.
+    pub problem: Option<String>,
 }
 
 /// A group's offset and lag in one partition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupOffset {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The committed offset, if there is one.
+    /// The committed offset, if there is one. For a share group it is the start offset: all records before it are
+    /// complete.
     pub committed: Option<i64>,
     /// The partition's log start offset; absent if the partition has no leader or no longer exists.
     pub start: Option<i64>,
     /// The partition's end offset; absent if the partition has no leader or no longer exists.
     pub end: Option<i64>,
-    /// The end offset minus the committed offset; absent if either is.
+    /// The end offset minus the committed offset; absent if either is. A share group's lag excludes the records that
+    /// were completed out of order.
     pub lag: Option<i64>,
-    /// The client id of the member that the partition is assigned to.
+    /// The lag that the coordinator of a share group reports.
+    #[serde(skip)]
+    pub share_lag: Option<i64>,
+    /// The client id of the member that the partition is assigned to; absent if several members share it.
     pub client_id: Option<String>,
 }
 
 impl GroupOffset {
     /// Returns an unassigned partition without a committed offset, whose start and end offsets are unknown.
     pub fn uncommitted((topic, partition): TopicPartition) -> Self {
-        Self { topic, partition, committed: None, start: None, end: None, lag: None, client_id: None }
+        Self { topic, partition, ..Self::default() }
     }
 
     /// Returns the lag or, without a committed offset, its upper bound: all records of the partition. Returns `None` if
     /// the partition's offsets are unknown.
     pub fn unread(&self) -> Option<i64> {
-        Some(self.end?.saturating_sub(self.committed.or(self.start)?).max(0))
+        let by_offsets = || Some(self.end?.saturating_sub(self.committed.or(self.start)?).max(0));
+        self.committed.and(self.share_lag).or_else(by_offsets)
     }
 }
 
@@ -128,43 +213,36 @@ impl GroupDescription {
         for offset in &mut self.offsets {
             let key = (offset.topic.clone(), offset.partition);
             (offset.start, offset.end) = (starts.get(&key).copied(), ends.get(&key).copied());
-            offset.lag = offset.committed.zip(offset.end).map(|(committed, end)| end - committed);
+            let by_offsets = offset.committed.zip(offset.end).map(|(committed, end)| end - committed);
+            offset.lag = offset.committed.and(offset.share_lag).or(by_offsets);
         }
     }
 
-    fn new(described: &DescribedGroup, committed: &BTreeMap<TopicPartition, i64>) -> Self {
-        let mut owners: BTreeMap<TopicPartition, Option<String>> =
-            committed.keys().map(|key| (key.clone(), None)).collect();
-        let mut members = Vec::new();
-        for member in &described.members {
-            // Other protocols, such as Kafka Connect's, do not assign partitions.
-            let is_consumer = &*described.protocol_type == "consumer";
-            let assigned = if is_consumer { assigned(&member.member_assignment) } else { Vec::new() };
-            members.push(GroupMember {
-                id: member.member_id.to_string(),
-                instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
-                client_id: member.client_id.to_string(),
-                host: member.client_host.to_string(),
-                partitions: assigned
-                    .iter()
-                    .map(|(topic, partition)| format!("{topic}-{partition}"))
-                    .collect(),
-            });
-            owners.extend(assigned.into_iter().map(|key| (key, Some(member.client_id.to_string()))));
+    /// Sets the offsets, and adds the assigned partitions that have none.
+    fn set_offsets(&mut self, offsets: Vec<GroupOffset>) {
+        let keyed = offsets.into_iter().map(|offset| ((offset.topic.clone(), offset.partition), (offset, 0)));
+        let mut all: BTreeMap<TopicPartition, (GroupOffset, usize)> = keyed.collect();
+        for member in &self.members {
+            for (topic, partition) in member.partitions.iter().filter_map(|name| partition_of(name)) {
+                let entry = all.entry((topic.to_owned(), partition));
+                let (offset, owners) =
+                    entry.or_insert_with_key(|key| (GroupOffset::uncommitted(key.clone()), 0));
+                offset.client_id = (*owners == 0).then(|| member.client_id.clone());
+                *owners += 1;
+            }
         }
-        let offset = |(key, client_id): (TopicPartition, Option<String>)| GroupOffset {
-            committed: committed.get(&key).copied(),
-            client_id,
-            ..GroupOffset::uncommitted(key)
-        };
-        Self {
-            group: described.group_id.to_string(),
-            state: described.group_state.to_string(),
-            protocol: described.protocol_data.to_string(),
-            members,
-            offsets: owners.into_iter().map(offset).collect(),
-        }
+        self.offsets = all.into_values().map(|(offset, _)| offset).collect();
     }
+}
+
+/// Splits a name such as `orders-0`.
+fn partition_of(name: &str) -> Option<(&str, i32)> {
+    let (topic, partition) = name.rsplit_once('-')?;
+    Some((topic, partition.parse().ok()?))
+}
+
+fn committed_offset((key, committed): (TopicPartition, i64)) -> GroupOffset {
+    GroupOffset { committed: Some(committed), ..GroupOffset::uncommitted(key) }
 }
 
 /// Returns the offsets of one group of an OffsetFetch response.
@@ -212,7 +290,7 @@ impl Client {
         Ok(GroupListing { groups: groups.collect(), rejections: checked.err().into_iter().collect() })
     }
 
-    /// Describes a group with its members, offsets and lag.
+    /// Describes a group of any type with its members, offsets and lag.
     ///
     /// # Errors
     /// Fails if the group does not exist or the request fails.
@@ -245,12 +323,13 @@ impl Client {
     }
 
     async fn members_and_offsets(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        let what = || format!("group {group}");
-        let request = DescribeGroupsRequest { groups: vec![Str::from(group)], ..Default::default() };
-        let response = self.send(To::Group(group), &request).await?;
-        let described = response.groups.into_iter().next().unwrap_or_default();
-        ClientError::check(described.error_code, described.error_message.as_deref(), what)?;
-        Ok(GroupDescription::new(&described, &self.committed_offsets(group).await?))
+        let mut description = self.members_of(group).await?;
+        description.set_offsets(match description.r#type {
+            GroupType::Share => self.share_offsets(group).await?,
+            _ => self.committed_offsets(group).await?.into_iter().map(committed_offset).collect(),
+        });
+        self.find_problems(&mut description).await?;
+        Ok(description)
     }
 
     async fn with_lag(&self, mut description: GroupDescription) -> Result<GroupDescription, ClientError> {
@@ -260,8 +339,8 @@ impl Client {
         Ok(description)
     }
 
-    /// Describes many groups of one coordinator with two requests, and omits those that it rejects. The lag is unknown
-    /// until [`GroupDescription::set_log_offsets`] is called.
+    /// Describes many groups of one coordinator with two requests per type, and omits those that it rejects. Members
+    /// have no [`GroupMember::problem`], and the lag is unknown until [`GroupDescription::set_log_offsets`] is called.
     ///
     /// # Errors
     /// Fails if the coordinator is unreachable.
@@ -270,18 +349,53 @@ impl Client {
         coordinator: NodeId,
         groups: &[GroupSummary],
     ) -> Result<Vec<GroupDescription>, ClientError> {
-        let ids = || groups.iter().map(|group| Str::from(&group.group));
-        let request = DescribeGroupsRequest { groups: ids().collect(), ..Default::default() };
-        let described = self.send(To::Broker(coordinator), &request).await?;
+        let (to, mut descriptions) = (To::Broker(coordinator), Vec::new());
+        for group_type in GroupType::ALL {
+            let of_type = groups.iter().filter(|group| group.group_type() == group_type);
+            let ids: Vec<Str> = of_type.map(|group| Str::from(&group.group)).collect();
+            if ids.is_empty() {
+                continue;
+            }
+            let described = self.members_of_all(group_type, to, ids.clone()).await?;
+            let mut offsets = self.offsets_of_all(group_type, to, ids).await?;
+            for mut description in described.into_iter().flatten() {
+                let Some(offsets) = offsets.remove(&description.group) else { continue };
+                description.set_offsets(offsets);
+                descriptions.push(description);
+            }
+        }
+        Ok(descriptions)
+    }
+
+    /// Fetches the offsets of groups that have one type and one coordinator, and omits those that it rejects.
+    async fn offsets_of_all(
+        &self,
+        group_type: GroupType,
+        to: To<'_>,
+        ids: Vec<Str>,
+    ) -> Result<BTreeMap<String, Vec<GroupOffset>>, ClientError> {
+        let mut offsets = BTreeMap::new();
+        if group_type == GroupType::Share {
+            for group in
+                self.describe_share_offsets(to, ids).await?.iter().filter(|group| group.error_code == 0)
+            {
+                offsets.insert(group.group_id.to_string(), share_offsets_in(group));
+            }
+            return Ok(offsets);
+        }
         let all_offsets = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
-        let make = |_| OffsetFetchRequest { groups: ids().map(all_offsets).collect(), ..Default::default() };
-        let fetched = self.send_up_to(To::Broker(coordinator), OFFSET_FETCH_BY_NAME, make).await?;
-        let fetched = fetched.groups.iter().filter(|group| group.error_code == 0);
-        let fetched: BTreeMap<&str, _> = fetched.map(|group| (&*group.group_id, &group.topics)).collect();
-        let description = |group: &DescribedGroup| {
-            Some(GroupDescription::new(group, &committed_in(fetched.get(&*group.group_id)?).collect()))
+        let make = |_| OffsetFetchRequest {
+            groups: ids.into_iter().map(all_offsets).collect(),
+            ..Default::default()
         };
-        Ok(described.groups.iter().filter(|group| group.error_code == 0).filter_map(description).collect())
+        let fetched = self.send_up_to(to, OFFSET_FETCH_BY_NAME, make).await?;
+        for group in fetched.groups.iter().filter(|group| group.error_code == 0) {
+            offsets.insert(
+                group.group_id.to_string(),
+                committed_in(&group.topics).map(committed_offset).collect(),
+            );
+        }
+        Ok(offsets)
     }
 
     /// Fetches a group's committed offsets.

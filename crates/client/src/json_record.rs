@@ -31,6 +31,11 @@ impl<'a> JsonRecord<'a> {
         put(&mut self.parts, name, bytes);
     }
 
+    /// Adds how often a share group has delivered the record.
+    pub fn add_delivery_count(&mut self, count: i16) {
+        self.parts.insert("delivery_count".to_owned(), count.into());
+    }
+
     /// Adds a key or value that was decoded with its schema.
     pub fn add_meaning(&mut self, name: &str, schema_id: i32, value: Value) {
         self.parts.insert(name.to_owned(), value);

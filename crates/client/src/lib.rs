@@ -22,6 +22,7 @@ mod quotas;
 mod read;
 mod registry;
 mod security;
+mod share;
 pub mod timestamp;
 mod topics;
 mod transactions;
@@ -36,7 +37,10 @@ pub use configs::ConfigOwner;
 pub use connection::greet;
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
-pub use groups::{GroupDescription, GroupListing, GroupMember, GroupOffset, GroupSummary};
+pub use groups::{
+    GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary, GroupType,
+    TopologyTopics,
+};
 pub use http::{HttpError, HttpUrl, get_json, get_json_with_token, post_json};
 pub use http_scram::ScramParameters;
 pub use json_record::{JsonRecord, json_headers};
@@ -50,6 +54,7 @@ pub use read::{
 };
 pub use registry::{ReferredSchema, RegisteredSchema, SchemaReference, SchemaRegistry};
 pub use security::{Login, Security, SecuritySettings};
+pub use share::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 pub use topics::{NewTopic, Outcomes};
 pub use transactions::{TransactionDescription, TransactionListing, TransactionSummary};
 

@@ -467,7 +467,8 @@ fn body<T: Decode>(payload: &Bytes) -> Option<T> {
     T::decode(&mut Reader::new(payload.slice_ref(body)), version).ok()
 }
 
-fn subscribed(metadata: &Bytes) -> Vec<String> {
+/// Returns the topics of a consumer protocol subscription.
+pub(crate) fn subscribed(metadata: &Bytes) -> Vec<String> {
     let subscription = body::<ConsumerProtocolSubscription>(metadata).unwrap_or_default();
     subscription.topics.iter().map(ToString::to_string).collect()
 }

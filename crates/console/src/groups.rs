@@ -59,6 +59,7 @@ async fn list(
     groups.retain(|group| matches(&group.summary.group) || topics_of(&requester, group).any(matches));
     match sort.column() {
         "state" => sort.apply(&mut groups, |group| group.summary.state.clone()),
+        "type" => sort.apply(&mut groups, |group| group.summary.r#type.clone()),
         "members" => sort.apply(&mut groups, |group| group.members),
         "lag" => sort.apply(&mut groups, |group| group.total.records),
         _ => sort.apply(&mut groups, |group| group.summary.group.clone()),
@@ -85,7 +86,8 @@ async fn list(
                             (sort.heading(&query, "lag", "Lag", true))
                             (sort.heading(&query, "state", "State", false))
                             (sort.heading(&query, "members", "Members", true))
-                            th { "Topics" } th { "Type" }
+                            th { "Topics" }
+                            (sort.heading(&query, "type", "Type", false))
                         } }
                         tbody {
                             @for group in window.of(&groups) {

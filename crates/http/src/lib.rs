@@ -68,7 +68,7 @@ use middleware::OperationPolicy;
 pub use middleware::{HttpOptions, URL_BYTES_MAX};
 pub use node::NodeStatus;
 pub use operation::Operation;
-pub use requester::{Requester, Rights};
+pub use requester::{CallerPresence, Requester, Rights};
 pub use routes::Routes;
 pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};

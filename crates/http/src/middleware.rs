@@ -19,6 +19,7 @@ use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;
 use crate::operation::Operation;
+use crate::requester::CallerPresence;
 use crate::session::Credentials;
 use crate::streaming::{StreamContext, StreamingConnection};
 
@@ -186,6 +187,9 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
         });
         request.extensions_mut().insert(StreamContext { connection, idle_limit, time_limit, record });
     }
+    // A disconnect drops this future.
+    let presence = Arc::new(());
+    request.extensions_mut().insert(CallerPresence(Arc::downgrade(&presence)));
     if !operation.writes {
         return run_handler(&rule, request, next).await;
     }

@@ -1,7 +1,7 @@
 //! The request context, for handlers that do their own authorization or call the cluster on the principal's behalf.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
@@ -98,5 +98,25 @@ impl<S: Send + Sync> FromRequestParts<S> for Requester {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         parts.extensions.get::<Requester>().cloned().ok_or_else(failed)
+    }
+}
+
+/// Shows whether the client still waits for the response. The handler of a state-changing operation continues after the
+/// client has disconnected.
+#[derive(Clone)]
+pub struct CallerPresence(pub(crate) Weak<()>);
+
+impl CallerPresence {
+    /// Returns whether the client has disconnected.
+    pub fn has_left(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for CallerPresence {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        parts.extensions.get::<Self>().cloned().ok_or_else(failed)
     }
 }

@@ -73,7 +73,9 @@ pub fn refusal(error: ClientError) -> ApiError {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound => {
             StatusCode::NOT_FOUND
         }
-        ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup => StatusCode::CONFLICT,
+        ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic => {
+            StatusCode::CONFLICT
+        }
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,

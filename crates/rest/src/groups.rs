@@ -1,4 +1,4 @@
-//! `/v1/groups`: consumer groups and their lag, offset resets, and deletion.
+//! `/v1/groups`: groups of every type with their lag, offset resets, and deletion.
 
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -40,6 +40,9 @@ struct OffsetResetRequest {
     shift: Option<i64>,
     /// The first record at or after this time, in milliseconds since the Unix epoch.
     time: Option<i64>,
+    /// Creates the group as a share group if it does not exist. The type of an existing group is detected.
+    #[serde(default)]
+    share: bool,
     /// Commits the new offsets. Without it, the request is a dry run.
     #[serde(default)]
     execute: bool,
@@ -59,7 +62,7 @@ struct OffsetResetResponse {
     offsets: Vec<OffsetMove>,
 }
 
-/// A deleted group.
+/// A deleted group, or the topic whose offsets were deleted.
 #[derive(Serialize, JsonSchema)]
 struct DeletedGroup {
     deleted: String,
@@ -105,6 +108,21 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
             .refuses(409, "The group has active members"),
             move_offsets,
         )
+        .add(
+            Operation::new(
+                Method::DELETE,
+                "/v1/groups/{group}/offsets/{topic}",
+                "delete_offsets",
+                "Deletes a group's offsets in a topic",
+            )
+            .writes_on_behalf()
+            .path::<String>("group", group)
+            .path::<String>("topic", "The topic")
+            .responds::<DeletedGroup>("The offsets were deleted")
+            .refuses(404, "The group or the topic does not exist")
+            .refuses(409, "A member subscribes to the topic, or the share group has members"),
+            delete_offsets,
+        )
 }
 
 async fn list(requester: Requester) -> Result<Json<GroupList>, ApiError> {
@@ -129,6 +147,14 @@ async fn delete(requester: Requester, Path(group): Path<String>) -> Result<Json<
     Ok(Json(DeletedGroup { deleted: group }))
 }
 
+async fn delete_offsets(
+    requester: Requester,
+    Path((group, topic)): Path<(String, String)>,
+) -> Result<Json<DeletedGroup>, ApiError> {
+    client_of(&requester).delete_offsets(&group, &topic).await.map_err(refusal)?;
+    Ok(Json(DeletedGroup { deleted: topic }))
+}
+
 async fn move_offsets(
     requester: Requester,
     Path(group): Path<String>,
@@ -146,7 +172,8 @@ async fn move_offsets(
         }
     };
     let client = client_of(&requester);
-    let committed = client.committed_offsets(&group).await.map_err(refusal)?;
+    let positions = client.group_positions(&group, moving.share).await.map_err(refusal)?;
+    let committed = &positions.committed;
     let partitions: Vec<TopicPartition> = match &moving.topic {
         // Offsets may be set for a topic that the group has not consumed yet.
         Some(topic) => {
@@ -155,9 +182,9 @@ async fn move_offsets(
         }
         None => committed.keys().cloned().collect(),
     };
-    let offsets = client.plan_moves(&partitions, &committed, to).await.map_err(refusal)?;
+    let offsets = client.plan_moves(&partitions, committed, to).await.map_err(refusal)?;
     if moving.execute {
-        let refused = client.commit_offsets(&group, offsets.iter().map(OffsetMove::commit)).await;
+        let refused = client.reset_offsets(&positions, &offsets).await;
         if let Some(error) = refused.map_err(refusal)?.into_iter().next() {
             return Err(refusal(error));
         }

@@ -1,4 +1,4 @@
-//! The REST API for topics, records and groups.
+//! The REST API for topics, records, groups and queues.
 //!
 //! Each handler calls the cluster through its own Kafka client, as the requesting principal ([`chronik_http::Requester`]).
 //! So ACLs, quotas and the audit log work as for the Kafka protocol, and any node can serve the whole cluster.
@@ -8,6 +8,7 @@ mod groups;
 mod idempotency;
 mod lenient;
 mod metadata;
+mod queues;
 mod records;
 mod schemas;
 mod tail;
@@ -39,10 +40,12 @@ pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
     let shared =
         Arc::new(RestState { registry: registry.clone(), written: idempotency::IdempotencyCache::default() });
     let topics = Routes::new("topics", "Topics, their records and configs");
-    let groups = Routes::new("groups", "Consumer groups");
+    let groups = Routes::new("groups", "Groups of every type");
+    let queues = Routes::new("queues", "Share groups as work queues");
     vec![
         records::add(topics::add(topics)).with_state(shared.clone()),
-        groups::add(groups).with_state(shared),
+        groups::add(groups).with_state(shared.clone()),
+        queues::add(queues).with_state(shared),
         v2::routes(registry.clone()),
         v3::routes(registry),
         metadata::routes(),

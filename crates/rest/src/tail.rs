@@ -35,7 +35,7 @@ pub const ENDED: &str =
     "the password, token or session of this request is no longer valid: authenticate again";
 
 /// The maximum buffered event bytes per reader. One record may exceed it.
-const HELD_BYTES: usize = 4 << 20;
+pub(crate) const HELD_BYTES: usize = 4 << 20;
 
 /// Bytes of one fetch, and of one partition in it. A reader that stalls keeps this much in memory.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -44,9 +44,9 @@ const PARTITION_FETCH_BYTES: i32 = 256 << 10;
 /// The retry backoff.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A record in an event.
+/// A record.
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct TailRecord {
+pub(crate) struct TailRecord {
     partition: i32,
     offset: i64,
     /// Milliseconds since the Unix epoch.
@@ -62,25 +62,25 @@ struct TailRecord {
 }
 
 /// A record that was fetched but not sent yet.
-struct PendingEvent {
-    partition: i32,
-    offset: i64,
+pub(crate) struct PendingEvent {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
     /// The JSON of a [`TailRecord`]: as text it takes far less memory than parsed.
-    json: String,
+    pub(crate) json: String,
     /// The schema that the value names, and its payload.
     encoded: Option<(SchemaName, Vec<u8>)>,
 }
 
 /// Records that were fetched but not sent yet.
 #[derive(Default)]
-struct TailBuffer {
-    lines: Vec<PendingEvent>,
+pub(crate) struct TailBuffer {
+    pub(crate) lines: Vec<PendingEvent>,
     bytes: usize,
 }
 
 impl TailBuffer {
     /// Adds a record. Returns false when the buffer is full: one fetched megabyte can decompress to a hundred.
-    fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
+    pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
         let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
         self.bytes += json.len().max(record.encoded_size());
         let encoded =
@@ -92,7 +92,7 @@ impl TailBuffer {
 }
 
 /// Decodes the values of one fetch with the schemas that the principal may read.
-struct TailDecoder<'a> {
+pub(crate) struct TailDecoder<'a> {
     registry: &'a Arc<Registry>,
     requester: &'a Requester,
     topic: &'a str,
@@ -100,9 +100,13 @@ struct TailDecoder<'a> {
     schemas: HashMap<SchemaName, Option<Arc<ParsedSchema>>>,
 }
 
-impl TailDecoder<'_> {
+impl<'a> TailDecoder<'a> {
+    pub(crate) fn new(registry: &'a Arc<Registry>, requester: &'a Requester, topic: &'a str) -> Self {
+        Self { registry, requester, topic, schemas: HashMap::new() }
+    }
+
     /// Returns an event's JSON with the decoded value, if the value has a schema and matches it.
-    async fn decode(&mut self, event: &mut PendingEvent) -> Option<String> {
+    pub(crate) async fn decode(&mut self, event: &mut PendingEvent) -> Option<String> {
         let (name, payload) = event.encoded.take()?;
         if !self.schemas.contains_key(&name) {
             let scope = SchemaScope::Principal(self.requester.clone());
@@ -232,12 +236,7 @@ async fn send(
                 return;
             }
         }
-        let mut decoder = TailDecoder {
-            registry: &registry,
-            requester: &requester,
-            topic: &topic,
-            schemas: HashMap::new(),
-        };
+        let mut decoder = TailDecoder::new(&registry, &requester, &topic);
         for mut line in held.lines {
             let decoded = decoder.decode(&mut line).await;
             // A few bytes may decode to a long value, which must not pile up either.

@@ -218,7 +218,7 @@ pub struct FetchedPartition {
 }
 
 impl FetchedPartition {
-    pub(super) fn of(topic: &str, offset: i64, data: PartitionData, read_committed: bool) -> Self {
+    pub(crate) fn of(topic: &str, offset: i64, data: PartitionData, read_committed: bool) -> Self {
         let aborted = data.aborted_transactions.filter(|_| read_committed).unwrap_or_default();
         // Brokers that predate transactions send -1.
         let is_stable = read_committed && data.last_stable_offset >= 0;

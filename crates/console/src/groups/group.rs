@@ -1,4 +1,4 @@
-//! A consumer group's page: why it is behind, its lag in each partition, and its members.
+//! A group's page: why it is behind, its lag in each partition, and its members.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -9,7 +9,9 @@ use chronik_base::Timestamp;
 use chronik_charts::Series;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
-use chronik_client::{Client, ClientError, GroupDescription, GroupMember, GroupOffset, ReadOptions, To};
+use chronik_client::{
+    Client, ClientError, GroupDescription, GroupMember, GroupOffset, GroupType, ReadOptions, To,
+};
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::Response;
 use chronik_http::{Query, Requester};
@@ -60,6 +62,9 @@ pub(super) async fn show(
     let may_reset = may_with_group(&requester, Right::Read, &id) && !group.offsets.is_empty();
     let target = Form::of_query(&raw.unwrap_or_default());
     let reset = if may_reset { Some(reset::form(&client, &group, &target).await) } else { None };
+    let may_see_configs = requester.rights.sees(Right::DescribeConfigs, ResourceKind::Group, &id);
+    let has_configs = may_see_configs && group.r#type != GroupType::Classic;
+    let configs = if has_configs { client.group_overrides(&id).await? } else { Vec::new() };
     let body = html! {
         h1 { (id) }
         div #state data-refresh="10" {
@@ -70,9 +75,16 @@ pub(super) async fn show(
         }
         div #partitions data-refresh="10" { (partitions(&requester, &group, &oldest, &query, may_reset)) }
         div #members data-refresh="10" { (members(&group)) }
+        @if !configs.is_empty() {
+            h2 { "Config overrides" }
+            div.scroll { table {
+                thead { tr { th { "Name" } th { "Value" } } }
+                tbody { @for (name, value) in &configs { tr { th scope="row" { (name) } td { (value) } } } }
+            } }
+        }
         p.actions { a href={ "/console/audit?type=Group&resource=" (in_path(&id)) } { "Changes to this group" } }
         @if let Some(reset) = reset { (reset) }
-        @if may_with_group(&requester, Right::Delete, &id) && group.members.is_empty() { (delete_form(&id)) }
+        @if may_with_group(&requester, Right::Delete, &id) && group.members.is_empty() { (delete_form(&id, group.r#type)) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Groups, id.clone(), body))
 }
@@ -141,6 +153,7 @@ fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
     let behind = group.offsets.iter().filter(|offset| offset.unread() != Some(0)).count();
     html! {
         dl.tiles {
+            div { dt { "Type" } dd { (group.r#type.name()) } }
             div { dt { "State" } dd { (group.state) } }
             div { dt { "Members" } dd { (group.members.len()) } }
             div { dt { "Lag" } dd { (lag) } }
@@ -158,16 +171,21 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     let records = lag.records.unwrap_or(0);
     let partitions = |number: usize| count(number as u64, "partition", "partitions");
     let mut causes = Vec::new();
+    let is_share = group.r#type == GroupType::Share;
     if group.members.is_empty() && records > 0 {
-        causes.push(
-            "The group has no members: its consumers are stopped, or assign their partitions manually."
-                .to_owned(),
-        );
+        let other = if is_share { "receive over HTTP" } else { "assign their partitions manually" };
+        causes.push(format!("The group has no members: its consumers are stopped, or {other}."));
     }
     if group.state.ends_with("Rebalance") {
         causes.push("The group is rebalancing, which pauses consumption. If that repeats, check whether a member exceeds `max.poll.interval.ms`.".to_owned());
     }
-    if lag.uncommitted > 0 {
+    if lag.uncommitted > 0 && is_share {
+        causes.push(format!(
+            "The group has not fetched from {} yet. The lag includes all records there, although \
+             `share.auto.offset.reset` may skip them.",
+            partitions(lag.uncommitted)
+        ));
+    } else if lag.uncommitted > 0 {
         causes.push(format!(
             "The group has never committed an offset in {}. The lag includes all records there, although a member may \
              have read them, or skipped them because of `auto.offset.reset`.",
@@ -185,7 +203,7 @@ fn causes(group: &GroupDescription) -> Vec<String> {
         .iter()
         .filter_map(|offset| Some(offset.start?.saturating_sub(offset.committed?).max(0)));
     let deleted = deleted.fold(0, i64::saturating_add).unsigned_abs();
-    if deleted > 0 {
+    if deleted > 0 && !is_share {
         causes.push(format!(
             "{} deleted before the group consumed them, and the lag includes them. Consumers continue according to `auto.offset.reset`.",
             count(deleted, "record was", "records were")
@@ -204,11 +222,17 @@ fn causes(group: &GroupDescription) -> Vec<String> {
         ));
     }
     let idle = group.members.iter().filter(|member| member.partitions.is_empty()).count();
-    if idle > 0 && records > 0 && group.state == "Stable" {
+    let has_partitions = idle < group.members.len();
+    if idle > 0 && has_partitions && records > 0 && group.state == "Stable" {
         causes.push(format!(
             "{} no partition, so more members would not help.",
             count(idle as u64, "member has", "members have")
         ));
+    }
+    let mut problems = group.members.iter().filter_map(|member| member.problem.as_ref());
+    if let Some(problem) = problems.next().filter(|_| !has_partitions && !group.state.ends_with("Rebalance"))
+    {
+        causes.push(format!("No member has a partition. For the first one, the reason is: {problem}."));
     }
     causes
 }
@@ -243,8 +267,10 @@ fn partitions(
         _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
     }
     let window = ListWindow { from: query.from };
-    // The coordinator accepts a reset only for an empty group.
-    let may_skip = may_reset && group.members.is_empty();
+    let is_share = group.r#type == GroupType::Share;
+    // The coordinator accepts a reset only for an empty group. It would make a share group deliver acknowledged records again.
+    let may_skip = may_reset && group.members.is_empty() && !is_share;
+    let position = if is_share { "Start offset" } else { "Committed offset" };
     let optional = |offset: Option<i64>| offset.map_or("–".to_owned(), signed);
     html! {
         h2 { "Partitions" }
@@ -257,7 +283,7 @@ fn partitions(
                         (sort.heading("", "lag", "Lag", true))
                         (sort.heading("", "time", "Time lag", true))
                         (sort.heading("", "member", "Member", false))
-                        th.number { "Committed offset" } th.number { "End offset" }
+                        th.number { (position) } th.number { "End offset" }
                         th { span.unseen { "Actions" } }
                     } }
                     tbody {
@@ -269,10 +295,13 @@ fn partitions(
                                 td.number data-label="Lag" { (LagSum::of(std::slice::from_ref(*offset))) }
                                 td.number data-label="Time lag" { (record(offset).and_then(|(_, timestamp)| age_ms(timestamp)).map_or("–".to_owned(), duration)) }
                                 td data-label="Member" {
-                                    @if let Some(member) = owners.get(name.as_str()) { (member.client_id) " " small { (member.host) } }
-                                    @else { span.hint { "unassigned" } }
+                                    @match owners.get(name.as_str()) {
+                                        Some(_) if offset.client_id.is_none() => { "several" }
+                                        Some(member) => { (member.client_id) " " small { (member.host) } }
+                                        None => { span.hint { "unassigned" } }
+                                    }
                                 }
-                                td.number data-label="Committed offset" { (offset.committed.map_or("none".to_owned(), signed)) }
+                                td.number data-label=(position) { (offset.committed.map_or("none".to_owned(), signed)) }
                                 td.number data-label="End offset" { (optional(offset.end)) }
                                 td.links {
                                     @let next = record(offset).map(|(offset, _)| offset).or(next_offset(offset));
@@ -295,7 +324,7 @@ fn partitions(
             p.hint {
                 "Time lag is the age of the oldest unread record. It needs Read on the topic, and is measured in the "
                 (OLDEST_MAX) " partitions with the largest lag."
-                @if may_reset && !may_skip { " To skip a record, stop the group's members first." }
+                @if may_reset && !may_skip && !is_share { " To skip a record, stop the group's members first." }
             }
         }
     }
@@ -305,21 +334,32 @@ fn members(group: &GroupDescription) -> Markup {
     let unread =
         group.offsets.iter().map(|offset| (format!("{}-{}", offset.topic, offset.partition), offset));
     let offsets: HashMap<String, &GroupOffset> = unread.collect();
+    let is_streams = group.r#type == GroupType::Streams;
+    let tasks = |tasks: &Option<Vec<String>>| {
+        tasks.as_ref().filter(|all| !all.is_empty()).map_or("–".to_owned(), |all| names(all, 0))
+    };
     html! {
         @if !group.members.is_empty() {
             h2 { "Members" }
             div.scroll {
                 table.sortable.unbroken.stacked {
-                    thead { tr { th { "Client id" } th.number { "Lag" } th { "Host" } th { "Partitions" } th { "Instance id" } th { "Member id" } } }
+                    thead { tr { th { "Client id" } th.number { "Lag" } th { "Host" } th { "Partitions" } @if is_streams { th { "Active tasks" } th { "Standby tasks" } } th { "Instance id" } th { "Member id" } } }
                     tbody {
                         @for member in &group.members {
                             @let own: Vec<GroupOffset> = member.partitions.iter().filter_map(|name| offsets.get(name).copied().cloned()).collect();
                             @let lag = LagSum::of(&own);
                             tr {
-                                th scope="row" { (member.client_id) }
+                                th scope="row" { (member.client_id) @if member.is_classic && group.r#type != GroupType::Classic { " " small { "classic" } } }
                                 td.number data-label="Lag" data-sort=(lag.records.unwrap_or(-1)) { @if own.is_empty() { "–" } @else { (lag) } }
                                 td data-label="Host" { (member.host) }
-                                td data-label="Partitions" data-sort=(member.partitions.len()) { (names(&member.partitions, 0)) }
+                                td data-label="Partitions" data-sort=(member.partitions.len()) {
+                                    (names(&member.partitions, 0))
+                                    @if let Some(problem) = &member.problem { div.at-risk.wrapped { (problem) } }
+                                }
+                                @if is_streams {
+                                    td data-label="Active tasks" { (tasks(&member.active_tasks)) }
+                                    td data-label="Standby tasks" { (tasks(&member.standby_tasks)) }
+                                }
                                 td data-label="Instance id" { (member.instance_id.as_deref().unwrap_or("–")) }
                                 td data-label="Member id" { small { (member.id) } }
                             }
@@ -331,14 +371,21 @@ fn members(group: &GroupDescription) -> Markup {
     }
 }
 
-fn delete_form(group: &str) -> Markup {
+fn delete_form(group: &str, group_type: GroupType) -> Markup {
     let form = html! {
         form.fields method="post" action={ (path_of(group)) "/delete" } data-command="chronik group delete {group}" {
             input type="hidden" name="group" value=(group);
             button.danger { "Delete " (group) }
         }
     };
-    let consequence = "The group's committed offsets will be deleted. Consumers that rejoin will start according to auto.offset.reset.";
+    let consequence = match group_type {
+        GroupType::Share => {
+            "The group's offsets and delivery counts will be deleted. Consumers that return will start according to share.auto.offset.reset."
+        }
+        _ => {
+            "The group's committed offsets will be deleted. Consumers that rejoin will start according to auto.offset.reset."
+        }
+    };
     confirm("Delete the group", consequence, form)
 }
 
@@ -369,19 +416,11 @@ mod tests {
                 committed,
                 start: Some(start),
                 end: Some(1_000),
-                lag: None,
-                client_id: None,
+                ..GroupOffset::default()
             };
             let offsets = (0..).zip(committed).map(offset).collect();
-            let (group, protocol) = Default::default();
-            causes(&GroupDescription {
-                group,
-                state: state.to_owned(),
-                protocol,
-                members: Vec::new(),
-                offsets,
-            })
-            .join("\n")
+            causes(&GroupDescription { state: state.to_owned(), offsets, ..GroupDescription::default() })
+                .join("\n")
         };
         assert_eq!(causes("Empty", [Some(1_000); 3], 0), "");
         let stuck = causes("Empty", [Some(1_000), Some(10), Some(990)], 50);

@@ -1,6 +1,8 @@
 //! Resets a group's offsets, after a preview that the user confirms.
 
-use chronik_client::{Client, GroupDescription, MoveTo, OffsetMove, TopicPartition};
+use chronik_client::{
+    Client, GroupDescription, GroupPositions, GroupType, MoveTo, OffsetMove, TopicPartition,
+};
 use chronik_http::Requester;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
@@ -53,7 +55,7 @@ pub(super) async fn form(client: &Client, group: &GroupDescription, target: &For
             @match preview {
                 None => {}
                 Some(Err(failure)) => { (error(failure.message())) }
-                Some(Ok(moves)) => { (confirmation(group, target, &moves)) }
+                Some(Ok((_, moves))) => { (confirmation(group, target, &moves)) }
             }
         }
     }
@@ -90,6 +92,9 @@ fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -
             }
             @if shown.len() < moves.len() { p.hint { "And " (count((moves.len() - shown.len()) as u64, "more partition", "more partitions")) "." } }
             p { "The group will skip " (total(1)) ", and consume " (total(-1)) " again." }
+            @if group.r#type == GroupType::Share {
+                p { "The delivery counts will be reset, and all records from the new offsets on will be delivered, even acknowledged ones." }
+            }
             @if omitted > 0 {
                 p.at-risk { (count(omitted as u64, "partition", "partitions")) " without a committed offset will not be reset. Use Reset in a partition's row." }
             }
@@ -105,7 +110,11 @@ fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -
 }
 
 /// Computes the new offset of each selected partition.
-async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<OffsetMove>, PageError> {
+async fn moves(
+    client: &Client,
+    group: &str,
+    target: &Form,
+) -> Result<(GroupPositions, Vec<OffsetMove>), PageError> {
     let number =
         || target.number::<i64>("value")?.ok_or_else(|| bad("enter an offset or a count".to_owned()));
     let to = match target.needed("to")? {
@@ -118,7 +127,8 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
         other => return Err(bad(format!("invalid offset reset target {other:?}")).into()),
     };
     let (topic, partition) = (target.text("topic"), target.number::<i32>("partition")?);
-    let committed = client.committed_offsets(group).await?;
+    let positions = client.group_positions(group, false).await?;
+    let committed = &positions.committed;
     let partitions: Vec<TopicPartition> = match (topic, partition) {
         (Some(topic), Some(partition)) => vec![(topic.to_owned(), partition)],
         (None, Some(partition)) => {
@@ -134,7 +144,7 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
         )
         .into());
     }
-    let mut moves = client.plan_moves(&partitions, &committed, to).await?;
+    let mut moves = client.plan_moves(&partitions, committed, to).await?;
     if target.text("to") == Some("skip") {
         // The group may have committed since the page was rendered.
         moves.retain(|one| Some(one.after) > one.before);
@@ -146,7 +156,7 @@ async fn moves(client: &Client, group: &str, target: &Form) -> Result<Vec<Offset
             .into());
         }
     }
-    Ok(moves)
+    Ok((positions, moves))
 }
 
 pub(super) async fn reset(
@@ -156,8 +166,8 @@ pub(super) async fn reset(
     form: Form,
 ) -> Result<Response, PageError> {
     let client = client_of(&requester);
-    let moves = moves(&client, &group, &form).await?;
-    let rejections = client.commit_offsets(&group, moves.iter().map(OffsetMove::commit)).await?;
+    let (positions, moves) = moves(&client, &group, &form).await?;
+    let rejections = client.reset_offsets(&positions, &moves).await?;
     console.surveys.clear();
     let Some(error) = rejections.into_iter().next().map(refusal) else { return Ok(go_to(&path_of(&group))) };
     Err(match error.status() {

@@ -373,13 +373,10 @@ mod tests {
     #[test]
     fn a_lag_that_is_not_exact_says_so() {
         let offset = |committed, log: Option<(i64, i64)>| GroupOffset {
-            topic: String::new(),
-            partition: 0,
             committed,
             start: log.map(|log| log.0),
             end: log.map(|log| log.1),
-            lag: None,
-            client_id: None,
+            ..GroupOffset::default()
         };
         let (exact, offline) = (offset(Some(3), Some((0, 10))), offset(Some(3), None));
         let (uncommitted, empty) = (offset(None, Some((500, 20_500))), offset(None, Some((4, 4))));

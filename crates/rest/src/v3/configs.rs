@@ -169,7 +169,7 @@ impl ConfigPath {
         match self.owner() {
             ConfigOwner::Topic(topic) => format!("/topics/{}/configs", escaped(topic)),
             ConfigOwner::Broker(id) => format!("/brokers/{id}/configs"),
-            ConfigOwner::AllBrokers => "/broker-configs".to_owned(),
+            _ => "/broker-configs".to_owned(),
         }
     }
 
@@ -213,7 +213,7 @@ impl ConfigPath {
                 let names = [("broker", id.as_str()), ("config", &*config.name)];
                 cluster.resource("KafkaBrokerConfig", &path, &names, fields)
             }
-            ConfigOwner::AllBrokers => {
+            _ => {
                 fields["config_type"] = "BROKER".into();
                 cluster.resource("KafkaClusterConfig", &path, &[("broker-config", &*config.name)], fields)
             }
@@ -262,7 +262,7 @@ async fn list(cluster: ClusterContext, Path(config_path): Path<ConfigPath>) -> R
     let kind = match config_path.owner() {
         ConfigOwner::Topic(_) => "KafkaTopicConfigList",
         ConfigOwner::Broker(_) => "KafkaBrokerConfigList",
-        ConfigOwner::AllBrokers => "KafkaClusterConfigList",
+        _ => "KafkaClusterConfigList",
     };
     Ok(Json(cluster.list(kind, &config_path.path(), data)))
 }

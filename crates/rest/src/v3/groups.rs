@@ -1,6 +1,6 @@
-//! Consumer groups, their members and lag.
+//! Groups of every type, their members and lag.
 
-use chronik_client::{GroupDescription, GroupMember, GroupOffset};
+use chronik_client::{GroupDescription, GroupMember, GroupOffset, GroupType};
 use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
 
@@ -105,17 +105,17 @@ fn group_of(
     group: &str,
     state: &str,
     assignor: &str,
-    kind: &str,
-    is_simple: bool,
+    kind: GroupType,
+    (is_simple, is_mixed): (bool, bool),
 ) -> V3Resource {
     let path = path_of(group);
     let fields = json!({
         "consumer_group_id": group,
-        "is_simple": is_simple,
+        "is_simple": is_simple && kind == GroupType::Classic,
         "partition_assignor": assignor,
         "state": in_capitals(state),
-        "type": kind.to_uppercase(),
-        "is_mixed_consumer_group": false,
+        "type": kind.name().to_uppercase(),
+        "is_mixed_consumer_group": is_mixed && kind == GroupType::Consumer,
         "coordinator": cluster.link("/brokers"),
         "consumers": cluster.link(&format!("{path}/consumers")),
         "lag_summary": cluster.link(&format!("{path}/lag-summary")),
@@ -126,9 +126,9 @@ fn group_of(
 async fn list(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let mut found = cluster.client.groups(&[]).await.map_err(refusal)?.groups;
     found.sort_by(|one, other| one.group.cmp(&other.group));
-    let groups = found
-        .iter()
-        .map(|one| group_of(&cluster, &one.group, &one.state, "", &one.r#type, one.protocol.is_empty()));
+    let groups = found.iter().map(|one| {
+        group_of(&cluster, &one.group, &one.state, "", one.group_type(), (one.protocol.is_empty(), false))
+    });
     let groups = groups.collect();
     Ok(Json(cluster.list("KafkaConsumerGroupList", "/consumer-groups", groups)))
 }
@@ -143,7 +143,8 @@ async fn show(
 ) -> Result<Json<V3Resource>, ApiError> {
     let found = describe(&cluster, &group).await?;
     let is_simple = found.members.is_empty() && found.protocol.is_empty();
-    Ok(Json(group_of(&cluster, &group, &found.state, &found.protocol, "classic", is_simple)))
+    let is_mixed = found.members.iter().any(|member| member.is_classic);
+    Ok(Json(group_of(&cluster, &group, &found.state, &found.protocol, found.r#type, (is_simple, is_mixed))))
 }
 
 fn member_of(cluster: &ClusterContext, group: &str, member: &GroupMember) -> V3Resource {

@@ -1,0 +1,108 @@
+//! `chronik consume --share-group`: prints records as a member of a share group, and then accepts them.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use chronik_client::{AcquiredPartition, Client, ShareReader};
+use chronik_node::StopSignals;
+
+use crate::consume::{ConsumeArgs, show};
+use crate::output;
+use crate::schema::SchemaReader;
+
+/// The maximum records per fetch. All must be printed before their locks expire.
+const FETCH_RECORDS: i32 = 500;
+
+/// Without `--follow`, the command exits after this long without a record. Share groups have no end to read up to.
+const IDLE_EXIT: Duration = Duration::from_secs(1);
+
+/// How long to wait for the brokers when leaving the group.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Prints records until the command is done or interrupted, and leaves the group.
+pub async fn run(
+    args: &ConsumeArgs,
+    client: &Client,
+    group: &str,
+    schemas: &mut Option<SchemaReader>,
+) -> anyhow::Result<()> {
+    let mut reader = ShareReader::member(client, group, &args.topic).await?;
+    let outcome = consume(args, &mut reader, group, schemas).await;
+    let _ = tokio::time::timeout(LEAVE_TIMEOUT, reader.close()).await;
+    outcome
+}
+
+async fn consume(
+    args: &ConsumeArgs,
+    reader: &mut ShareReader,
+    group: &str,
+    schemas: &mut Option<SchemaReader>,
+) -> anyhow::Result<()> {
+    let mut signals = StopSignals::install(false).context("failed to install signal handlers")?;
+    let max = args.max.unwrap_or(u64::MAX);
+    let (mut left, mut healthy_at, mut idle_since) = (max, Instant::now(), None);
+    while left > 0 {
+        let limit = i32::try_from(left).unwrap_or(i32::MAX).min(FETCH_RECORDS);
+        let fetched = tokio::select! {
+            biased;
+            _ = signals.next() => return Ok(()),
+            fetched = reader.fetch(limit, IDLE_EXIT) => fetched,
+        };
+        let may_wait = healthy_at.elapsed() < args.cluster.timeout();
+        match fetched {
+            Err(error) if may_wait && ShareReader::may_retry(&error) => idle_since = None,
+            Err(error) => return Err(error.into()),
+            Ok(acquired) if !acquired.is_empty() => {
+                deliver(args, reader, &acquired, schemas, &mut left).await?;
+                (healthy_at, idle_since) = (Instant::now(), None);
+            }
+            Ok(_) if args.follow => healthy_at = Instant::now(),
+            Ok(_) if !reader.is_assigned() => anyhow::ensure!(
+                may_wait,
+                "share group {group} assigned no partition of {} within {:?}; `chronik group describe {group}` \
+                 shows the group, and --timeout extends the wait",
+                args.topic,
+                args.cluster.timeout()
+            ),
+            Ok(_) if idle_since.get_or_insert_with(Instant::now).elapsed() >= IDLE_EXIT => break,
+            Ok(_) => healthy_at = Instant::now(),
+        }
+    }
+    if left == max && max > 0 {
+        output::note(&format!(
+            "no records are available; a new share group starts at the end of the topic, and `chronik group \
+             reset-offsets {group} --topic {} --to-earliest --execute` rewinds it",
+            args.topic
+        ));
+    }
+    Ok(())
+}
+
+/// Prints the acquired records. Accepts those that were written, and releases the others.
+async fn deliver(
+    args: &ConsumeArgs,
+    reader: &mut ShareReader,
+    acquired: &[AcquiredPartition],
+    schemas: &mut Option<SchemaReader>,
+    left: &mut u64,
+) -> anyhow::Result<()> {
+    let (mut outcomes, mut failure) = (Vec::new(), Ok(()));
+    for one in acquired {
+        let mut stdout = std::io::stdout().lock();
+        let read = one.visit(&mut outcomes, &mut |record, delivery_count| {
+            if *left == 0 || failure.is_err() {
+                return false;
+            }
+            *left -= 1;
+            failure = show(args, schemas.as_mut(), &mut stdout, one.partition, record, Some(delivery_count))
+                .and_then(|()| Ok(stdout.flush()?));
+            failure.is_ok()
+        });
+        failure = failure.and(read.map_err(Into::into));
+    }
+    for (_, error) in reader.acknowledge(&outcomes).await {
+        output::warning(&format!("failed to acknowledge records, so they may be delivered again: {error}"));
+    }
+    failure
+}

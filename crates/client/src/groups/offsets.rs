@@ -1,0 +1,160 @@
+//! Reads, resets and deletes the offsets of a group of any type. Share groups have their own APIs (KIP-932).
+
+use std::collections::BTreeMap;
+
+use chronik_base::ErrorCode;
+use chronik_protocol::Str;
+use chronik_protocol::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use chronik_protocol::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
+use chronik_protocol::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsResponseGroup,
+};
+use chronik_protocol::messages::offset_delete::{
+    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+
+use super::GroupOffset;
+use crate::{Client, ClientError, OffsetMove, To, TopicPartition};
+
+/// The offsets of a group before a reset.
+#[derive(Clone, Debug)]
+pub struct GroupPositions {
+    group: String,
+    is_share: bool,
+    /// The committed offsets, or the start offsets of a share group.
+    pub committed: BTreeMap<TopicPartition, i64>,
+}
+
+/// Returns the start offset and lag of each share-partition.
+pub(super) fn share_offsets_in(group: &DescribeShareGroupOffsetsResponseGroup) -> Vec<GroupOffset> {
+    let mut offsets = Vec::new();
+    for topic in &group.topics {
+        // A partition's error may concern only its lag.
+        offsets.extend(topic.partitions.iter().map(|partition| GroupOffset {
+            committed: Some(partition.start_offset).filter(|offset| *offset >= 0),
+            share_lag: Some(partition.lag).filter(|lag| *lag >= 0 && partition.error_code == 0),
+            ..GroupOffset::uncommitted((topic.topic_name.to_string(), partition.partition_index))
+        }));
+    }
+    offsets
+}
+
+impl Client {
+    pub(super) async fn describe_share_offsets(
+        &self,
+        to: To<'_>,
+        group_ids: Vec<Str>,
+    ) -> Result<Vec<DescribeShareGroupOffsetsResponseGroup>, ClientError> {
+        let all_topics = |group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: group_ids.into_iter().map(all_topics).collect() };
+        Ok(self.send(to, &request).await?.groups)
+    }
+
+    pub(super) async fn share_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
+        let described = self.describe_share_offsets(To::Group(group), vec![Str::from(group)]).await?.pop();
+        let described = described.unwrap_or_default();
+        ClientError::check(described.error_code, described.error_message.as_deref(), || {
+            format!("group {group}")
+        })?;
+        Ok(share_offsets_in(&described))
+    }
+
+    /// Fetches the offsets of a group of any type. With `is_share`, a group that does not exist is a new share group.
+    ///
+    /// # Errors
+    /// Fails if a request fails or is rejected.
+    pub async fn group_positions(&self, group: &str, is_share: bool) -> Result<GroupPositions, ClientError> {
+        let mut positions = GroupPositions { group: group.to_owned(), is_share, committed: BTreeMap::new() };
+        if self.is_share_group(group).await? {
+            positions.is_share = true;
+            for offset in self.share_offsets(group).await? {
+                positions
+                    .committed
+                    .extend(offset.committed.map(|start| ((offset.topic, offset.partition), start)));
+            }
+        } else if !is_share {
+            positions.committed = self.committed_offsets(group).await?;
+        }
+        Ok(positions)
+    }
+
+    /// Resets the offsets of an empty group. A share group also discards its delivery state in these partitions.
+    /// Returns the errors of rejected partitions.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unreachable, or rejects the whole request.
+    pub async fn reset_offsets(
+        &self,
+        GroupPositions { group, is_share, .. }: &GroupPositions,
+        moves: &[OffsetMove],
+    ) -> Result<Vec<ClientError>, ClientError> {
+        if !is_share {
+            return self.commit_offsets(group, moves.iter().map(OffsetMove::commit)).await;
+        }
+        let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
+        for one in moves {
+            let partition = AlterShareGroupOffsetsRequestPartition {
+                partition_index: one.partition,
+                start_offset: one.after,
+            };
+            match topics.iter_mut().rfind(|topic| *topic.topic_name == *one.topic) {
+                Some(topic) => topic.partitions.push(partition),
+                None => topics.push(AlterShareGroupOffsetsRequestTopic {
+                    topic_name: Str::from(&one.topic),
+                    partitions: vec![partition],
+                }),
+            }
+        }
+        let request = AlterShareGroupOffsetsRequest { group_id: Str::from(group), topics };
+        let response = self.send(To::Group(group), &request).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
+            format!("group {group}")
+        })?;
+        let mut rejections = Vec::new();
+        for topic in &response.responses {
+            for one in &topic.partitions {
+                let what = || format!("{}-{}", topic.topic_name, one.partition_index);
+                rejections
+                    .extend(ClientError::check(one.error_code, one.error_message.as_deref(), what).err());
+            }
+        }
+        Ok(rejections)
+    }
+
+    /// Deletes a group's offsets in a topic that its members do not subscribe to. A share group must be empty.
+    ///
+    /// # Errors
+    /// Fails if a request fails or is rejected.
+    pub async fn delete_offsets(&self, group: &str, topic: &str) -> Result<(), ClientError> {
+        let (group_id, name) = (Str::from(group), Str::from(topic));
+        let (of_group, of_topic) = (|| format!("group {group}"), || format!("topic {topic}"));
+        if self.is_share_group(group).await? {
+            let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: name }];
+            let response =
+                self.send(To::Group(group), &DeleteShareGroupOffsetsRequest { group_id, topics }).await?;
+            ClientError::check(response.error_code, response.error_message.as_deref(), of_group)?;
+            let mut results = response.responses.iter();
+            return results.try_for_each(|one| {
+                ClientError::check(one.error_code, one.error_message.as_deref(), of_topic)
+            });
+        }
+        let indexes = self.topic(topic, false).await?.partitions.into_keys();
+        let partitions =
+            indexes.map(|partition_index| OffsetDeleteRequestPartition { partition_index }).collect();
+        let request =
+            OffsetDeleteRequest { group_id, topics: vec![OffsetDeleteRequestTopic { name, partitions }] };
+        let response = self.send(To::Group(group), &request).await?;
+        ClientError::check(response.error_code, None, of_group)?;
+        response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| {
+            let is_subscribed = one.error_code == ErrorCode::GroupSubscribedToTopic.code();
+            let remedy = is_subscribed.then_some("stop the members that subscribe to it first");
+            ClientError::check(one.error_code, remedy, of_topic)
+        })
+    }
+}

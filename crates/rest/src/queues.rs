@@ -1,0 +1,345 @@
+//! `/v1/queues/{group}/{topic}`: a share group as a work queue (KIP-932).
+//!
+//! The routes keep no state. Each receive acquires records under a new member id, which the receipts carry, so any node
+//! can acknowledge them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_access::{Operation as Right, ResourceKind};
+use chronik_base::{ErrorCode, TopicId};
+use chronik_client::{AcknowledgeType, Acknowledgement, AcquiredPartition, ClientError, ShareReader};
+use chronik_http::axum::extract::State;
+use chronik_http::axum::http::StatusCode;
+use chronik_http::schemars::JsonSchema;
+use chronik_http::{ApiError, CallerPresence, Json, Operation, Path, Query, Requester, Routes};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tokio::time::Instant;
+
+use crate::SharedRestState;
+use crate::client::{authorize_topic, client_of, refusal};
+use crate::tail::{HELD_BYTES, TailBuffer, TailDecoder, TailRecord};
+
+/// The maximum records per receive, and receipts per request. They fit the default `http.request.max.bytes`.
+const RECORDS_MAX: u16 = 500;
+
+/// The maximum wait of a receive.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// How long a receive continues after its wait, while it acquires only offsets without records.
+const GAP_GRACE: Duration = Duration::from_secs(1);
+
+/// The maximum length of a share group's member id.
+const MEMBER_ID_BYTES_MAX: usize = 36;
+
+/// The maximum number of failures that an error names.
+const FAILURES_SHOWN: usize = 10;
+
+type QueuePath = Path<(String, String)>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReceiveQuery {
+    limit: Option<u16>,
+    #[serde(default)]
+    timeout: u32,
+}
+
+/// The records that are now locked for the caller.
+#[derive(Serialize, JsonSchema)]
+struct ReceivedRecords {
+    /// Empty if none was available in time.
+    #[schemars(with = "Vec<QueueRecord>")]
+    records: Vec<Box<RawValue>>,
+    /// After this many milliseconds, records that were neither acknowledged nor extended are delivered again.
+    lock_timeout_ms: i32,
+}
+
+/// A record of a queue.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "describes the JSON that `Receipt::attach` builds")]
+struct QueueRecord {
+    /// Identifies this delivery when it is acknowledged, released, rejected or extended.
+    receipt: String,
+    /// 1 for the first delivery.
+    delivery_count: i16,
+    #[serde(flatten)]
+    record: TailRecord,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ReceiptList {
+    /// Up to 500 receipts. Those of one receive and partition succeed or fail together.
+    receipts: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ReceiptsApplied {
+    /// The number of distinct receipts.
+    applied: usize,
+    /// The new duration of extended locks, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock_timeout_ms: Option<i32>,
+}
+
+/// One delivery of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Receipt<'a> {
+    member_id: &'a str,
+    topic_id: TopicId,
+    partition: i32,
+    offset: i64,
+}
+
+impl<'a> Receipt<'a> {
+    /// Adds the receipt and the delivery count to a record's JSON object.
+    fn attach(self, delivery_count: i16, record: &str) -> Option<Box<RawValue>> {
+        let Self { member_id, topic_id, partition, offset } = self;
+        let fields = record.strip_prefix('{')?;
+        let receipt = format!("{member_id}.{topic_id}.{partition}.{offset}");
+        RawValue::from_string(format!(
+            r#"{{"receipt":"{receipt}","delivery_count":{delivery_count},{fields}"#
+        ))
+        .ok()
+    }
+
+    fn parse(text: &'a str) -> Option<Self> {
+        let mut parts = text.splitn(4, '.');
+        Some(Self {
+            member_id: parts.next().filter(|id| (1..=MEMBER_ID_BYTES_MAX).contains(&id.len()))?,
+            topic_id: parts.next()?.parse().ok()?,
+            partition: parts.next()?.parse().ok().filter(|partition| *partition >= 0)?,
+            offset: parts.next()?.parse().ok().filter(|offset| *offset >= 0)?,
+        })
+    }
+
+    fn with(self, r#type: AcknowledgeType) -> Acknowledgement {
+        Acknowledgement {
+            partition: self.partition,
+            first_offset: self.offset,
+            last_offset: self.offset,
+            r#type,
+        }
+    }
+}
+
+pub(crate) fn add(mut routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
+    let of_queue = |path, id, about| {
+        Operation::post(path, id, about)
+            .writes_data()
+            .recorded_by_cluster()
+            .path::<String>("group", "The share group, which is created on first use")
+            .path::<String>("topic", "The topic")
+            .refuses(404, "The topic does not exist, or the group is not a share group")
+    };
+    routes = routes.add(
+        of_queue("/v1/queues/{group}/{topic}/receive", "receive_records", "Receives and locks records")
+            .query::<u16>("limit", "The maximum number of records, from 1 (the default) to 500")
+            .query::<u32>(
+                "timeout",
+                "How long to wait for a record, in ms; 0 by default, and capped at 20,000",
+            )
+            .responds::<ReceivedRecords>("The records"),
+        receive,
+    );
+    use AcknowledgeType::{Accept, Reject, Release, Renew};
+    for (path, id, about, r#type) in [
+        ("/v1/queues/{group}/{topic}/acknowledge", "acknowledge_records", "Completes records", Accept),
+        (
+            "/v1/queues/{group}/{topic}/release",
+            "release_records",
+            "Returns records for another delivery",
+            Release,
+        ),
+        ("/v1/queues/{group}/{topic}/reject", "reject_records", "Discards or dead-letters records", Reject),
+        ("/v1/queues/{group}/{topic}/extend", "extend_locks", "Renews the locks of records", Renew),
+    ] {
+        routes = routes.add(
+            of_queue(path, id, about)
+                .body::<ReceiptList>("The receipts of the records")
+                .responds::<ReceiptsApplied>("All receipts were applied")
+                .refuses(409, "A record's lock has expired, or its receipt was already used"),
+            move |requester, path, body| acknowledge(r#type, requester, path, body),
+        );
+    }
+    routes
+}
+
+async fn open(requester: &Requester, group: &str, topic: &str) -> Result<ShareReader, ApiError> {
+    if !requester.rights.may(Right::Read, ResourceKind::Group, group) {
+        let message =
+            format!("{} is not authorized to {} the group {group:?}", requester.principal, Right::Read);
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "group_authorization_failed", message)
+            .hint("an administrator can grant access with `chronik acl allow`"));
+    }
+    authorize_topic(requester, Right::Read, topic)?;
+    ShareReader::within(&client_of(requester), group, topic).await.map_err(refusal)
+}
+
+async fn receive(
+    State(shared): State<SharedRestState>,
+    requester: Requester,
+    caller: CallerPresence,
+    Path((group, topic)): QueuePath,
+    Query(query): Query<ReceiveQuery>,
+) -> Result<Json<ReceivedRecords>, ApiError> {
+    let limit = query.limit.unwrap_or(1);
+    if !(1..=RECORDS_MAX).contains(&limit) {
+        let message = format!("limit is {limit}: expected 1 to {RECORDS_MAX}");
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", message));
+    }
+    // The response must precede the request timeout, which would discard acquired records.
+    let wait_max = WAIT_MAX.min(requester.rights.read_time_limit() * 2 / 3);
+    let deadline = Instant::now() + Duration::from_millis(query.timeout.into()).min(wait_max);
+    let mut reader = open(&requester, &group, &topic).await?;
+    loop {
+        let fetched = reader.fetch(limit.into(), deadline.saturating_duration_since(Instant::now())).await;
+        let lock_timeout_ms = reader.lock_timeout_ms();
+        let mut decoder = TailDecoder::new(&shared.registry, &requester, &topic);
+        let has_acquired = fetched.as_ref().is_ok_and(|acquired| !acquired.is_empty());
+        let records = match fetched {
+            Ok(acquired) => deliver(&mut reader, &acquired, limit.into(), &mut decoder, &caller).await,
+            Err(error) => Err(error),
+        };
+        // Records may follow offsets that had none, such as transaction markers.
+        let grace = if has_acquired { GAP_GRACE } else { Duration::ZERO };
+        let is_last = caller.has_left() || Instant::now() >= deadline + grace;
+        match records {
+            Ok(records) if is_last || !records.is_empty() => {
+                return Ok(Json(ReceivedRecords { records, lock_timeout_ms }));
+            }
+            Err(error) if is_last || !ShareReader::may_retry(&error) => return Err(refusal(error)),
+            Ok(_) | Err(_) => {}
+        }
+    }
+}
+
+/// Renders the acquired records that fit into a response. Releases the others, and acknowledges gaps.
+async fn deliver(
+    reader: &mut ShareReader,
+    acquired: &[AcquiredPartition],
+    limit: usize,
+    decoder: &mut TailDecoder<'_>,
+    caller: &CallerPresence,
+) -> Result<Vec<Box<RawValue>>, ClientError> {
+    let (mut held, mut delivery_counts, mut has_room) = (TailBuffer::default(), Vec::new(), true);
+    let (mut outcomes, mut failure) = (Vec::new(), None);
+    for one in acquired {
+        let read = one.visit(&mut outcomes, &mut |record, delivery_count| {
+            if !has_room {
+                return false;
+            }
+            delivery_counts.push(delivery_count);
+            has_room = held.add(one.partition, record) && delivery_counts.len() < limit;
+            true
+        });
+        failure = failure.or(read.err());
+    }
+    // The caller decides about the records that it gets.
+    outcomes.retain(|outcome| outcome.r#type != AcknowledgeType::Accept);
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
+        let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
+        let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
+        let mut record = None;
+        // A few encoded bytes may decode to a long value.
+        if bytes < HELD_BYTES && !caller.has_left() {
+            let json = decoder.decode(&mut line).await.unwrap_or(line.json);
+            bytes += json.len();
+            record = receipt.attach(delivery_count, &json);
+        }
+        match record {
+            Some(record) => records.push(record),
+            None => outcomes.push(receipt.with(AcknowledgeType::Release)),
+        }
+    }
+    // If this fails, the locks expire.
+    reader.acknowledge(&outcomes).await;
+    failure.filter(|_| records.is_empty()).map_or(Ok(records), Err)
+}
+
+async fn acknowledge(
+    r#type: AcknowledgeType,
+    requester: Requester,
+    Path((group, topic)): QueuePath,
+    Json(ReceiptList { receipts }): Json<ReceiptList>,
+) -> Result<Json<ReceiptsApplied>, ApiError> {
+    if receipts.len() > RECORDS_MAX.into() {
+        let message = format!("{} receipts exceed the limit of {RECORDS_MAX}", receipts.len());
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", message).hint("split the request"));
+    }
+    let mut reader = open(&requester, &group, &topic).await?;
+    let mut by_member: BTreeMap<&str, Vec<Acknowledgement>> = BTreeMap::new();
+    for (at, text) in receipts.iter().enumerate() {
+        let Some(receipt) = Receipt::parse(text).filter(|receipt| receipt.topic_id == reader.topic_id())
+        else {
+            let message = format!("receipt {at} is not a receipt of the topic {topic:?}");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_receipt", message)
+                .hint("send the `receipt` of a received record unchanged, to the path that it came from"));
+        };
+        let of_member = by_member.entry(receipt.member_id).or_default();
+        if !of_member.contains(&receipt.with(r#type)) {
+            of_member.push(receipt.with(r#type));
+        }
+    }
+    let (mut total, mut failed, mut cause) = (0, Vec::new(), None);
+    for (member_id, acknowledgements) in by_member {
+        reader.set_member_id(member_id);
+        total += acknowledgements.len();
+        for (partition, error) in reader.acknowledge(&acknowledgements).await {
+            let of_partition = acknowledgements.iter().filter(|one| one.partition == partition);
+            failed.extend(of_partition.map(|one| format!("{partition}:{}", one.first_offset)));
+            cause.get_or_insert(error);
+        }
+    }
+    match cause {
+        Some(cause) => Err(not_applied(cause, &failed, total)),
+        None => {
+            let lock_timeout_ms =
+                (r#type == AcknowledgeType::Renew && total > 0).then(|| reader.lock_timeout_ms());
+            Ok(Json(ReceiptsApplied { applied: total, lock_timeout_ms }))
+        }
+    }
+}
+
+/// Builds the error for the records in `failed`, each of which is `PARTITION:OFFSET`.
+fn not_applied(cause: ClientError, failed: &[String], total: usize) -> ApiError {
+    let shown = failed.get(..FAILURES_SHOWN).unwrap_or(failed).join(", ");
+    let more = if failed.len() > FAILURES_SHOWN { ", ..." } else { "" };
+    let message = format!(
+        "{} of {total} receipts were not applied (partition:offset {shown}{more}): {cause}",
+        failed.len()
+    );
+    if cause.code() == Some(ErrorCode::InvalidRecordState) {
+        return ApiError::new(StatusCode::CONFLICT, "invalid_record_state", message).hint(
+            "the receipt was already used, or the lock was lost and the record is delivered again; extend locks \
+             in time, or raise the group's share.record.lock.duration.ms",
+        );
+    }
+    let error = refusal(cause);
+    ApiError::new(error.status(), &error.body().code, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_receipt_identifies_its_delivery() {
+        let receipt =
+            Receipt { member_id: "m-1", topic_id: TopicId::METADATA_TOPIC, partition: 2, offset: 7 };
+        let record: Value =
+            serde_json::from_str(receipt.attach(3, r#"{"offset":7}"#).unwrap().get()).unwrap();
+        assert_eq!((&record["delivery_count"], &record["offset"]), (&json!(3), &json!(7)));
+        let text = record["receipt"].as_str().unwrap();
+        assert_eq!(Receipt::parse(text), Some(receipt));
+        let long = text.replace("m-1", &"m".repeat(37));
+        for wrong in ["", &long, &text.replace("m-1", ""), &text.replace(".7", ".-7"), &format!("{text}.1")] {
+            assert_eq!(Receipt::parse(wrong), None, "{wrong}");
+        }
+    }
+}
