@@ -248,7 +248,8 @@ impl GroupSetting {
         (get(self.min).unwrap_or(i64::MIN), get(self.max).unwrap_or(i64::MAX))
     }
 
-    /// Returns the effective value. An override is limited to the node's bounds, which may have changed since it was set.
+    /// Returns the effective value. An override is limited to the node's bounds, which may have changed since it was
+    /// set.
     pub(crate) fn effective(&self, overrides: &BTreeMap<String, String>, settings: &Settings) -> Value {
         match overrides.get(self.name).and_then(|text| self.parse(text).ok()) {
             Some(Value::Int(number)) => {

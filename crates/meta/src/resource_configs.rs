@@ -1,5 +1,5 @@
-//! The configs of groups (KIP-848) and of client metrics subscriptions (KIP-714). Such a resource exists in the metadata
-//! while it has at least one config.
+//! The configs of groups (KIP-848) and of client metrics subscriptions (KIP-714). Such a resource exists in the
+//! metadata while it has at least one config.
 
 use std::sync::Arc;
 
@@ -105,7 +105,8 @@ impl Image {
         self.resource_configs.of(kind).len()
     }
 
-    /// Returns whether any resource of a kind has different configs in `other`. Parts that the images share are skipped.
+    /// Returns whether any resource of a kind has different configs in `other`. Parts that the images share are
+    /// skipped.
     pub fn resource_configs_differ(&self, other: &Image, kind: ConfigResourceKind) -> bool {
         let mut differ = false;
         let same = |one: &Arc<Configs>, other: &Arc<Configs>| Arc::ptr_eq(one, other) || one == other;

@@ -1,6 +1,7 @@
 //! PushTelemetry (72), version 0: stores a client's metrics, which the node exports with its own (KIP-714).
 //!
-//! - A push under an outdated subscription gets `UNKNOWN_SUBSCRIPTION_ID`, and an early one `THROTTLING_QUOTA_EXCEEDED`.
+//! - A push under an outdated subscription gets `UNKNOWN_SUBSCRIPTION_ID`, and an early one
+//!   `THROTTLING_QUOTA_EXCEEDED`.
 //! - Metrics that exceed `telemetry.max.bytes`, as sent or decompressed, get `TELEMETRY_TOO_LARGE`. Corrupt ones get
 //!   `INVALID_RECORD`.
 //! - A push after the terminating one, or with a reserved instance id, gets `INVALID_REQUEST`.

@@ -1,5 +1,5 @@
-//! Client metrics (KIP-714): clients push the metrics that subscriptions request, and the node exports the latest values
-//! with its own.
+//! Client metrics (KIP-714): clients push the metrics that subscriptions request, and the node exports the latest
+//! values with its own.
 //!
 //! The node keeps state only for clients that push requested metrics.
 
