@@ -47,6 +47,8 @@ pub enum Command {
     Saturate(SaturateArgs),
     /// Opens, authenticates and closes connections, and reports their rate and latency.
     Connect(crate::connect::ConnectArgs),
+    /// Simulates the members of consumer and share groups, and prints the result as JSON.
+    Groups(crate::groups::GroupsArgs),
     /// Sets or removes the produce quota of a client id.
     Quota(crate::quota::QuotaArgs),
     /// Runs a suite of loads against one broker. An interrupted suite resumes where it stopped.

@@ -13,6 +13,7 @@ mod connect;
 mod consume;
 mod fill;
 mod first_write;
+mod groups;
 mod histogram;
 mod hlog;
 mod interrupt;
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
         Command::Mixed(args) => together::mixed(args),
         Command::Saturate(args) => saturate::run(args),
         Command::Connect(args) => connect::run(args),
+        Command::Groups(args) => groups::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Fill(args) => fill::run(args),
         Command::Suite(args) => suite::run(args),
