@@ -1,7 +1,7 @@
 //! `cargo xtask acl-compare`: checks that Chronik and Apache Kafka authorize requests alike. Starts both with the
 //! same users, and runs chronik-acl-compare against them.
 
-use crate::compare::{Comparison, ComparisonSetup};
+use crate::compare::{Comparison, ComparisonSetup, group_environment};
 use crate::shell;
 use anyhow::{Context, Result};
 use chronik_node_launcher::{Node, chronik, free_address};
@@ -32,7 +32,7 @@ pub fn run(args: &Args) -> Result<()> {
     command.args(["standalone", "--security", "required", "--admin-password-file"]).arg(&password_file);
     command.args(["--sasl-enabled-mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"]);
     command.arg(format!("--allow-everyone-if-no-acl-found={}", args.everyone));
-    command.env("CHRONIK_DELEGATION_TOKEN_SECRET_KEY", PASSWORD);
+    command.env("CHRONIK_DELEGATION_TOKEN_SECRET_KEY", PASSWORD).envs(group_environment());
     let mut node = Node::new(&command, &free_address()?, &directory.join("chronik"))?;
     node.start()?;
     let mut comparison = args.comparison.command(&setup, node.address());

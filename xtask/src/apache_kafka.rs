@@ -36,6 +36,22 @@ rootLogger.level = ${sys:log.level:-info}
 rootLogger.appenderRef.out.ref = out
 ";
 
+/// A metrics reporter that discards client metrics. Kafka advertises the APIs of KIP-714 only if it has one.
+const TELEMETRY_PLUGIN: &str = "\
+import java.util.*;
+import org.apache.kafka.common.metrics.*;
+import org.apache.kafka.server.telemetry.*;
+
+public class DiscardingReporter implements MetricsReporter, ClientTelemetryExporterProvider {
+    public ClientTelemetryExporter clientTelemetryExporter() { return (context, payload) -> {}; }
+    public void configure(Map<String, ?> configs) {}
+    public void init(List<KafkaMetric> metrics) {}
+    public void metricChange(KafkaMetric metric) {}
+    public void metricRemoval(KafkaMetric metric) {}
+    public void close() {}
+}
+";
+
 /// A directory with the broker's jars in `libs`.
 #[derive(Clone)]
 pub struct KafkaDistribution {
@@ -109,6 +125,8 @@ pub struct KafkaCluster {
     settings: Vec<String>,
     nodes: Vec<Node>,
     tls: Option<(String, PathBuf)>,
+    /// A directory of classes that is added to the class path.
+    plugins: Option<PathBuf>,
 }
 
 impl KafkaCluster {
@@ -123,6 +141,7 @@ impl KafkaCluster {
             settings: vec!["log.segment.delete.delay.ms=1000".to_owned()],
             nodes: Vec::new(),
             tls: None,
+            plugins: None,
         })
     }
 
@@ -143,6 +162,16 @@ impl KafkaCluster {
             "ssl.keystore.type=PEM".to_owned(),
             format!("ssl.keystore.location={}", keystore.display()),
         ])
+    }
+
+    /// Makes the nodes accept client metrics. Compiles the plugin for that into `directory`.
+    pub fn with_client_metrics(mut self, directory: &Path) -> Result<Self> {
+        let source = directory.join("DiscardingReporter.java");
+        write(&source, TELEMETRY_PLUGIN)?;
+        let mut javac = Command::new("javac");
+        shell::output(javac.arg("-cp").arg(self.distribution.libs().join("*")).arg(&source))?;
+        self.plugins = Some(directory.to_owned());
+        Ok(self.with_settings(["metric.reporters=DiscardingReporter".to_owned()]))
     }
 
     /// Returns the address of the TLS listener and the CA certificate for its clients.
@@ -237,6 +266,10 @@ impl KafkaCluster {
             self.format_storage(id.into())?;
         }
         let mut java = self.distribution.java();
+        if let Some(plugins) = &self.plugins {
+            // The last class path wins.
+            java.arg("-cp").arg(std::env::join_paths([&self.distribution.libs().join("*"), plugins])?);
+        }
         for (variable, default) in
             [("KAFKA_HEAP_OPTS", HEAP_OPTIONS), ("KAFKA_JVM_PERFORMANCE_OPTS", PERFORMANCE_OPTIONS)]
         {

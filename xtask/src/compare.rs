@@ -23,6 +23,26 @@ pub struct Comparison {
     kafka: Option<PathBuf>,
 }
 
+/// Settings for both servers: Kafka's heartbeat intervals, and assignments without delay.
+const GROUP_SETTINGS: [(&str, &str); 10] = [
+    ("group.consumer.heartbeat.interval.ms", "5000"),
+    ("group.consumer.min.heartbeat.interval.ms", "5000"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.share.heartbeat.interval.ms", "5000"),
+    ("group.share.min.heartbeat.interval.ms", "5000"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.streams.heartbeat.interval.ms", "5000"),
+    ("group.streams.min.heartbeat.interval.ms", "5000"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+];
+
+/// Returns the environment variables that give Chronik the group settings of the compared Kafka.
+pub fn group_environment() -> impl Iterator<Item = (String, &'static str)> {
+    let variable = |name: &str| format!("CHRONIK_{}", name.replace('.', "_").to_uppercase());
+    GROUP_SETTINGS.into_iter().map(move |(name, value)| (variable(name), value))
+}
+
 /// The binaries and the Kafka cluster of a comparison.
 pub struct ComparisonSetup {
     pub kafka: KafkaCluster,
@@ -58,8 +78,12 @@ impl Comparison {
         fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
         shell::step("starting Apache Kafka and Chronik");
         let binaries = target.join("debug");
+        let kafka = KafkaCluster::new(distribution, 1, &directory)?
+            .with_client_metrics(&directory.join("plugins"))?
+            .with_settings(GROUP_SETTINGS.map(|(name, value)| format!("{name}={value}")))
+            .with_settings(settings);
         Ok(ComparisonSetup {
-            kafka: KafkaCluster::new(distribution, 1, &directory)?.with_settings(settings),
+            kafka,
             chronik: binaries.join("chronik"),
             directory,
             program: binaries.join(program),

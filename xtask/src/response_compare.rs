@@ -1,6 +1,6 @@
 //! Checks that Chronik responds as Apache Kafka does. Starts both, and sends them the same requests.
 
-use crate::compare::{Comparison, ComparisonSetup};
+use crate::compare::{Comparison, ComparisonSetup, group_environment};
 use crate::shell;
 use anyhow::Result;
 use chronik_node_launcher::{Node, chronik, free_address};
@@ -32,7 +32,7 @@ pub fn run(args: &Args) -> Result<()> {
     let mut command = chronik(broker.clone());
     // With `flush=disk`, an `acks=1` record is readable only after its fsync.
     command.args(["standalone", "--group-initial-rebalance-delay-ms", "0", "--flush", "os"]);
-    command.envs(KAFKA_STATIC_CONFIG);
+    command.envs(KAFKA_STATIC_CONFIG).envs(group_environment());
     let mut node = Node::new(&command, &free_address()?, &directory.join("chronik"))?;
     node.start()?;
     let mut comparison = args.comparison.command(&setup, node.address());

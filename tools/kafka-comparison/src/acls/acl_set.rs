@@ -17,7 +17,7 @@ const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-/// The maximum number of ACLs in a round.
+/// The maximum number of random ACLs in a round.
 const MAX_ACLS: usize = 9;
 
 /// The ACLs of a round. The servers always get one more, which matches no user or resource of the cases.
@@ -28,6 +28,21 @@ impl AclSet {
     /// Generates random ACLs, mostly for the resources that the cases use.
     pub fn random(random: &mut Rng) -> Self {
         let mut all: Vec<AclCreation> = Vec::new();
+        // Random ACLs rarely allow both a group and its topics, which many requests need.
+        for kind in [ResourceKind::Group, ResourceKind::Topic] {
+            if random.u8(..4) == 0 {
+                all.push(AclCreation {
+                    resource_type: kind.code(),
+                    resource_name: Str::from_static("*"),
+                    resource_pattern_type: LITERAL,
+                    principal: Str::from_static("User:*"),
+                    host: Str::from_static("*"),
+                    operation: pick(random, &[Operation::Read, Operation::Everything], Operation::Read)
+                        .code(),
+                    permission_type: ALLOW,
+                });
+            }
+        }
         for _ in 0..random.usize(0..=MAX_ACLS) {
             let acl = acl(random);
             if !all.contains(&acl) {

@@ -72,15 +72,24 @@ impl Case {
         }
     }
 
-    /// Creates a case that takes several requests.
-    pub fn once(key: ApiKey, what: &'static str, send: for<'a> fn(&'a Client) -> ResponseFuture<'a>) -> Self {
+    /// Creates a case that takes several requests, each in the latest version.
+    pub fn sequence(
+        key: ApiKey,
+        what: &'static str,
+        send: for<'a> fn(&'a Client, &'a Topics) -> ResponseFuture<'a>,
+    ) -> Self {
         Self {
             key,
             what,
             versions: ANY_VERSION,
-            is_once: true,
-            send: Box::new(move |client, _, _| send(client)),
+            is_once: false,
+            send: Box::new(move |client, topics, _| send(client, topics)),
         }
+    }
+
+    /// Restricts the case to the first round.
+    pub fn once(self) -> Self {
+        Self { is_once: true, ..self }
     }
 
     /// Sends the request in a version that the server supports. A missing response counts as an outcome.

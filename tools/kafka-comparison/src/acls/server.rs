@@ -20,7 +20,10 @@ use chronik_protocol::{ApiKey, Str};
 
 use crate::acl_set::{self, AclSet};
 use crate::case::{Case, Outcome};
-use crate::cases::{EXISTING, NEW, REQUESTED, VICTIM, commit, init_producer_id};
+use crate::cases::{
+    EXISTING, NEW, REQUESTED, SUBSCRIBED, VICTIM, alter_share_offsets, commit, consumer_join,
+    init_producer_id, share_join, streams_join,
+};
 
 /// The superuser.
 pub const ADMIN: &str = "admin";
@@ -29,6 +32,8 @@ pub const USERS: [&str; 2] = ["alice", "bob"];
 /// How long a change may take to propagate within a server.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How often the groups' members rejoin, so that their sessions do not expire.
+const REJOIN_INTERVAL: Duration = Duration::from_secs(10);
 /// Partitions per topic. The groups have offsets only for the first.
 const PARTITIONS: i32 = 2;
 
@@ -38,6 +43,7 @@ pub struct Server {
     users: Vec<(&'static str, Client)>,
     pub versions: Versions,
     topics: Topics,
+    joined_at: Instant,
 }
 
 /// A server's address and credentials.
@@ -72,9 +78,11 @@ impl Server {
             users.push((user, endpoint.connect(user).await?));
         }
         let versions = Versions::send(name, &admin).await?;
-        let mut server = Self { name, admin, users, versions, topics: Topics::default() };
+        let mut server =
+            Self { name, admin, users, versions, topics: Topics::default(), joined_at: Instant::now() };
         server.create_topics(None).await?;
         server.create_groups().await?;
+        server.join_groups().await?;
         server.begin_producer_ids().await?;
         server.begin_transactions().await?;
         Ok(server)
@@ -195,6 +203,32 @@ impl Server {
         Ok(())
     }
 
+    /// Joins a consumer, a share and a Streams group, and waits for the assignments. Also creates a share group without
+    /// members.
+    async fn join_groups(&mut self) -> Result<()> {
+        self.joined_at = Instant::now();
+        loop {
+            let consumer = self.admin.send(To::Any, &consumer_join()).await?;
+            let share = self.admin.send(To::Any, &share_join()).await?;
+            let streams = self.admin.send(To::Any, &streams_join()).await?;
+            let altered = self.admin.send(To::Any, &alter_share_offsets()).await?;
+            let partitions = altered.responses.iter().flat_map(|topic| &topic.partitions);
+            if consumer.assignment.as_ref().is_some_and(|all| all.topic_partitions.len() == SUBSCRIBED.len())
+                && share.assignment.as_ref().is_some_and(|all| all.topic_partitions.len() == SUBSCRIBED.len())
+                && streams.active_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty())
+                && partitions.filter(|partition| partition.error_code == 0).count() == EXISTING.len()
+            {
+                return Ok(());
+            }
+            ensure!(
+                self.joined_at.elapsed() < TIMEOUT,
+                "{} failed to set up the groups: {consumer:?}, {share:?}, {streams:?}, {altered:?}",
+                self.name
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Replaces all ACLs and waits until they take effect.
     pub async fn apply(&self, acls: &AclSet) -> Result<()> {
         self.admin.send(To::Any, &acl_set::delete_all()).await?;
@@ -215,6 +249,9 @@ impl Server {
 
     /// Runs a case as `user`, and undoes its changes.
     pub async fn send(&mut self, user: &str, case: &Case, version: i16) -> Result<Outcome> {
+        if self.joined_at.elapsed() > REJOIN_INTERVAL {
+            self.join_groups().await?;
+        }
         let own = self.users.iter().find(|(name, _)| *name == user);
         let client = own.map_or(&self.admin, |(_, client)| client);
         let outcome = case.send(client, &self.topics, version).await;
@@ -226,6 +263,7 @@ impl Server {
                 self.create_topics(Some(self.topics.id(VICTIM))).await?;
             }
             ApiKey::Metadata if says(&format!("{NEW}: not denied")) => self.delete_new().await?,
+            ApiKey::StreamsGroupHeartbeat if says(&format!("{NEW}: created")) => self.delete_new().await?,
             _ => {}
         }
         Ok(outcome)

@@ -1,5 +1,6 @@
 //! Matches differences against the documented departures from Kafka.
 
+mod groups;
 mod table;
 
 use chronik_protocol::ApiKey;
@@ -9,7 +10,7 @@ use crate::lines::{Line, has_error};
 use crate::namespace::Namespace;
 use crate::requests::{BatchSpec, Flaw};
 use crate::template::Exchange;
-use table::DEPARTURES;
+pub use groups::ASSIGNOR_CHOICE;
 
 /// Matches every error code except `NONE`.
 const ANY_ERROR: &str = "any error";
@@ -51,9 +52,13 @@ pub struct Context<'a> {
 }
 
 impl Departure {
+    fn all() -> impl Iterator<Item = &'static Self> {
+        table::DEPARTURES.iter().chain(groups::DEPARTURES).chain([&ASSIGNOR_CHOICE])
+    }
+
     /// Returns the departure that explains a difference, if any.
     pub fn of(difference: &Difference, context: &Context<'_>) -> Option<&'static Self> {
-        DEPARTURES.iter().find(|row| row.rules.iter().any(|rule| rule.matches(difference, context)))
+        Self::all().find(|row| row.rules.iter().any(|rule| rule.matches(difference, context)))
     }
 }
 
@@ -152,7 +157,7 @@ mod tests {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (_, departures) = page.split_once("## Differences from Apache Kafka").unwrap();
-        for Departure { what, why, .. } in DEPARTURES {
+        for Departure { what, why, .. } in Departure::all() {
             let (begin, end) = (format!("| {what} |"), format!("| {why} |"));
             assert!(
                 departures.lines().any(|row| row.starts_with(&begin) && row.ends_with(&end)),

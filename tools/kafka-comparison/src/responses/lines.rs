@@ -28,6 +28,8 @@ pub const NAMES: &[&str] = &[
     "mechanism",
     "entity_type",
     "entity_name",
+    "subtopology_id",
+    "status_code",
 ];
 /// Arrays whose elements have the same names in every history.
 const FIXED: &[&str] = &["configs", "synonyms"];
@@ -36,6 +38,8 @@ const SERVER_SPECIFIC: &[&str] = &[
     "throttle_time_ms",
     "error_message",
     "batch_index_error_message",
+    "acknowledge_error_message",
+    "status_detail",
     "host",
     "port",
     "cluster_id",

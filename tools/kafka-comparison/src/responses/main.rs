@@ -1,6 +1,7 @@
 //! chronik-response-compare: sends the same random sequences of requests (histories) to Chronik and Apache Kafka, and
 //! compares the complete responses. `cargo xtask response-compare` starts both servers.
 
+mod assignments;
 mod departures;
 mod differences;
 mod lines;

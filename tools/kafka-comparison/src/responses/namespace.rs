@@ -1,13 +1,31 @@
 //! Maps the resources of a history to one server's names and ids.
 
+use std::collections::BTreeMap;
+
 use chronik_base::Uuid;
 use chronik_kafka_comparison::Topics;
 use chronik_protocol::Str;
+use chronik_protocol::messages::consumer_group_heartbeat::TopicPartitions;
+use chronik_protocol::messages::streams_group_heartbeat::TaskIds;
 
 /// A producer id that is never assigned.
 const UNASSIGNED_PRODUCER: i64 = 1 << 40;
 
+/// What a member of a consumer, share or Streams group last received.
+#[derive(Clone, Default)]
+pub struct MemberState {
+    /// 0 outside the group.
+    pub epoch: i32,
+    pub partitions: Vec<TopicPartitions>,
+    pub tasks: Vec<TaskIds>,
+    /// The epoch of its next request in a share session.
+    pub session_epoch: i32,
+    /// The first and last offset of each acquired range.
+    pub acquired: Vec<(i64, i64)>,
+}
+
 /// The names and ids of a history on one server.
+#[derive(Default)]
 pub struct Namespace {
     /// Prefixes all topic names, group ids and transactional ids, to isolate histories. It ends with a dot, which no
     /// generated id contains.
@@ -17,17 +35,38 @@ pub struct Namespace {
     producers: Vec<(i64, i16)>,
     /// Member ids and generations, in order of assignment.
     members: Vec<(Str, i32)>,
+    /// By group and member, for members that choose their own ids.
+    pub member_states: BTreeMap<(&'static str, &'static str), MemberState>,
+    /// Identifies the first Streams topology that the server accepted.
+    pub topology: Option<usize>,
+    /// The latest subscription id of each client instance.
+    pub subscriptions: BTreeMap<u8, i32>,
 }
 
 impl Namespace {
     pub fn new(prefix: String) -> Self {
-        Self { prefix, topics: Topics::default(), producers: Vec::new(), members: Vec::new() }
+        Self { prefix, ..Self::default() }
     }
 
     /// Returns the name to send to the server. Names that a prefix would make valid or ordinary get none.
     pub fn name(&self, name: &str) -> Str {
         let is_shared = matches!(name, "" | ".") || name.starts_with("__");
         if is_shared { Str::from(name) } else { Str::from(format!("{}{name}", self.prefix)) }
+    }
+
+    pub fn names(&self, names: &[&str]) -> Vec<Str> {
+        names.iter().map(|name| self.name(name)).collect()
+    }
+
+    /// Returns a regex that applies `pattern` to this history's names.
+    pub fn regex(&self, pattern: &str) -> Str {
+        Str::from(format!("{}{pattern}", self.prefix.replace('.', r"\.")))
+    }
+
+    /// Returns the id of one of this history's client instances.
+    pub fn client_instance_id(&self, n: u8) -> Uuid {
+        let own = u128::from(crc32c::crc32c(self.prefix.as_bytes()));
+        Uuid((1 << 120 | own << 8 | u128::from(n)).to_be_bytes())
     }
 
     /// Returns the address that this history's `ip` quotas are for.

@@ -6,16 +6,21 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use chronik_protocol::ApiKey;
 
-use crate::departures::{Context, Departure};
+use crate::departures::{ASSIGNOR_CHOICE, Context, Departure};
 use crate::differences::{Difference, differences};
 
 use crate::lines::has_error;
+use crate::requests::STREAMS_TOPIC;
 use crate::server::Server;
 use crate::template::{Exchange, RequestTemplate};
 
 /// How long to wait until both servers report the same topics.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
+/// How long Kafka gets to release the records of a closed share session. No API shows when it has.
+const RELEASE_DELAY: Duration = Duration::from_millis(150);
+/// The status of a Streams group whose internal topics are being created.
+const MISSING_INTERNAL_TOPICS: &str = "3";
 
 pub struct Replayer {
     kafka: Server,
@@ -66,10 +71,17 @@ impl Replayer {
             let version = self.kafka.versions.common(&self.chronik.versions, *key, versions, *choice)?;
             let (kafka, chronik) =
                 tokio::join!(self.kafka.send(template, version), self.chronik.send(template, version));
-            let request = kafka.request.iter().filter(|line| line.field != "records");
+            let request = kafka.request.iter().filter(|line| !matches!(&*line.field, "records" | "metrics"));
             let request: Vec<String> = request.map(ToString::to_string).collect();
             descriptions.push(format!("{} (version {version}) {}{records}", key.name(), request.join(", ")));
             replayed.sent += 1;
+            if matches!(key, ApiKey::ConsumerGroupHeartbeat | ApiKey::StreamsGroupHeartbeat) {
+                tokio::try_join!(self.kafka.record_targets(), self.chronik.record_targets())?;
+                if self.kafka.targets.chose_differently(&self.chronik.targets) {
+                    replayed.on_purpose.push(&ASSIGNOR_CHOICE);
+                    break;
+                }
+            }
             let mut kinds = differences(*key, &kafka.response, &chronik.response);
             let context = Context {
                 kafka: &kafka,
@@ -92,28 +104,36 @@ impl Replayer {
             if diverged {
                 break;
             }
-            self.settle(*key, has_error(&kafka.response, "NONE")).await?;
+            self.settle(*key, &kafka).await?;
             earlier.push(kafka);
         }
         Ok(replayed)
     }
 
     /// Waits for work that the servers finish after responding.
-    async fn settle(&mut self, after: ApiKey, succeeded: bool) -> Result<()> {
+    async fn settle(&mut self, after: ApiKey, kafka: &Exchange) -> Result<()> {
+        let succeeded = has_error(&kafka.response, "NONE");
         match after {
             ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions if succeeded => {
                 self.kafka.wait_for_metadata().await?;
-                let started = Instant::now();
-                while self.kafka.topics().await? != self.chronik.topics().await?
-                    && started.elapsed() < SETTLE_TIMEOUT
-                {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
+                self.wait_for_topics(None).await?;
+            }
+            ApiKey::StreamsGroupHeartbeat if kafka.returns("status_code", MISSING_INTERNAL_TOPICS) => {
+                self.wait_for_topics(Some(STREAMS_TOPIC)).await?;
+                self.kafka.wait_for_metadata().await?;
             }
             ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs | ApiKey::AlterClientQuotas
                 if succeeded =>
             {
                 self.kafka.wait_for_metadata().await?;
+            }
+            ApiKey::ShareFetch | ApiKey::ShareAcknowledge
+                if kafka
+                    .request
+                    .iter()
+                    .any(|line| line.field == "share_session_epoch" && line.value == "-1") =>
+            {
+                tokio::time::sleep(RELEASE_DELAY).await;
             }
             ApiKey::EndTxn | ApiKey::InitProducerId => {
                 tokio::try_join!(self.kafka.end_transactions(), self.chronik.end_transactions())?;
@@ -121,6 +141,20 @@ impl Replayer {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Waits until both servers report the same topics, among them `expected`.
+    async fn wait_for_topics(&mut self, expected: Option<&str>) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let topics = self.kafka.topics().await?;
+            let has_expected =
+                expected.is_none_or(|expected| topics.iter().any(|(name, _)| name == expected));
+            if topics == self.chronik.topics().await? && has_expected || started.elapsed() > SETTLE_TIMEOUT {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Shrinks `history`, which produced `found`, to as few requests as still show the same kind of difference.

@@ -9,14 +9,17 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
 };
+use chronik_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_protocol::messages::describe_client_quotas::{DescribeClientQuotasRequest, QuotaComponent};
 use chronik_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
+use chronik_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 
+use crate::assignments::TargetHistory;
 use crate::lines::Line;
 use crate::namespace::Namespace;
-use crate::requests::{TOPICS, TRANSACTIONS};
+use crate::requests::{GROUPS, STREAMS_TOPIC, TOPICS, TRANSACTIONS};
 use crate::template::{Exchange, RequestTemplate};
 
 /// How long a server may take to finish work after responding.
@@ -32,13 +35,14 @@ const TRANSIENT_ERRORS: [&str; 6] = [
     "REQUEST_TIMED_OUT",
 ];
 /// The maximum number of attempts per request.
-const MAX_ATTEMPTS: usize = 60;
+const MAX_ATTEMPTS: usize = 200;
 
 pub struct Server {
     name: &'static str,
     client: Client,
     pub versions: Versions,
     pub namespace: Namespace,
+    pub targets: TargetHistory,
 }
 
 impl Server {
@@ -50,7 +54,13 @@ impl Server {
         };
         let client = Client::connect(options).await.with_context(|| format!("connecting to {name}"))?;
         let versions = Versions::send(name, &client).await?;
-        let server = Self { name, client, versions, namespace: Namespace::new("none.".to_owned()) };
+        let server = Self {
+            name,
+            client,
+            versions,
+            namespace: Namespace::new("none.".to_owned()),
+            targets: TargetHistory::default(),
+        };
         server.begin().await?;
         Ok(server)
     }
@@ -75,18 +85,19 @@ impl Server {
 
     /// Starts a history. The group with the empty id cannot have a prefix, so it is deleted instead.
     pub async fn start_history(&mut self, prefix: String) -> Result<()> {
-        self.namespace = Namespace::new(prefix);
+        (self.namespace, self.targets) = (Namespace::new(prefix), TargetHistory::default());
         self.client.send(To::Any, &DeleteGroupsRequest { groups_names: vec![Str::EMPTY] }).await?;
         Ok(())
     }
 
-    /// Sends a request, and retries it on transient errors.
+    /// Sends a request, and retries it on transient errors and until its response is final.
     pub async fn send(&mut self, template: &RequestTemplate, version: i16) -> Exchange {
         let mut tries = 1;
         loop {
             let exchange = template.send(&self.client, &mut self.namespace, version).await;
             let is_transient = |line: &Line| TRANSIENT_ERRORS.contains(&line.value.as_str());
-            if tries >= MAX_ATTEMPTS || !exchange.response.iter().any(is_transient) {
+            let is_final = !exchange.response.iter().any(is_transient) && (template.is_final)(&exchange);
+            if is_final || tries >= MAX_ATTEMPTS {
                 return exchange;
             }
             tries += 1;
@@ -119,7 +130,8 @@ impl Server {
 
     /// Returns the existing topics, each with its number of partitions that have a leader.
     pub async fn topics(&mut self) -> Result<Vec<(String, usize)>> {
-        let names: Vec<Str> = TOPICS.iter().map(|name| self.namespace.name(name)).collect();
+        let names: Vec<Str> =
+            TOPICS.iter().chain(&[STREAMS_TOPIC]).map(|name| self.namespace.name(name)).collect();
         let names: Vec<&str> = names.iter().map(|name| &**name).collect();
         let response = self.client.metadata(Some(&names), false).await?;
         let mut there = Vec::new();
@@ -131,6 +143,34 @@ impl Server {
         }
         there.sort();
         Ok(there)
+    }
+
+    /// Records the current target assignments of the history's consumer and Streams groups.
+    pub async fn record_targets(&mut self) -> Result<()> {
+        let group_ids = self.namespace.names(&GROUPS);
+        let consumer = ConsumerGroupDescribeRequest { group_ids: group_ids.clone(), ..Default::default() };
+        let streams = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
+        let mut targets = Vec::new();
+        let mut add = |group: &str, member: &str, source: &str, indexes: &[i32]| {
+            let target = |index: &i32| ((group.to_owned(), source.to_owned(), *index), member.to_owned());
+            targets.extend(indexes.iter().map(target));
+        };
+        for group in self.client.send(To::Any, &consumer).await?.groups {
+            for member in group.members {
+                for topic in member.target_assignment.topic_partitions {
+                    add(&group.group_id, &member.member_id, &topic.topic_name, &topic.partitions);
+                }
+            }
+        }
+        for group in self.client.send(To::Any, &streams).await?.groups {
+            for member in group.members {
+                for tasks in member.target_assignment.active_tasks {
+                    add(&group.group_id, &member.member_id, &tasks.subtopology_id, &tasks.partitions);
+                }
+            }
+        }
+        self.targets.record(targets);
+        Ok(())
     }
 
     /// Waits until no transaction is being completed.

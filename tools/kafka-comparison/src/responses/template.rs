@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
+use std::rc::Rc;
 
 use chronik_client::{Client, To};
 use chronik_kafka_comparison::{describe_failure, versions_of};
@@ -20,6 +21,18 @@ pub struct Exchange {
     pub response: Vec<Line>,
 }
 
+impl Exchange {
+    /// Returns how often the response has this field.
+    pub fn count(&self, field: &str) -> usize {
+        self.response.iter().filter(|line| line.field == field).count()
+    }
+
+    /// Returns whether the response has a field with this value.
+    pub fn returns(&self, field: &str, value: &str) -> bool {
+        self.response.iter().any(|line| line.field == field && line.value == value)
+    }
+}
+
 type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Exchange> + 'a>>;
 type SendFn = dyn for<'a> Fn(&'a Client, &'a mut Namespace, i16) -> ResponseFuture<'a>;
 
@@ -34,6 +47,8 @@ pub struct RequestTemplate {
     pub records: String,
     /// The request's record batches.
     pub batches: Vec<BatchSpec>,
+    /// Whether a response is final. Until then, the request is repeated.
+    pub is_final: Box<dyn Fn(&Exchange) -> bool>,
     send: Box<SendFn>,
 }
 
@@ -43,20 +58,22 @@ impl RequestTemplate {
     pub fn new<R>(
         versions: RangeInclusive<i16>,
         make: impl Fn(&Namespace) -> R + 'static,
-        normalize: fn(&mut R::Response, &mut Namespace),
+        normalize: impl Fn(&mut R::Response, &mut Namespace) + 'static,
     ) -> Self
     where
         R: Request + Debug + 'static,
         R::Response: Debug + 'static,
     {
+        let normalize = Rc::new(normalize);
         Self {
             key: R::KEY,
             versions: versions_of::<R>(&versions),
             choice: 0,
             records: String::new(),
             batches: Vec::new(),
+            is_final: Box::new(|_| true),
             send: Box::new(move |client, namespace, version| {
-                let made = make(namespace);
+                let (made, normalize) = (make(namespace), Rc::clone(&normalize));
                 Box::pin(async move {
                     let request = flatten(&made, namespace);
                     let response = match client.send_up_to(To::Any, version, |_| made).await {
@@ -71,6 +88,11 @@ impl RequestTemplate {
                 })
             }),
         }
+    }
+
+    /// Repeats the request until `is_final` holds, for results of work that a server does in the background.
+    pub fn until(self, is_final: impl Fn(&Exchange) -> bool + 'static) -> Self {
+        Self { is_final: Box::new(is_final), ..self }
     }
 
     /// Sends the request in a version that the server supports.

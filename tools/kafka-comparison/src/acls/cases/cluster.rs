@@ -26,11 +26,14 @@ use chronik_protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, ScramUserName,
 };
 use chronik_protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use chronik_protocol::messages::get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::list_config_resources::ListConfigResourcesRequest;
 use chronik_protocol::messages::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use chronik_protocol::messages::push_telemetry::PushTelemetryRequest;
 use chronik_protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use chronik_protocol::messages::unregister_broker::UnregisterBrokerRequest;
+use chronik_protocol::messages::unregister_controller::UnregisterControllerRequest;
 use chronik_protocol::messages::update_features::{FeatureUpdate, UpdateFeaturesRequest};
 use chronik_protocol::{ApiKey, Str};
 
@@ -158,10 +161,32 @@ pub fn cases() -> Vec<Case> {
             |_| api_versions(),
             |_, response, outcome| outcome.code("all", response.error_code),
         ),
-        Case::once(ApiKey::SaslHandshake, "valid credentials", |client| Box::pin(authenticate(client, None))),
-        Case::once(ApiKey::SaslAuthenticate, "with a wrong password", |client| {
+        Case::new(
+            "",
+            ANY_VERSION,
+            |_| UnregisterControllerRequest { controller_id: 99 },
+            |_, response, outcome| outcome.code("node 99", response.error_code),
+        ),
+        Case::new(
+            "",
+            ANY_VERSION,
+            |_| GetTelemetrySubscriptionsRequest::default(),
+            |_, response, outcome| outcome.code("all", response.error_code),
+        ),
+        Case::new(
+            "without an instance id",
+            ANY_VERSION,
+            |_| PushTelemetryRequest::default(),
+            |_, response, outcome| outcome.code("all", response.error_code),
+        ),
+        Case::sequence(ApiKey::SaslHandshake, "valid credentials", |client, _| {
+            Box::pin(authenticate(client, None))
+        })
+        .once(),
+        Case::sequence(ApiKey::SaslAuthenticate, "with a wrong password", |client, _| {
             Box::pin(authenticate(client, Some("wrong")))
-        }),
+        })
+        .once(),
     ]
 }
 

@@ -5,15 +5,21 @@
 
 mod cluster;
 mod groups;
+mod heartbeats;
 mod records;
+mod shares;
 mod tokens;
 mod topics;
 mod transactions;
+
+use chronik_protocol::Str;
 
 use crate::case::Case;
 
 pub use cluster::init_producer_id;
 pub use groups::commit;
+pub use heartbeats::{consumer_join, share_join, streams_join};
+pub use shares::alter_share_offsets;
 
 /// Existing topics, and groups of the same names that have committed offsets for them.
 pub const EXISTING: [&str; 3] = ["a", "ab", "b"];
@@ -25,6 +31,14 @@ pub const NEW: &str = "new";
 pub const REQUESTED: [&str; 5] = ["a", "ab", "b", "ax", "n"];
 /// Topics and groups that do not exist.
 pub const MISSING: [&str; 2] = ["ax", "n"];
+/// Groups with one member, [`MEMBER`], which reads [`SUBSCRIBED`].
+const CONSUMER_GROUP: Str = Str::from_static("ab-consumer");
+const SHARE_GROUP: Str = Str::from_static("ab-share");
+const STREAMS_GROUP: Str = Str::from_static("ab-streams");
+const MEMBER: Str = Str::from_static("member");
+pub const SUBSCRIBED: [&str; 2] = ["a", "ab"];
+/// A share group that has offsets for [`EXISTING`], and no members.
+const EMPTY_SHARE_GROUP: Str = Str::from_static("ab-empty");
 
 /// Returns all cases.
 pub fn all() -> Vec<Case> {
@@ -32,6 +46,8 @@ pub fn all() -> Vec<Case> {
         records::cases(),
         topics::cases(),
         groups::cases(),
+        heartbeats::cases(),
+        shares::cases(),
         transactions::cases(),
         cluster::cases(),
         tokens::cases(),

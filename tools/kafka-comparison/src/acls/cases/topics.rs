@@ -23,6 +23,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+/// An internal topic that only Kafka has.
+const SHARE_STATE: &str = "__share_group_state";
 /// Before this version, Metadata always creates missing topics.
 const OPTIONAL_CREATION_FROM: i16 = 4;
 const METADATA_BY_ID_FROM: i16 = 12;
@@ -68,12 +70,7 @@ pub fn cases() -> Vec<Case> {
         }),
         Case::new("", ANY_VERSION, incremental_alter_configs, |_, response, outcome| {
             for one in response.responses {
-                let what = format!("{} {:?}", one.resource_type, one.resource_name);
-                // Only Kafka has group and client metrics configs, so only the authorization result is compared.
-                match matches!(one.resource_type, GROUP | CLIENT_METRICS) {
-                    true => outcome.denial(what, one.error_code),
-                    false => outcome.code(what, one.error_code),
-                }
+                outcome.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
             }
         }),
     ]
@@ -102,7 +99,7 @@ fn metadata(topics: Option<Vec<MetadataRequestTopic>>) -> MetadataRequest {
 
 fn described(topics: &Topics, response: MetadataResponse, outcome: &mut Outcome) {
     outcome.item(format!("operations of the cluster: {:#b}", response.cluster_authorized_operations));
-    for topic in response.topics {
+    for topic in response.topics.iter().filter(|topic| topic.name.as_deref() != Some(SHARE_STATE)) {
         let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
         outcome.code(&name, topic.error_code);
         outcome.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
@@ -119,7 +116,7 @@ fn partitions_of(names: &[&'static str]) -> DescribeTopicPartitionsRequest {
 }
 
 fn partitions_described(topics: &Topics, response: DescribeTopicPartitionsResponse, outcome: &mut Outcome) {
-    for topic in response.topics {
+    for topic in response.topics.iter().filter(|topic| topic.name.as_deref() != Some(SHARE_STATE)) {
         let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
         outcome.code(&name, topic.error_code);
         outcome.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
@@ -160,15 +157,11 @@ fn create_partitions(_: &Topics) -> CreatePartitionsRequest {
     CreatePartitionsRequest { topics: REQUESTED.map(topic).into(), timeout_ms: 5_000, validate_only: true }
 }
 
-/// Returns config resources by type and name: topics, this broker, and the cluster default.
+/// Returns config resources by type and name: topics, groups, this broker, the cluster default, and a client metrics
+/// subscription.
 fn resources() -> impl Iterator<Item = (i8, &'static str)> {
-    let topics = REQUESTED.into_iter().map(|name| (TOPIC, name));
-    topics.chain([(BROKER, "1"), (BROKER, "")])
-}
-
-/// Returns the config resources that only Kafka has.
-fn kafka_only_resources() -> impl Iterator<Item = (i8, &'static str)> {
-    REQUESTED.into_iter().map(|name| (GROUP, name)).chain([(CLIENT_METRICS, "some")])
+    let named = REQUESTED.into_iter().flat_map(|name| [(TOPIC, name), (GROUP, name)]);
+    named.chain([(BROKER, "1"), (BROKER, ""), (CLIENT_METRICS, "some")])
 }
 
 fn describe_configs(_: &Topics) -> DescribeConfigsRequest {
@@ -177,7 +170,7 @@ fn describe_configs(_: &Topics) -> DescribeConfigsRequest {
         resource_name: Str::from_static(name),
         configuration_keys: Some(vec![Str::from_static("retention.ms")]),
     };
-    let resources = resources().chain(kafka_only_resources()).map(resource).collect();
+    let resources = resources().map(resource).collect();
     DescribeConfigsRequest { resources, ..Default::default() }
 }
 
@@ -198,6 +191,6 @@ fn incremental_alter_configs(_: &Topics) -> IncrementalAlterConfigsRequest {
         resource_name: Str::from_static(name),
         configs: Vec::new(),
     };
-    let resources = resources().chain(kafka_only_resources()).map(resource).collect();
+    let resources = resources().map(resource).collect();
     IncrementalAlterConfigsRequest { resources, validate_only: true }
 }

@@ -177,8 +177,18 @@ pub fn describe(random: &mut Rng) -> RequestTemplate {
 }
 
 pub fn list(random: &mut Rng) -> RequestTemplate {
-    let states = ["Empty", "stable", "Stable", "Dead", "PreparingRebalance", "CompletingRebalance", "none"];
-    let types = ["classic", "Classic", "consumer", "none"];
+    let states = [
+        "Empty",
+        "stable",
+        "Stable",
+        "Dead",
+        "PreparingRebalance",
+        "CompletingRebalance",
+        "Reconciling",
+        "NotReady",
+        "none",
+    ];
+    let types = ["classic", "Classic", "consumer", "share", "Streams", "none"];
     let mut filter = |some: &[&'static str]| {
         let words = if random.bool() { Vec::new() } else { several(random, 2, |random| pick(random, some)) };
         words.into_iter().map(Str::from_static).collect()
@@ -192,7 +202,7 @@ pub fn list(random: &mut Rng) -> RequestTemplate {
 }
 
 pub fn find_coordinators(random: &mut Rng) -> RequestTemplate {
-    // Type 2 is for share groups, which are not supported yet.
+    // Type 2 is the share coordinator, which only Kafka's brokers call.
     let key_type = pick(random, &[0, 0, 0, 1, 1, 3, -1]);
     let keys = several(random, 2, |random| name(random, if key_type == 1 { &TRANSACTIONS } else { &GROUPS }));
     let first = if keys.len() == 1 { 0 } else { COORDINATORS_FROM };

@@ -1,8 +1,13 @@
 //! Generates valid and invalid random requests for a few topics, groups and producers.
 
 mod cluster;
+mod consumers;
 mod groups;
+mod members;
 mod records;
+mod shares;
+mod streams;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -16,7 +21,9 @@ use crate::template::RequestTemplate;
 pub const TOPICS: [&str; 3] = ["a", "b", "c"];
 /// Transactional ids.
 pub const TRANSACTIONS: [&str; 2] = ["t", "u"];
-const GROUPS: [&str; 2] = ["g", "h"];
+/// The internal topic of Streams topologies, which the servers create.
+pub const STREAMS_TOPIC: &str = "log";
+pub const GROUPS: [&str; 2] = ["g", "h"];
 /// Unknown or invalid names.
 const ODD: [&str; 5] = ["nothere", "", ".", "bad/name", "Über"];
 /// An internal topic, used only in harmless requests. Kafka lets clients delete or alter it, which would break groups
@@ -25,8 +32,87 @@ const INTERNAL: &str = "__consumer_offsets";
 
 type Make = fn(&mut Rng) -> RequestTemplate;
 
-/// The request generators and their weights.
-const ALL: &[(u32, Make)] = &[
+/// A kind of history.
+struct Theme {
+    weight: u32,
+    /// The first requests.
+    opening: &'static [Make],
+    /// The generators of the other requests, with their weights.
+    requests: &'static [&'static [(u32, Make)]],
+}
+
+const THEMES: &[Theme] = &[
+    Theme { weight: 8, opening: &[topics::create, topics::create], requests: &[GENERAL] },
+    Theme { weight: 3, opening: &[members::create_topics], requests: &[CONSUMER_GROUPS, ANY_GROUP] },
+    Theme {
+        weight: 2,
+        opening: &[members::create_topics, shares::start_at_earliest, shares::produce, shares::join],
+        requests: &[SHARE_GROUPS, ANY_GROUP],
+    },
+    Theme { weight: 2, opening: &[members::create_topics], requests: &[STREAMS_GROUPS, ANY_GROUP] },
+    Theme { weight: 1, opening: &[], requests: &[CLIENT_METRICS] },
+];
+
+const CONSUMER_GROUPS: &[(u32, Make)] = &[
+    (70, consumers::heartbeat),
+    (4, consumers::heartbeat_with_regex),
+    (12, consumers::describe),
+    (14, consumers::commit),
+    (6, consumers::offsets),
+    (2, topics::create_partitions),
+    (1, topics::delete),
+    (1, streams::heartbeat),
+];
+
+const SHARE_GROUPS: &[(u32, Make)] = &[
+    (16, shares::heartbeat),
+    (5, shares::describe),
+    (16, shares::produce),
+    (40, shares::fetch),
+    (18, shares::acknowledge),
+    (10, shares::offsets),
+    (5, shares::alter_offsets),
+    (3, shares::delete_offsets),
+];
+
+const STREAMS_GROUPS: &[(u32, Make)] = &[
+    (70, streams::heartbeat),
+    (12, streams::describe),
+    (8, consumers::commit),
+    (4, consumers::offsets),
+    (2, topics::create_partitions),
+    (1, topics::delete),
+    (1, consumers::heartbeat),
+];
+
+/// Requests that may meet a group of any type.
+const ANY_GROUP: &[(u32, Make)] = &[
+    (3, members::alter_configs),
+    (1, members::describe_configs),
+    (3, groups::list),
+    (2, groups::delete),
+    (1, groups::describe),
+    (2, groups::commit),
+    (1, groups::offsets),
+    (2, groups::delete_offsets),
+    (1, groups::heartbeat),
+    (1, groups::leave),
+    (1, consumers::describe),
+    (1, shares::describe),
+    (1, streams::describe),
+];
+
+const CLIENT_METRICS: &[(u32, Make)] = &[
+    (4, telemetry::alter_subscription),
+    (2, telemetry::describe_subscription),
+    (2, telemetry::list_resources),
+    (5, telemetry::get_subscriptions),
+    (6, telemetry::push),
+    (1, members::alter_configs),
+];
+
+/// Topics, records, classic groups, transactions and quotas.
+const GENERAL: &[(u32, Make)] = &[
     (12, topics::create),
     (3, topics::delete),
     (4, topics::create_partitions),
@@ -68,23 +154,40 @@ const ALL: &[(u32, Make)] = &[
 
 /// Generates a history. If `only` is not empty, most requests are for APIs whose names contain it.
 pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<RequestTemplate> {
-    let mut history = vec![topics::create(random), topics::create(random)];
+    let is_wanted = |template: &RequestTemplate| template.key.name().contains(only);
+    // A theme counts with the percentage of its requests that are wanted.
+    let weigh = |theme: &'static Theme| {
+        let wanted =
+            theme.generators().filter(|(_, make)| is_wanted(&make(random))).map(|(weight, _)| weight);
+        let all = theme.generators().map(|(weight, _)| weight);
+        (theme.weight * (100 * wanted.sum::<u32>()).div_ceil(all.sum()), theme)
+    };
+    let themes: Vec<_> = THEMES.iter().map(weigh).collect();
+    let Some(theme) = weighted(random, &themes) else { return Vec::new() };
+    let generators: Vec<_> = theme.generators().collect();
+    let mut history: Vec<_> = theme.opening.iter().map(|make| make(random)).collect();
     while history.len() < length {
-        let mut drawn = random.u32(..ALL.iter().map(|(weight, _)| weight).sum::<u32>());
-        let make = ALL.iter().find(|(weight, _)| {
-            let is_it = drawn < *weight;
-            drawn = drawn.saturating_sub(*weight);
-            is_it
-        });
-        if let Some((_, make)) = make {
-            let template = make(random);
-            if only.is_empty() || template.key.name().contains(only) || random.u8(..4) == 0 {
-                history.push(template);
-            }
-        }
+        let template = weighted(random, &generators).map(|make| make(random));
+        history.extend(template.filter(|template| is_wanted(template) || random.u8(..4) == 0));
     }
     history.iter_mut().for_each(|template| template.choice = random.u64(..));
     history
+}
+
+impl Theme {
+    fn generators(&self) -> impl Iterator<Item = (u32, Make)> {
+        self.requests.iter().copied().flatten().copied()
+    }
+}
+
+/// Picks an element by its weight.
+fn weighted<T: Copy>(random: &mut Rng, all: &[(u32, T)]) -> Option<T> {
+    let mut drawn = random.u32(..all.iter().map(|(weight, _)| weight).sum::<u32>().max(1));
+    all.iter().find_map(|(weight, element)| {
+        let is_it = drawn < *weight;
+        drawn = drawn.saturating_sub(*weight);
+        is_it.then_some(*element)
+    })
 }
 
 /// Picks a random element.
@@ -136,7 +239,8 @@ mod tests {
         };
         assert_eq!(sent(seed), sent(seed), "seed {seed}");
         let all: BTreeSet<&str> = (0..200).flat_map(sent).collect();
-        assert_eq!(all.len(), ALL.len(), "{all:?}");
+        let generators = THEMES.iter().flat_map(Theme::generators);
+        assert_eq!(all, generators.map(|(_, make)| make(&mut Rng::new()).key.name()).collect());
     }
 
     #[test]

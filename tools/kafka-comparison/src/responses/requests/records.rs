@@ -26,7 +26,7 @@ use crate::template::RequestTemplate;
 const PRODUCE_BY_NAME: i16 = 12;
 const FETCH_BY_NAME: i16 = 12;
 /// A timestamp in 2023.
-const TIME: i64 = 1_700_000_000_000;
+pub const TIME: i64 = 1_700_000_000_000;
 const TIMES: [i64; 7] = [TIME, TIME, TIME + 5, TIME + 9, 0, -1, 32_503_680_000_000];
 const PARTITIONS: [i32; 7] = [0, 0, 0, 0, 1, 2, -1];
 const OFFSETS: [i64; 9] = [0, 0, 1, 2, 3, 5, -1, -2, 100];
@@ -252,7 +252,7 @@ pub fn fetch(random: &mut Rng) -> RequestTemplate {
 }
 
 /// Describes the batches in a server-independent form. Omits a trailing partial batch.
-fn describe_batches(records: &[Chunk], namespace: &Namespace) -> Vec<Chunk> {
+pub fn describe_batches(records: &[Chunk], namespace: &Namespace) -> Vec<Chunk> {
     let sent = records.iter().flat_map(|chunk| match chunk {
         Chunk::Bytes(bytes) => bytes.to_vec(),
         Chunk::File(_) => Vec::new(),
