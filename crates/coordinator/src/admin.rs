@@ -8,7 +8,9 @@ use chronik_base::ErrorCode;
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
+use crate::classic::{ClassicGroup, ClassicState, CONSUMER};
+use crate::group::{Group, GroupMembership};
+use crate::group_type::{GroupState, GroupType};
 use crate::records::GroupRecord;
 use crate::request::{DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};
 use crate::response::{
@@ -18,20 +20,21 @@ use crate::response::{
 
 /// The first DescribeGroups version that returns an error for an unknown group (KIP-1043).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
-/// The group type that ListGroups reports for all groups (KIP-848).
-const GROUP_TYPE: &str = "classic";
-
 impl GroupCoordinator {
     pub(crate) fn describe_groups(&mut self, id: RequestId, request: &DescribeGroupsRequest) {
-        let describe = |group_id: &Arc<str>| match self.groups.get(group_id) {
-            Some(group) => describe(group),
-            None => {
-                let error = if request.api_version >= GROUP_ID_NOT_FOUND_FROM {
-                    ErrorCode::GroupIdNotFound
-                } else {
-                    ErrorCode::None
-                };
-                GroupDescription::without_members(error, group_id.clone(), Some(GroupState::Dead))
+        let describe = |group_id: &Arc<str>| {
+            let group = self.groups.get(group_id);
+            if let Some(classic) = group.and_then(|group| group.classic()) {
+                return describe(classic);
+            }
+            let error = if request.api_version >= GROUP_ID_NOT_FOUND_FROM {
+                ErrorCode::GroupIdNotFound
+            } else {
+                ErrorCode::None
+            };
+            GroupDescription {
+                other_type: group.map(|group| group.group_type()),
+                ..GroupDescription::without_members(error, group_id.clone(), Some(GroupState::Dead))
             }
         };
         let groups = request.groups.iter().map(describe).collect();
@@ -43,20 +46,14 @@ impl GroupCoordinator {
             filter.is_empty() || filter.iter().any(|requested| requested.eq_ignore_ascii_case(name))
         };
         // Evaluate the filter once rather than per group: it may be as long as the request.
-        let matches_filter = |state: &GroupState| matches(&request.states_filter, state.name());
-        let states: Vec<GroupState> = match matches(&request.types_filter, GROUP_TYPE) {
-            true => GroupState::ALL.into_iter().filter(matches_filter).collect(),
-            false => Vec::new(),
-        };
+        let states = GroupState::ALL.into_iter().filter(|state| matches(&request.states_filter, state.name()));
+        let types = GroupType::ALL.into_iter().filter(|kind| matches(&request.types_filter, kind.name()));
+        let (states, types): (Vec<_>, Vec<_>) = (states.collect(), types.collect());
         let groups = self
             .groups
             .values()
-            .filter(|group| states.contains(&group.state))
-            .map(|group| GroupListing {
-                group_id: group.id.clone(),
-                protocol_type: group.protocol_type.clone().unwrap_or_default(),
-                state: group.state,
-            })
+            .map(|group| listing(group))
+            .filter(|group| states.contains(&group.state) && types.contains(&group.group_type))
             .collect();
         self.ctx.reply(id, GroupResponse::ListGroups(ListGroupsResponse { error: ErrorCode::None, groups }));
     }
@@ -69,15 +66,13 @@ impl GroupCoordinator {
         for group_id in &request.groups {
             let error = match self.groups.get_mut(group_id) {
                 None => ErrorCode::GroupIdNotFound,
-                Some(group) => match group.state {
-                    GroupState::Dead => ErrorCode::GroupIdNotFound,
-                    GroupState::Empty => {
-                        records.append(&mut begin_deletion(group, ctx));
-                        deleted.push(group_id.clone());
-                        ErrorCode::None
-                    }
-                    _ => ErrorCode::NonEmptyGroup,
-                },
+                Some(group) if group.is_dead() => ErrorCode::GroupIdNotFound,
+                Some(group) if group.is_empty() => {
+                    records.append(&mut begin_deletion(group, ctx));
+                    deleted.push(group_id.clone());
+                    ErrorCode::None
+                }
+                Some(_) => ErrorCode::NonEmptyGroup,
             };
             results.push((group_id.clone(), error));
         }
@@ -96,20 +91,37 @@ impl GroupCoordinator {
 /// Starts deleting a group without members. Returns the tombstones that remove it from the log, which the caller must
 /// write with the next token.
 pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<GroupRecord> {
-    group.state = GroupState::Dead;
-    for (_, (timer, _)) in std::mem::take(&mut group.pending_joins) {
-        ctx.timers.cancel(Some(timer));
+    group.set_dead(true);
+    group.writes.fail_waiting(ctx, ErrorCode::CoordinatorNotAvailable);
+    if let Some(classic) = group.classic_mut() {
+        for (_, (timer, _)) in std::mem::take(&mut classic.pending_joins) {
+            ctx.timers.cancel(Some(timer));
+        }
     }
     group.offset_write = Some(ctx.next_token());
     let removed = group.offsets.entries().filter(|(_, entry)| entry.may_exist());
     let mut records: Vec<GroupRecord> =
         removed.map(|(key, _)| OffsetKey::new(&group.id, key).record(None)).collect();
-    records.push(GroupRecord::GroupMetadata { group: group.id.clone(), value: None });
+    records.append(&mut group.membership_tombstones());
     records
 }
 
-fn describe(group: &Group) -> GroupDescription {
-    let stable = group.is(GroupState::Stable);
+fn listing(group: &Group) -> GroupListing {
+    let protocol_type = match &group.membership {
+        GroupMembership::Classic(classic) => classic.protocol_type.clone().unwrap_or_default(),
+        GroupMembership::Modern(modern) if modern.group_type == GroupType::Consumer => CONSUMER.into(),
+        GroupMembership::Modern(modern) => modern.group_type.name().into(),
+    };
+    GroupListing {
+        group_id: group.id.clone(),
+        protocol_type,
+        state: group.state(),
+        group_type: group.group_type(),
+    }
+}
+
+fn describe(group: &ClassicGroup) -> GroupDescription {
+    let stable = group.is(ClassicState::Stable);
     let protocol = group.protocol.clone().filter(|_| stable);
     let members = group.members().map(|member| MemberDescription {
         member_id: member.id.clone(),
@@ -125,7 +137,8 @@ fn describe(group: &Group) -> GroupDescription {
     GroupDescription {
         error: ErrorCode::None,
         group_id: group.id.clone(),
-        state: Some(group.state),
+        state: Some(group.state.into()),
+        other_type: None,
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
         members: members.collect(),
         protocol: protocol.unwrap_or_default(),

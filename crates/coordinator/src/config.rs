@@ -1,5 +1,6 @@
 //! Group coordinator settings, under Kafka's names.
 
+use crate::assignor::Assignor;
 use crate::limits::ResourceLimits;
 
 /// Settings of a [`GroupCoordinator`](crate::GroupCoordinator). `Default` gives this broker's defaults, which match
@@ -32,6 +33,12 @@ pub struct CoordinatorConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`: the interval between scans for expired offsets. Kafka: 600,000.
     pub offsets_retention_check_interval_ms: u64,
+    /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
+    pub assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`: whether a classic group with members may become a consumer group.
+    pub allows_upgrade: bool,
+    /// `group.consumer.migration.policy`: whether a consumer group with members may become a classic group.
+    pub allows_downgrade: bool,
     /// The limits that all coordinators of the node share.
     pub limits: ResourceLimits,
 }
@@ -50,6 +57,9 @@ impl Default for CoordinatorConfig {
             offset_metadata_max: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
+            assignors: Assignor::ALL.to_vec(),
+            allows_upgrade: true,
+            allows_downgrade: true,
             limits: ResourceLimits::default(),
         }
     }

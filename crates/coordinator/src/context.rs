@@ -11,7 +11,8 @@ use crate::event::{Action, Now, RequestId, WriteToken};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
 use crate::limits::{CoordinatorResource, LimitExceeded};
-use crate::member::Member;
+use crate::classic::Member;
+use crate::view::{MetadataView, NoTopics};
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::{OffsetFetchRequest, TransactionalWrite};
 use crate::response::{GroupResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
@@ -31,7 +32,9 @@ pub(crate) struct OffsetKey {
 #[derive(Debug)]
 pub(crate) enum WriteCompletion {
     /// The group became empty. No request is waiting.
-    EmptyGroup,
+    EmptyGroup { group: Arc<str> },
+    /// Records of a consumer, share or Streams group. The group holds the waiting responses.
+    Membership { group: Arc<str> },
     /// The leader's assignment for each member of a generation.
     Assignment { group: Arc<str>, generation: i32, assignment: BTreeMap<Arc<str>, Bytes> },
     /// A static member rejoined with a new member id and is waiting for the response.
@@ -65,7 +68,8 @@ impl WriteCompletion {
             WriteCompletion::Offsets { reply, .. }
             | WriteCompletion::InTransaction { reply, .. }
             | WriteCompletion::DeleteGroups { reply, .. } => reply,
-            WriteCompletion::EmptyGroup
+            WriteCompletion::EmptyGroup { .. }
+            | WriteCompletion::Membership { .. }
             | WriteCompletion::Assignment { .. }
             | WriteCompletion::StaticMember { .. } => None,
         }
@@ -87,6 +91,9 @@ pub(crate) struct PendingWrite {
 pub(crate) struct GroupContext {
     pub(crate) config: CoordinatorConfig,
     pub(crate) now: Now,
+    pub(crate) metadata: Arc<dyn MetadataView>,
+    /// Counts the changes of `metadata`, from 1. A group compares it with the last one that it saw.
+    pub(crate) metadata_number: u64,
     pub(crate) timers: TimerQueue,
     pub(crate) writes: BTreeMap<WriteToken, PendingWrite>,
     pub(crate) actions: Vec<Action>,
@@ -102,6 +109,8 @@ impl GroupContext {
         Self {
             config,
             now: Now::default(),
+            metadata: Arc::new(NoTopics),
+            metadata_number: 1,
             timers: TimerQueue::default(),
             writes: BTreeMap::new(),
             actions: Vec::new(),

@@ -7,13 +7,13 @@ use chronik_base::ErrorCode;
 
 use crate::config::CoordinatorConfig;
 use crate::context::{GroupContext, OffsetKey};
-use crate::departure::DepartureReason;
 use crate::event::{Action, Event, Now, RequestId};
-use crate::group::{Group, GroupState};
+use crate::classic::{ClassicGroup, ClassicState, Member, rebalance};
+use crate::group::{Group, GroupMembership};
+use crate::group_type::{GroupState, GroupType};
+use crate::modern::{RecordPart, ShareProgress};
 use crate::group_offsets::OffsetEntry;
 use crate::limits::CoordinatorResource;
-use crate::member::Member;
-use crate::rebalance;
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::GroupRequest;
 use crate::response::GroupResponse;
@@ -79,6 +79,10 @@ impl GroupCoordinator {
                     self.remove_offsets_of(&topic, |entry| entry.is_stale(topic_id));
                 }
             }
+            Event::MetadataChanged(metadata) => {
+                self.ctx.metadata = metadata;
+                self.ctx.metadata_number += 1;
+            }
             Event::Tick => self.tick(),
         }
         std::mem::take(&mut self.ctx.actions)
@@ -105,6 +109,7 @@ impl GroupCoordinator {
                 self.load_offset(&key, value.is_some(), |entry| entry.apply(order, value));
             }
             GroupRecord::GroupMetadata { group, value } => self.load_group(group, value),
+            GroupRecord::Modern { key, value } => self.load_modern(key, value),
         }
     }
 
@@ -119,12 +124,16 @@ impl GroupCoordinator {
             }
             self.groups.retain(|_, group| !group.is_unused());
             for group in self.groups.values_mut() {
-                let id = group.id.clone();
-                for member in group.members_mut() {
-                    self.ctx.keep_session(&id, member);
-                }
-                if group.size() > self.ctx.config.max_group_size {
-                    rebalance::begin(group, &mut self.ctx);
+                match &mut group.membership {
+                    GroupMembership::Classic(classic) => {
+                        for member in classic.members_mut() {
+                            self.ctx.keep_session(&group.id, member);
+                        }
+                        if classic.size() > self.ctx.config.max_group_size {
+                            rebalance::begin(classic, &mut self.ctx);
+                        }
+                    }
+                    GroupMembership::Modern(modern) => modern.on_loaded(&mut self.ctx),
                 }
             }
             let interval = self.ctx.config.offsets_retention_check_interval_ms.max(1);
@@ -139,7 +148,8 @@ impl GroupCoordinator {
         self.state = CoordinatorState::Resigned;
         let error = ErrorCode::NotCoordinator;
         for group in self.groups.values_mut() {
-            for member in group.members_mut() {
+            group.writes.abandon(&mut self.ctx, error);
+            for member in group.classic_mut().into_iter().flat_map(ClassicGroup::members_mut) {
                 if let Some(join) = member.join.take() {
                     self.ctx.reject_join(join, error, member.id.clone());
                 }
@@ -179,17 +189,27 @@ impl GroupCoordinator {
 
     /// Returns the state of a group, if it exists.
     pub fn group_state(&self, group_id: &str) -> Option<GroupState> {
-        self.groups.get(group_id).map(|group| group.state)
+        self.groups.get(group_id).map(|group| group.state())
     }
 
-    /// Returns the generation of a group, if it exists.
+    /// Returns the generation or epoch of a group, if it exists.
     pub fn group_generation(&self, group_id: &str) -> Option<i32> {
-        self.groups.get(group_id).map(|group| group.generation)
+        self.groups.get(group_id).map(|group| match &group.membership {
+            GroupMembership::Classic(classic) => classic.generation,
+            GroupMembership::Modern(modern) => modern.epoch,
+        })
     }
 
-    /// Counts the groups in each state, in the order of [`GroupState::ALL`]. Scans all groups.
-    pub fn groups_by_state(&self) -> [(GroupState, usize); 5] {
-        GroupState::ALL.map(|state| (state, self.groups.values().filter(|group| group.is(state)).count()))
+    /// Iterates over the type and state of each group. Scans all groups.
+    pub fn group_states(&self) -> impl Iterator<Item = (GroupType, GroupState)> + '_ {
+        self.groups.values().map(|group| (group.group_type(), group.state()))
+    }
+
+    /// Iterates over the partitions of all share groups, each with its group. Scans all groups.
+    pub fn share_progress(&self) -> impl Iterator<Item = (&Arc<str>, ShareProgress)> + '_ {
+        self.groups.values().filter_map(|group| group.modern()).flat_map(|modern| {
+            modern.share_progress(&*self.ctx.metadata).map(|progress| (&modern.id, progress))
+        })
     }
 
     /// Iterates over all committed offsets as group, topic, partition and commit. Scans all groups.
@@ -231,6 +251,10 @@ impl GroupCoordinator {
             }
         }
         match &request {
+            GroupRequest::Modern(request) => {
+                self.modern_request(id, request);
+                self.forget_if_unused(&request.group_id);
+            }
             GroupRequest::JoinGroup(request) => {
                 self.join_group(id, request);
                 self.forget_if_unused(&request.group_id);
@@ -266,12 +290,12 @@ impl GroupCoordinator {
                     self.forget_if_unused(&group);
                 }
                 Timer::Join { group } => {
-                    if let Some(group) = self.groups.get_mut(&group) {
+                    if let Some(group) = self.groups.get_mut(&group).and_then(|group| group.classic_mut()) {
                         rebalance::on_join_timer(group, &mut self.ctx);
                     }
                 }
                 Timer::Sync { group } => {
-                    if let Some(group) = self.groups.get_mut(&group) {
+                    if let Some(group) = self.groups.get_mut(&group).and_then(|group| group.classic_mut()) {
                         rebalance::on_sync_timer(group, &mut self.ctx);
                     }
                 }
@@ -282,21 +306,14 @@ impl GroupCoordinator {
 
     fn on_session_timer(&mut self, group: &Arc<str>, member_id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(group) else { return };
-        let ctx = &mut self.ctx;
-        if group.remove_pending_join(member_id).is_some() {
-            return rebalance::complete_if_all_joined(group, ctx);
-        }
-        let group_id = group.id.clone();
-        let Some(member) = group.member_mut(member_id) else { return };
-        member.session_timer = None;
-        if member.session_deadline > ctx.now.monotonic_ms {
-            ctx.set_session_timer(&group_id, member);
-        } else if member.is_new || (member.join.is_none() && member.sync.is_none()) {
-            // A member that is waiting for other members counts as alive, and its session restarts with the response. A
-            // new member has no session yet: its limit is the timeout for its first rebalance.
-            let limit =
-                if member.is_new { ctx.config.new_member_join_timeout_ms } else { member.session_timeout_ms };
-            rebalance::remove_and_rebalance(group, ctx, member_id, DepartureReason::Silent(limit));
+        match &mut group.membership {
+            GroupMembership::Classic(classic) => rebalance::on_session_timer(classic, &mut self.ctx, member_id),
+            GroupMembership::Modern(modern) => {
+                if modern.on_member_timer(&mut self.ctx, member_id) {
+                    group.on_members_removed(&mut self.ctx);
+                    group.write_changes(&mut self.ctx, None);
+                }
+            }
         }
     }
 
@@ -342,33 +359,35 @@ impl GroupCoordinator {
 
     fn load_group(&mut self, id: Arc<str>, value: Option<GroupMetadataRecord>) {
         let limits = &self.ctx.config.limits;
-        let earlier = self.groups.remove(&id);
-        let id = earlier.as_ref().map_or(id, |earlier| earlier.id.clone());
-        let mut group = Group::new(id.clone(), None, limits);
-        if let Some(earlier) = earlier {
-            // Offsets have their own records and outlive the group metadata record.
-            group.offsets = earlier.offsets;
+        let Some(record) = value else {
+            return self.load_group_tombstone(&id, GroupType::Classic);
+        };
+        let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id.clone(), None, limits));
+        let mut classic = ClassicGroup::new(group.id.clone(), record.state_timestamp_ms, limits);
+        let protocol = record.protocol.clone().unwrap_or_default();
+        for member in record.members {
+            classic.add(Member::loaded(member, protocol.clone(), limits), &record.protocol_type);
         }
-        if let Some(record) = value {
-            let protocol_type = Some(record.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
-            let protocol = record.protocol.clone().unwrap_or_default();
-            for member in record.members {
-                group.add(
-                    Member::loaded(member, protocol.clone(), limits),
-                    &protocol_type.clone().unwrap_or_default(),
-                );
-            }
-            group.state = if group.size() == 0 { GroupState::Empty } else { GroupState::Stable };
-            group.state_since = record.state_timestamp_ms;
-            group.generation = record.generation;
-            group.protocol_type = protocol_type;
-            group.protocol = record.protocol;
-            group.leader = record.leader;
-            group.in_log = true;
-            group.read_subscriptions();
+        classic.state = if classic.size() == 0 { ClassicState::Empty } else { ClassicState::Stable };
+        classic.generation = record.generation;
+        classic.protocol_type = Some(record.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
+        classic.protocol = record.protocol;
+        classic.leader = record.leader;
+        classic.in_log = true;
+        classic.read_subscriptions();
+        group.replace_membership(GroupMembership::Classic(classic));
+        group.writes.unwritten.remove(&(GroupType::Classic, RecordPart::Epoch));
+    }
+
+    /// Applies the tombstone of a group's main record. Offsets have their own records, and outlive it.
+    pub(crate) fn load_group_tombstone(&mut self, id: &str, group_type: GroupType) {
+        let Some(group) = self.groups.get_mut(id) else { return };
+        if group.group_type() == group_type {
+            let empty = ClassicGroup::new(group.id.clone(), None, &self.ctx.config.limits);
+            group.replace_membership(GroupMembership::Classic(empty));
+            group.in_log = false;
         }
-        if !group.is_unused() {
-            self.groups.insert(id, group);
-        }
+        group.writes.unwritten.remove(&(group_type, RecordPart::Epoch));
+        self.forget_if_unused(id);
     }
 }

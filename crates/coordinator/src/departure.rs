@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::member::Member;
+use crate::classic::Member;
 
 /// A member that is no longer in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct MemberDeparture {
     pub client_id: Arc<str>,
     /// The address that the member joined from.
     pub client_host: Arc<str>,
-    /// The group's generation.
+    /// The group's generation or epoch.
     pub generation: i32,
     /// The reason the member was removed.
     pub why: DepartureReason,
@@ -35,20 +35,25 @@ pub enum DepartureReason {
     NotSynced(u64),
     /// The group has reached this maximum size.
     GroupFull(usize),
+    /// The member did not give up its revoked partitions or tasks within this many milliseconds.
+    NotRevoked(u64),
+    /// The member of a consumer, share or Streams group sent no heartbeat for this many milliseconds.
+    SessionExpired(u64),
 }
 
 impl DepartureReason {
     /// The labels of the reasons, indexed by [`DepartureReason::kind`].
-    pub const KINDS: [&'static str; 5] = ["left", "silent", "not_rejoined", "not_synced", "group_full"];
+    pub const KINDS: [&'static str; 6] = ["left", "silent", "not_rejoined", "not_synced", "group_full", "not_revoked"];
 
     /// Returns the reason's index in [`DepartureReason::KINDS`].
     pub const fn kind(&self) -> usize {
         match self {
             DepartureReason::Left(_) => 0,
-            DepartureReason::Silent(_) => 1,
+            DepartureReason::Silent(_) | DepartureReason::SessionExpired(_) => 1,
             DepartureReason::NotRejoined(_) => 2,
             DepartureReason::NotSynced(_) => 3,
             DepartureReason::GroupFull(_) => 4,
+            DepartureReason::NotRevoked(_) => 5,
         }
     }
 }
@@ -70,6 +75,12 @@ impl fmt::Display for DepartureReason {
                     f,
                     "the member did not send SyncGroup within {ms} ms (the client's max.poll.interval.ms)"
                 )
+            }
+            DepartureReason::NotRevoked(ms) => {
+                write!(f, "the member did not revoke its partitions within {ms} ms (the client's max.poll.interval.ms)")
+            }
+            DepartureReason::SessionExpired(ms) => {
+                write!(f, "session timed out: no heartbeat for {ms} ms (the group's session.timeout.ms)")
             }
             DepartureReason::GroupFull(max) => {
                 write!(f, "the group is limited to {max} members (group.max.size)")

@@ -9,6 +9,7 @@ use crate::limits::LimitExceeded;
 use crate::records::GroupRecord;
 use crate::request::{GroupRequest, TransactionalWrite};
 use crate::response::GroupResponse;
+use crate::view::MetadataView;
 
 /// The time of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -66,12 +67,14 @@ pub enum Event {
         /// The topic's current id.
         topic_id: TopicId,
     },
+    /// Topics, racks or group configs changed. Groups notice with their next heartbeat.
+    MetadataChanged(Arc<dyn MetadataView>),
     /// The deadline from [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) was reached.
     Tick,
 }
 
 /// An action for the caller to perform. Actions must be performed in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Send the response to a request.
     Reply {

@@ -10,7 +10,9 @@ use chronik_base::{Capacity, Timestamp};
 use crate::admin;
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::group::{Group, GroupState};
+use crate::classic::ClassicState;
+use crate::group::{Group, GroupMembership};
+use crate::group_type::GroupType;
 use crate::offsets::OffsetWrites;
 use crate::records::OffsetCommitRecord;
 use crate::timers::Timer;
@@ -46,20 +48,28 @@ impl GroupCoordinator {
 }
 
 fn expire(group: &mut Group, ctx: &mut GroupContext) {
-    if !offsets_can_expire(group) {
+    if let Some(modern) = group.modern_mut().filter(|modern| modern.group_type == GroupType::Share) {
+        // As in Kafka, a share group never expires.
+        modern.remove_states_of_deleted_topics(&*ctx.metadata);
+        return group.write_changes(ctx, None);
+    }
+    if !offsets_can_expire(group) || group.is_dead() {
         return;
     }
     let mut expired = Vec::new();
     let mut kept = 0usize;
+    let is_subscribed = group.subscription();
     for (key, entry) in group.offsets.entries() {
         match entry.settled() {
-            Some(committed) if !group.is_subscribed(&key.topic) && has_expired(group, &committed, ctx) => {
+            Some(committed) if !is_subscribed(&key.topic) && has_expired(group, &committed, ctx) => {
                 expired.push(OffsetKey::new(&group.id, key));
             }
             _ => kept += 1,
         }
     }
-    if group.is(GroupState::Empty) && kept == 0 && group.pending_joins.is_empty() {
+    drop(is_subscribed);
+    let is_joining = group.classic().is_some_and(|classic| !classic.pending_joins.is_empty());
+    if group.is_empty() && kept == 0 && !is_joining {
         let records = admin::begin_deletion(group, ctx);
         ctx.persist(records, WriteCompletion::DeleteGroups { groups: vec![group.id.clone()], reply: None });
     } else {
@@ -72,12 +82,13 @@ fn expire(group: &mut Group, ctx: &mut GroupContext) {
 }
 
 fn offsets_can_expire(group: &Group) -> bool {
+    let Some(group) = group.classic() else { return true };
     match (&group.protocol_type, group.state) {
         // The group never had members: a client uses it only to store offsets.
-        (None, state) => state != GroupState::Dead,
-        (Some(_), GroupState::Empty) => true,
+        (None, _) => true,
+        (Some(_), ClassicState::Empty) => true,
         // Members may have stopped consuming a topic.
-        (Some(_), GroupState::Stable) => group.is_consumer_group() && group.subscribed.is_some(),
+        (Some(_), ClassicState::Stable) => group.is_consumer_group() && group.subscribed.is_some(),
         _ => false,
     }
 }
@@ -87,12 +98,12 @@ fn has_expired(group: &Group, committed: &OffsetCommitRecord, ctx: &GroupContext
     if let Some(expires) = committed.expire_timestamp_ms {
         return now >= expires;
     }
-    let unused_since: Timestamp = match group.state_since {
-        // Administrators and consumers with manual assignment commit without being members.
-        Some(since) if group.protocol_type.is_some() && group.is(GroupState::Empty) => {
-            since.max(committed.commit_timestamp_ms)
-        }
-        _ => committed.commit_timestamp_ms,
+    let empty_since = match &group.membership {
+        _ if !group.is_empty() => None,
+        GroupMembership::Classic(classic) => classic.state_since.filter(|_| classic.protocol_type.is_some()),
+        GroupMembership::Modern(modern) => Some(modern.assignment_timestamp_ms),
     };
+    // Administrators and consumers with manual assignment commit without being members.
+    let unused_since = empty_since.unwrap_or(Timestamp::MIN).max(committed.commit_timestamp_ms);
     now.saturating_sub(unused_since) >= ctx.config.offsets_retention_ms
 }

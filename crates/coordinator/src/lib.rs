@@ -15,6 +15,9 @@
 //! assert!(matches!(actions[..], [Action::Reply { request: RequestId(7), .. }]));
 //! ```
 //!
+//! A group is classic, or "modern", as Kafka's code calls the consumer, share and Streams groups, whose assignment the
+//! coordinator computes. [`share_partition`] is the part of a share group that runs on a partition's leader.
+//!
 //! Invariants:
 //! - Every request gets exactly one response, at the latest when the coordinator resigns.
 //! - An assignment, a commit or a deletion is in the log before any client learns of it.
@@ -36,6 +39,13 @@
 //! - The leader's preference breaks ties between protocols with equally many votes. Kafka's choice is arbitrary.
 
 mod admin;
+pub mod assignor;
+mod classic;
+mod group_type;
+mod membership_writes;
+mod modern;
+pub mod share_partition;
+mod view;
 mod compact_map;
 mod config;
 mod context;
@@ -45,18 +55,11 @@ mod event;
 mod expiry;
 mod group;
 mod group_offsets;
-mod heartbeat;
-mod join;
-mod leave;
 mod limits;
-mod member;
 mod offsets;
-mod rebalance;
 mod records;
 mod request;
 mod response;
-mod subscription;
-mod sync;
 mod timers;
 mod transactional_offsets;
 pub mod transactions;
@@ -66,7 +69,12 @@ pub use config::{CoordinatorConfig, MAX_INITIAL_DELAYS};
 pub use coordinator::GroupCoordinator;
 pub use departure::{DepartureReason, MemberDeparture};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
-pub use group::GroupState;
+pub use group_type::{GroupState, GroupType};
+pub use modern::{
+    GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex, ShareProgress,
+    is_modern_key,
+};
+pub use view::{GroupSettings, MetadataView, TopicView};
 pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
 pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{

@@ -7,7 +7,9 @@ use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
+use crate::classic::{ClassicGroup, ClassicState};
+use crate::group::{Group, GroupMembership};
+use crate::group_type::GroupType;
 use crate::group_offsets::OffsetEntry;
 use crate::records::OffsetCommitRecord;
 use crate::request::{OffsetCommitPartition, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
@@ -114,9 +116,11 @@ impl GroupCoordinator {
         };
         let now = ctx.now;
         // A commit also counts as a heartbeat.
-        if matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance) {
-            let group_id = group.id.clone();
-            if let Some(member) = group.member_mut(&request.member_id) {
+        if let Some(classic) = group.classic_mut()
+            && matches!(classic.state, ClassicState::Stable | ClassicState::PreparingRebalance)
+        {
+            let group_id = classic.id.clone();
+            if let Some(member) = classic.member_mut(&request.member_id) {
                 ctx.keep_session(&group_id, member);
             }
         }
@@ -139,7 +143,11 @@ impl GroupCoordinator {
             self.create_group(&request.group_id)?;
         }
         let group = self.groups.get_mut(&request.group_id).ok_or(unknown)?;
-        check_commit(group, request, in_transaction)?;
+        match &group.membership {
+            _ if group.is_dead() => return Err(ErrorCode::CoordinatorNotAvailable),
+            GroupMembership::Classic(classic) => check_commit(classic, request, in_transaction)?,
+            GroupMembership::Modern(modern) => modern.check_commit(request, in_transaction)?,
+        }
         fits_log(
             &request.group_id,
             request.topics.iter().map(|topic| (&topic.topic, topic.partitions.len())),
@@ -149,6 +157,10 @@ impl GroupCoordinator {
 
     pub(crate) fn fetch_offsets(&mut self, id: RequestId, request: &OffsetFetchRequest) {
         let group = self.groups.get(&request.group_id);
+        if let Some(Err(error)) = group.and_then(|group| group.modern()).map(|modern| modern.check_fetch(request)) {
+            let response = OffsetFetchResponse { error, topics: Vec::new() };
+            return self.ctx.reply(id, GroupResponse::OffsetFetch(response));
+        }
         if let Some(token) = group.and_then(|group| group.offset_write)
             && let Some(write) = self.ctx.writes.get_mut(&token)
         {
@@ -207,12 +219,13 @@ impl GroupCoordinator {
         let checked = match self.groups.get_mut(&request.group_id) {
             _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
             None => Err(ErrorCode::GroupIdNotFound),
-            Some(group) => match group.state {
-                GroupState::Dead => Err(ErrorCode::GroupIdNotFound),
-                GroupState::Empty => Ok(group),
-                _ if group.is_consumer_group() => Ok(group),
-                _ => Err(ErrorCode::NonEmptyGroup),
-            },
+            Some(group) if group.is_dead() || group.group_type() == GroupType::Share => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
+            Some(group) if group.is_empty() || group.classic().is_none_or(ClassicGroup::is_consumer_group) => {
+                Ok(group)
+            }
+            Some(_) => Err(ErrorCode::NonEmptyGroup),
         };
         let sizes = request.topics.iter().map(|topic| (&topic.topic, topic.partitions.len()));
         let fits = fits_log(&request.group_id, sizes);
@@ -224,8 +237,10 @@ impl GroupCoordinator {
         };
         let mut writes = OffsetWrites::default();
         let mut topics = Vec::with_capacity(request.topics.len());
-        for topic in &request.topics {
-            let subscribed = group.is_subscribed(&topic.topic);
+        let is_subscribed = group.subscription();
+        let subscribed: Vec<bool> = request.topics.iter().map(|topic| is_subscribed(&topic.topic)).collect();
+        drop(is_subscribed);
+        for (topic, subscribed) in request.topics.iter().zip(subscribed) {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for &partition in &topic.partitions {
                 let key = OffsetKey { group: group.id.clone(), topic: topic.topic.clone(), partition };
@@ -266,12 +281,9 @@ impl GroupCoordinator {
 
 /// Checks whether the sender may commit. For a transactional commit, the transaction coordinator already ensures that
 /// only one producer does, so a client that omits its member id is trusted.
-fn check_commit(group: &Group, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
-    if group.is(GroupState::Dead) {
-        return Err(ErrorCode::CoordinatorNotAvailable);
-    }
+fn check_commit(group: &ClassicGroup, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
     // A non-member (an administrator, or a consumer with manual assignment) may commit while the group is empty.
-    if request.generation < 0 && group.is(GroupState::Empty) {
+    if request.generation < 0 && group.is(ClassicState::Empty) {
         return Ok(());
     }
     if request.generation >= 0 || !request.member_id.is_empty() || request.group_instance_id.is_some() {
@@ -279,10 +291,10 @@ fn check_commit(group: &Group, request: &OffsetCommitRequest, in_transaction: bo
         if request.generation != group.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-    } else if !group.is(GroupState::Empty) && !in_transaction {
+    } else if !group.is(ClassicState::Empty) && !in_transaction {
         return Err(ErrorCode::UnknownMemberId);
     }
-    if group.is(GroupState::CompletingRebalance) && !in_transaction {
+    if group.is(ClassicState::CompletingRebalance) && !in_transaction {
         return Err(ErrorCode::RebalanceInProgress);
     }
     Ok(())

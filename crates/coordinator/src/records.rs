@@ -1,4 +1,4 @@
-//! The records of `__consumer_offsets`, in decoded form. The broker serializes and deserializes them.
+//! The records of `__consumer_offsets`. The broker serializes those of offsets and classic groups.
 
 use std::sync::Arc;
 
@@ -25,6 +25,14 @@ pub enum GroupRecord {
         group: Arc<str>,
         /// The group; `None` is a tombstone.
         value: Option<GroupMetadataRecord>,
+    },
+    /// A record of a consumer, share or Streams group, already encoded. All such records of one write must go into
+    /// one batch.
+    Modern {
+        /// The key, starting with its version.
+        key: Bytes,
+        /// The value, starting with its version; `None` is a tombstone.
+        value: Option<Bytes>,
     },
 }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::TopicId;
 
+use crate::modern::ModernRequest;
+
 /// A request to the group coordinator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
 pub enum GroupRequest {
     JoinGroup(JoinGroupRequest),
@@ -21,6 +23,7 @@ pub enum GroupRequest {
     DescribeGroups(DescribeGroupsRequest),
     ListGroups(ListGroupsRequest),
     DeleteGroups(DeleteGroupsRequest),
+    Modern(Box<ModernRequest>),
 }
 
 /// Joins a member to the next generation.
@@ -112,7 +115,7 @@ pub struct OffsetCommitRequest {
     pub api_version: i16,
     /// The group's id; may be empty.
     pub group_id: Arc<str>,
-    /// The member's generation; negative if the client is not a member.
+    /// The member's generation or epoch; negative if the client is not a member.
     pub generation: i32,
     /// The member's id, empty if the client is not a member.
     pub member_id: Arc<str>,
@@ -178,6 +181,8 @@ pub struct OffsetFetchRequest {
     pub topics: Option<Vec<TopicPartitions>>,
     /// Whether to report the offsets that an open transaction may still change (KIP-447).
     pub require_stable: bool,
+    /// The member id and epoch, if a member of a consumer or Streams group sends the request (KIP-848).
+    pub member: Option<(Arc<str>, i32)>,
 }
 
 /// Partitions of one topic.
@@ -215,7 +220,7 @@ pub struct DescribeGroupsRequest {
 pub struct ListGroupsRequest {
     /// Selects groups in one of these states, case-insensitively; all if empty (KIP-518).
     pub states_filter: Vec<Arc<str>>,
-    /// Selects groups of one of these types, case-insensitively; all if empty (KIP-848). All groups here are `classic`.
+    /// Selects groups of one of these types, case-insensitively; all if empty (KIP-848).
     pub types_filter: Vec<Arc<str>>,
 }
 

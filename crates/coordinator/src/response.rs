@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
-use crate::group::GroupState;
+use crate::group_type::{GroupState, GroupType};
+use crate::modern::{GroupError, ModernResponse};
 use crate::records::OffsetCommitRecord;
 use crate::request::{GroupRequest, OffsetCommitRequest};
 
 /// A response from the group coordinator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
 pub enum GroupResponse {
     JoinGroup(JoinGroupResponse),
@@ -23,6 +24,7 @@ pub enum GroupResponse {
     DescribeGroups(DescribeGroupsResponse),
     ListGroups(ListGroupsResponse),
     DeleteGroups(DeleteGroupsResponse),
+    Modern(Result<Box<ModernResponse>, GroupError>),
 }
 
 /// The JoinGroup response: the new generation, or an error.
@@ -166,6 +168,8 @@ pub struct GroupDescription {
     pub protocol: Arc<str>,
     /// The members.
     pub members: Vec<MemberDescription>,
+    /// The group's type, if it exists but is not a classic group.
+    pub other_type: Option<GroupType>,
 }
 
 /// The description of a member.
@@ -203,6 +207,8 @@ pub struct GroupListing {
     pub protocol_type: Arc<str>,
     /// The group's state.
     pub state: GroupState,
+    /// The group's type.
+    pub group_type: GroupType,
 }
 
 /// The DeleteGroups response.
@@ -269,6 +275,7 @@ impl GroupDescription {
             state,
             protocol_type: Arc::default(),
             protocol: Arc::default(),
+            other_type: None,
             members: Vec::new(),
         }
     }
@@ -304,6 +311,7 @@ impl GroupResponse {
             GroupRequest::ListGroups(_) => {
                 GroupResponse::ListGroups(ListGroupsResponse { error, groups: Vec::new() })
             }
+            GroupRequest::Modern(_) => GroupResponse::Modern(Err(error.into())),
             GroupRequest::DeleteGroups(request) => GroupResponse::DeleteGroups(DeleteGroupsResponse {
                 groups: request.groups.iter().map(|id| (id.clone(), error)).collect(),
             }),
@@ -332,6 +340,7 @@ impl GroupResponse {
             GroupResponse::DescribeGroups(response) => {
                 response.groups.iter_mut().for_each(|group| group.error = error);
             }
+            GroupResponse::Modern(result) => *result = Err(error.into()),
             GroupResponse::ListGroups(response) => response.error = error,
             GroupResponse::DeleteGroups(response) => {
                 for (_, result) in &mut response.groups {

@@ -7,11 +7,9 @@ use chronik_base::ErrorCode;
 use crate::context::{OffsetKey, PendingWrite, WriteCompletion, client_error};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
-use crate::group::GroupState;
+use crate::classic::{ClassicState, rebalance, sync};
 use crate::group_offsets::{LogOrder, OffsetEntry};
-use crate::rebalance;
 use crate::response::GroupResponse;
-use crate::sync;
 
 impl GroupCoordinator {
     /// Records the result of a write. Results take effect in log order, regardless of the order in which they are
@@ -37,13 +35,26 @@ impl GroupCoordinator {
     fn apply(&mut self, token: WriteToken, write: WriteCompletion, result: Result<(), ErrorCode>) {
         let ctx = &mut self.ctx;
         match write {
-            WriteCompletion::EmptyGroup => {}
+            WriteCompletion::EmptyGroup { group } => {
+                if let (Some(group), Ok(())) = (self.groups.get_mut(&group), result) {
+                    group.on_classic_record_written(ctx);
+                }
+            }
+            WriteCompletion::Membership { group } => {
+                if let Some(group) = self.groups.get_mut(&group) {
+                    group.on_membership_written(ctx, result);
+                }
+            }
             WriteCompletion::Assignment { group, generation, assignment } => {
                 let Some(group) = self.groups.get_mut(&group) else { return };
+                if result.is_ok() {
+                    group.on_classic_record_written(ctx);
+                }
+                let Some(group) = group.classic_mut() else { return };
                 // Another rebalance may have started, in which case the waiting members already got their responses.
                 if group.assignment_write != Some(token)
                     || group.generation != generation
-                    || !group.is(GroupState::CompletingRebalance)
+                    || !group.is(ClassicState::CompletingRebalance)
                 {
                     return;
                 }
@@ -56,9 +67,9 @@ impl GroupCoordinator {
                 }
             }
             WriteCompletion::StaticMember { group, generation, member, request, response } => {
-                let Some(group) = self.groups.get_mut(&group) else { return };
+                let Some(group) = self.groups.get_mut(&group).and_then(|group| group.classic_mut()) else { return };
                 // A rebalance has started in the meantime, and responds to the JoinGroup request when it completes.
-                if !group.is(GroupState::Stable)
+                if !group.is(ClassicState::Stable)
                     || group.generation != generation
                     || group.member(&member).is_none_or(|member| member.join != Some(request))
                 {
@@ -102,7 +113,7 @@ impl GroupCoordinator {
                 for id in groups {
                     if result.is_err() {
                         if let Some(group) = self.groups.get_mut(&id) {
-                            group.state = GroupState::Empty;
+                            group.set_dead(false);
                         }
                         self.forget_if_unused(&id);
                     } else if let Some(group) = self.groups.remove(&id) {

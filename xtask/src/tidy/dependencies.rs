@@ -18,7 +18,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-simulated-disk", &["chronik-files"]),
     ("chronik-replica", &["chronik-base"]),
     ("chronik-meta", &["chronik-access", "chronik-base", "chronik-files"]),
-    ("chronik-coordinator", &["chronik-base"]),
+    ("chronik-coordinator", &["chronik-base", "chronik-protocol"]),
     ("chronik-status", &["chronik-base"]),
     ("chronik-metrics", &[]),
     ("chronik-otlp", &["chronik-metrics"]),

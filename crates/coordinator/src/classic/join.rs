@@ -9,12 +9,12 @@ use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
+use super::group::{ClassicGroup, ClassicState};
 use crate::limits::CoordinatorResource;
-use crate::member::{Member, protocol_bytes};
-use crate::rebalance;
+use super::member::{Member, protocol_bytes};
+use super::rebalance;
 use crate::request::JoinGroupRequest;
-use crate::subscription::subscribed_topics;
+use super::subscription::subscribed_topics;
 use crate::timers::Timer;
 
 /// The first version in which a dynamic member is issued an id before it joins with that id (KIP-394).
@@ -35,13 +35,16 @@ impl GroupCoordinator {
         if !timeouts.contains(&request.session_timeout_ms) {
             return ctx.reject_join(id, ErrorCode::InvalidSessionTimeout, member_id.clone());
         }
+        if self.join_modern_group(id, request) {
+            return;
+        }
         if member_id.is_empty()
             && let Err(error) = self.create_group(&request.group_id)
         {
             return self.ctx.reject_join(id, error, member_id.clone());
         }
         let ctx = &mut self.ctx;
-        let Some(group) = self.groups.get_mut(&request.group_id) else {
+        let Some(group) = self.groups.get_mut(&request.group_id).and_then(|group| group.classic_mut()) else {
             return ctx.reject_join(id, ErrorCode::UnknownMemberId, member_id.clone());
         };
         if !has_room(group, request, ctx.config.max_group_size) {
@@ -50,7 +53,7 @@ impl GroupCoordinator {
             ctx.reject_join(id, ErrorCode::GroupMaxSizeReached, Arc::default());
             return stop_waiting_for(group, ctx, member_id);
         }
-        if group.is(GroupState::Dead) {
+        if group.is(ClassicState::Dead) {
             return ctx.reject_join(id, ErrorCode::CoordinatorNotAvailable, member_id.clone());
         }
         if !group.supports(&request.protocol_type, &request.protocols) {
@@ -70,7 +73,7 @@ impl GroupCoordinator {
 }
 
 /// Returns the member that sent a JoinGroup request, if it is already in the group.
-fn known_member<'a>(group: &'a Group, request: &JoinGroupRequest) -> Option<&'a Member> {
+fn known_member<'a>(group: &'a ClassicGroup, request: &JoinGroupRequest) -> Option<&'a Member> {
     // A static member that rejoins without a member id reuses its existing slot.
     let instance_id = request.group_instance_id.as_deref().filter(|_| request.member_id.is_empty());
     let known = instance_id.and_then(|instance_id| group.static_member(instance_id));
@@ -78,7 +81,7 @@ fn known_member<'a>(group: &'a Group, request: &JoinGroupRequest) -> Option<&'a 
 }
 
 /// Returns the usage that a JoinGroup request adds to the node.
-fn growth(group: &Group, request: &JoinGroupRequest) -> [(CoordinatorResource, usize); 2] {
+fn growth(group: &ClassicGroup, request: &JoinGroupRequest) -> [(CoordinatorResource, usize); 2] {
     let protocols = protocol_bytes(&request.protocols);
     let instance_id = request.group_instance_id.as_deref().map_or(0, str::len);
     let protocol_type = if group.size() == 0 { request.protocol_type.len() } else { 0 };
@@ -99,25 +102,25 @@ fn id_prefix(request: &JoinGroupRequest) -> &str {
 
 /// Returns true if the group has room for this member. During a rebalance, only members that have already rejoined
 /// count, so an oversized group drops the members that rejoin last.
-fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool {
+fn has_room(group: &ClassicGroup, request: &JoinGroupRequest, max_size: usize) -> bool {
     let member = known_member(group, request);
     match group.state {
-        GroupState::Empty | GroupState::Dead => true,
-        GroupState::PreparingRebalance => {
+        ClassicState::Empty | ClassicState::Dead => true,
+        ClassicState::PreparingRebalance => {
             member.is_some_and(|member| member.join.is_some()) || group.awaiting_join() < max_size
         }
-        GroupState::CompletingRebalance | GroupState::Stable => member.is_some() || group.size() < max_size,
+        ClassicState::CompletingRebalance | ClassicState::Stable => member.is_some() || group.size() < max_size,
     }
 }
 
 /// Handles a permanently rejected JoinGroup request. If its member id was still pending, the other members stop waiting
 /// for it.
-fn stop_waiting_for(group: &mut Group, ctx: &mut GroupContext, member_id: &str) {
+fn stop_waiting_for(group: &mut ClassicGroup, ctx: &mut GroupContext, member_id: &str) {
     ctx.timers.cancel(group.remove_pending_join(member_id));
     rebalance::complete_if_all_joined(group, ctx);
 }
 
-fn join_first_time(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
+fn join_first_time(group: &mut ClassicGroup, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     let member_id = new_member_id(id_prefix(request), request.random);
     match &request.group_instance_id {
         Some(instance_id) => match group.static_member(instance_id) {
@@ -134,7 +137,7 @@ fn join_first_time(group: &mut Group, ctx: &mut GroupContext, id: RequestId, req
     }
 }
 
-fn join_with_id(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
+fn join_with_id(group: &mut ClassicGroup, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     let member_id = &request.member_id;
     if request.group_instance_id.is_none()
         && let Some(timer) = group.remove_pending_join(member_id)
@@ -148,25 +151,25 @@ fn join_with_id(group: &mut Group, ctx: &mut GroupContext, id: RequestId, reques
     let same = group.member(member_id).is_some_and(|member| member.matches(&request.protocols));
     let leads = group.is_leader(member_id);
     match group.state {
-        GroupState::PreparingRebalance => update_member(group, ctx, id, request),
+        ClassicState::PreparingRebalance => update_member(group, ctx, id, request),
         // The response to the member's first JoinGroup request may have been lost, so send it again.
-        GroupState::CompletingRebalance if same => {
+        ClassicState::CompletingRebalance if same => {
             let members = if leads { group.members_for_leader() } else { Vec::new() };
             ctx.reply_join(id, rebalance::joined(group, member_id, members));
         }
         // A leader rejoins when the inputs of its assignment have changed, for example a topic's partitions.
-        GroupState::Stable if same && !leads => {
+        ClassicState::Stable if same && !leads => {
             ctx.reply_join(id, rebalance::joined(group, member_id, Vec::new()));
         }
-        GroupState::CompletingRebalance | GroupState::Stable => update_member(group, ctx, id, request),
-        GroupState::Empty | GroupState::Dead => {
+        ClassicState::CompletingRebalance | ClassicState::Stable => update_member(group, ctx, id, request),
+        ClassicState::Empty | ClassicState::Dead => {
             ctx.reject_join(id, ErrorCode::UnknownMemberId, member_id.clone());
         }
     }
 }
 
 fn add_member(
-    group: &mut Group,
+    group: &mut ClassicGroup,
     ctx: &mut GroupContext,
     id: RequestId,
     request: &JoinGroupRequest,
@@ -184,7 +187,7 @@ fn add_member(
     rebalance::begin_or_complete(group, ctx);
 }
 
-fn update_member(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
+fn update_member(group: &mut ClassicGroup, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     if let Some(earlier) = group.update(&request.member_id, request, id) {
         ctx.reject_join(earlier, ErrorCode::RebalanceInProgress, request.member_id.clone());
     }
@@ -193,7 +196,7 @@ fn update_member(group: &mut Group, ctx: &mut GroupContext, id: RequestId, reque
 
 /// Handles a static member that rejoins without a member id. It replaces its previous incarnation, which is fenced.
 fn replace_static_member(
-    group: &mut Group,
+    group: &mut ClassicGroup,
     ctx: &mut GroupContext,
     id: RequestId,
     request: &JoinGroupRequest,
@@ -221,7 +224,7 @@ fn replace_static_member(
     }
     let has_other_topics = topics_of(group, &new_id) != topics;
     match group.state {
-        GroupState::Stable if group.select_protocol() == group.protocol && !has_other_topics => {
+        ClassicState::Stable if group.select_protocol() == group.protocol && !has_other_topics => {
             // The assignment is unchanged, so no rebalance is needed. But the new id must be in the log before the
             // client receives it.
             let leads = group.is_leader(&new_id);
@@ -246,20 +249,20 @@ fn replace_static_member(
             ctx.persist_group(&group_id, group.record(|member| member.assignment.clone()), write);
         }
         // The leader may be computing an assignment for the old id right now.
-        GroupState::CompletingRebalance => rebalance::begin(group, ctx),
+        ClassicState::CompletingRebalance => rebalance::begin(group, ctx),
         _ => rebalance::begin_or_complete(group, ctx),
     }
 }
 
 /// Returns the topics that a member subscribes to, if they are known.
-fn topics_of(group: &Group, member_id: &str) -> Option<BTreeSet<Arc<str>>> {
+fn topics_of(group: &ClassicGroup, member_id: &str) -> Option<BTreeSet<Arc<str>>> {
     let metadata = group.member(member_id)?.metadata(group.protocol.as_deref()?);
     let mut topics = BTreeSet::new();
     (group.is_consumer_group() && subscribed_topics(&metadata, &mut topics)).then_some(topics)
 }
 
 /// Creates a member id in Kafka's format: a recognisable prefix and a random 36-character UUID.
-fn new_member_id(prefix: &str, random: [u8; 16]) -> Arc<str> {
+pub(crate) fn new_member_id(prefix: &str, random: [u8; 16]) -> Arc<str> {
     let hex = Uuid::from_random(random).to_hex();
     let mut id = String::with_capacity(prefix.len() + ID_SUFFIX_BYTES);
     id.push_str(prefix);

@@ -11,13 +11,16 @@ use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
-use crate::rebalance;
+use super::group::{ClassicGroup, ClassicState};
+use super::rebalance;
 use crate::request::{LeaveGroupRequest, MemberIdentity};
 use crate::response::{GroupResponse, LeaveGroupMember, LeaveGroupResponse};
 
 impl GroupCoordinator {
     pub(crate) fn leave_group(&mut self, id: RequestId, request: &LeaveGroupRequest) {
+        if self.has_consumer_group(&request.group_id) {
+            return self.leave_consumer_group(id, request);
+        }
         let response = self.leave(request);
         self.ctx.reply(id, GroupResponse::LeaveGroup(response));
     }
@@ -26,8 +29,8 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return LeaveGroupResponse::refusal(ErrorCode::InvalidGroupId);
         }
-        let group = self.groups.get_mut(&request.group_id);
-        if group.as_ref().is_some_and(|group| group.is(GroupState::Dead)) {
+        let group = self.groups.get_mut(&request.group_id).and_then(|group| group.classic_mut());
+        if group.as_ref().is_some_and(|group| group.is(ClassicState::Dead)) {
             return LeaveGroupResponse::refusal(ErrorCode::CoordinatorNotAvailable);
         }
         let Some(group) = group else {
@@ -42,7 +45,7 @@ impl GroupCoordinator {
         }
         // One rebalance for all members that left.
         match group.state {
-            GroupState::CompletingRebalance | GroupState::Stable if group.size() < size_before => {
+            ClassicState::CompletingRebalance | ClassicState::Stable if group.size() < size_before => {
                 rebalance::begin(group, &mut self.ctx);
             }
             _ => rebalance::complete_if_all_joined(group, &mut self.ctx),
@@ -59,7 +62,7 @@ fn outcome(identity: &MemberIdentity, error: ErrorCode) -> LeaveGroupMember {
     }
 }
 
-fn leave_one(group: &mut Group, ctx: &mut GroupContext, identity: &MemberIdentity) -> ErrorCode {
+fn leave_one(group: &mut ClassicGroup, ctx: &mut GroupContext, identity: &MemberIdentity) -> ErrorCode {
     let member_id: Arc<str> = if identity.member_id.is_empty() {
         match identity.group_instance_id.as_deref().and_then(|instance_id| group.static_member(instance_id)) {
             Some(member_id) => member_id,

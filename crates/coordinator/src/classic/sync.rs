@@ -9,10 +9,10 @@ use chronik_base::ErrorCode;
 use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
+use super::group::{ClassicGroup, ClassicState};
 use crate::limits::CoordinatorResource;
-use crate::member::owned;
-use crate::rebalance;
+use super::member::owned;
+use super::rebalance;
 use crate::request::SyncGroupRequest;
 use crate::response::SyncGroupResponse;
 
@@ -30,14 +30,18 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return ctx.reject_sync(id, ErrorCode::InvalidGroupId);
         }
-        let Some(group) = self.groups.get_mut(&request.group_id) else {
+        if self.has_consumer_group(&request.group_id) {
+            return self.sync_in_consumer_group(id, request);
+        }
+        let ctx = &mut self.ctx;
+        let Some(group) = self.groups.get_mut(&request.group_id).and_then(|group| group.classic_mut()) else {
             return ctx.reject_sync(id, ErrorCode::UnknownMemberId);
         };
         if let Err(error) = check(group, request) {
             return ctx.reject_sync(id, error);
         }
         note_sync(group, ctx, &request.member_id);
-        if group.is(GroupState::Stable) {
+        if group.is(ClassicState::Stable) {
             if let Some(response) = assignment_of(group, &request.member_id) {
                 ctx.reply_sync(id, response);
             }
@@ -59,11 +63,11 @@ impl GroupCoordinator {
     }
 }
 
-fn check(group: &Group, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
+fn check(group: &ClassicGroup, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
     fn differs(theirs: Option<&str>, ours: Option<&str>) -> bool {
         matches!((theirs, ours), (Some(theirs), Some(ours)) if theirs != ours)
     }
-    if group.is(GroupState::Dead) {
+    if group.is(ClassicState::Dead) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     group.check_member(&request.member_id, request.group_instance_id.as_deref())?;
@@ -76,21 +80,21 @@ fn check(group: &Group, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
     match group.state {
-        GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
-        GroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-        GroupState::Empty | GroupState::Dead => Err(ErrorCode::UnknownMemberId),
+        ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
+        ClassicState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+        ClassicState::Empty | ClassicState::Dead => Err(ErrorCode::UnknownMemberId),
     }
 }
 
 /// Records that a member has sent SyncGroup. Once all members have, the sync phase is complete.
-fn note_sync(group: &mut Group, ctx: &mut GroupContext, member: &str) {
+fn note_sync(group: &mut ClassicGroup, ctx: &mut GroupContext, member: &str) {
     group.pending_syncs.remove(member);
     if group.pending_syncs.is_empty() {
         ctx.timers.cancel(group.sync_timer.take());
     }
 }
 
-fn write_assignment(group: &mut Group, ctx: &mut GroupContext, request: &SyncGroupRequest) {
+fn write_assignment(group: &mut ClassicGroup, ctx: &mut GroupContext, request: &SyncGroupRequest) {
     let assignment: BTreeMap<_, _> = request
         .assignments
         .iter()
@@ -112,7 +116,7 @@ fn write_assignment(group: &mut Group, ctx: &mut GroupContext, request: &SyncGro
 
 /// Sends each waiting member its assignment, once the generation's assignment is in the log.
 pub(crate) fn on_assignment_written(
-    group: &mut Group,
+    group: &mut ClassicGroup,
     ctx: &mut GroupContext,
     mut assignment: BTreeMap<Arc<str>, Bytes>,
 ) {
@@ -121,7 +125,7 @@ pub(crate) fn on_assignment_written(
     for member in group.members_mut() {
         member.assign(assignment.remove(&member.id).unwrap_or_default());
     }
-    group.enter(GroupState::Stable, ctx.now.wall_ms);
+    group.enter(ClassicState::Stable, ctx.now.wall_ms);
     for member_id in group.member_ids() {
         let Some(sync) = group.member_mut(&member_id).and_then(|member| member.sync.take()) else { continue };
         if let Some(response) = assignment_of(group, &member_id) {
@@ -134,7 +138,7 @@ pub(crate) fn on_assignment_written(
     }
 }
 
-fn assignment_of(group: &Group, member: &str) -> Option<SyncGroupResponse> {
+fn assignment_of(group: &ClassicGroup, member: &str) -> Option<SyncGroupResponse> {
     Some(SyncGroupResponse {
         error: ErrorCode::None,
         protocol_type: group.protocol_type.clone(),

@@ -4,16 +4,19 @@ use chronik_base::ErrorCode;
 
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::group::{Group, GroupState};
+use super::group::{ClassicGroup, ClassicState};
 use crate::request::HeartbeatRequest;
 
 impl GroupCoordinator {
     pub(crate) fn heartbeat(&mut self, id: RequestId, request: &HeartbeatRequest) {
+        if self.has_consumer_group(&request.group_id) {
+            return self.heartbeat_in_consumer_group(id, request);
+        }
         let ctx = &mut self.ctx;
         if request.group_id.is_empty() {
             return ctx.reply_heartbeat(id, ErrorCode::InvalidGroupId);
         }
-        let Some(group) = self.groups.get_mut(&request.group_id) else {
+        let Some(group) = self.groups.get_mut(&request.group_id).and_then(|group| group.classic_mut()) else {
             return ctx.reply_heartbeat(id, ErrorCode::UnknownMemberId);
         };
         let result = check(group, request);
@@ -27,8 +30,8 @@ impl GroupCoordinator {
     }
 }
 
-fn check(group: &Group, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
-    if group.is(GroupState::Dead) {
+fn check(group: &ClassicGroup, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    if group.is(ClassicState::Dead) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     group.check_member(&request.member_id, request.group_instance_id.as_deref())?;
@@ -36,8 +39,8 @@ fn check(group: &Group, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         return Err(ErrorCode::IllegalGeneration);
     }
     match group.state {
-        GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
-        GroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-        GroupState::Empty | GroupState::Dead => Err(ErrorCode::UnknownMemberId),
+        ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
+        ClassicState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+        ClassicState::Empty | ClassicState::Dead => Err(ErrorCode::UnknownMemberId),
     }
 }

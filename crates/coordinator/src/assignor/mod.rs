@@ -1,0 +1,182 @@
+//! The assignors of consumer, share and Streams groups.
+//!
+//! They work on indexes: a member is a position in the list of members, and a topic is a number that the caller chooses.
+//! Each assignor first decides how many partitions a member gets (`quotas.rs`), and then which ones (`placement.rs`).
+
+mod placement;
+mod quotas;
+mod standby;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use placement::{Candidate, place};
+pub(crate) use standby::{StandbyMember, assign_standbys};
+
+/// A topic's number and a partition index.
+pub type NumberedPartition = (usize, i32);
+
+/// An assignor of consumer groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Assignor {
+    /// Balances the partitions of all topics together, with the fewest moves.
+    Uniform,
+    /// Splits each topic into ranges, so that equal partition indexes of equally large topics go to one member.
+    Range,
+}
+
+/// A member, as an assignor sees it.
+#[derive(Clone, Debug, Default)]
+pub struct AssignorMember {
+    /// The member's rack.
+    pub rack: Option<Arc<str>>,
+    /// The member's previous target assignment.
+    pub previous: Vec<NumberedPartition>,
+}
+
+/// Topics that have the same subscribers.
+#[derive(Clone, Debug, Default)]
+pub struct TopicPool {
+    /// The subscribers, as ascending positions in the list of members. Never empty.
+    pub members: Vec<usize>,
+    /// The topics.
+    pub topics: Vec<PoolTopic>,
+}
+
+/// A topic in a [`TopicPool`].
+#[derive(Clone, Debug, Default)]
+pub struct PoolTopic {
+    /// The topic's number.
+    pub number: usize,
+    /// The partition count.
+    pub partitions: i32,
+    /// For each partition, the racks that have a replica. May be empty.
+    pub racks: Vec<Vec<String>>,
+}
+
+impl PoolTopic {
+    fn racks_of(&self, partition: i32) -> &[String] {
+        usize::try_from(partition).ok().and_then(|at| self.racks.get(at)).map_or(&[], Vec::as_slice)
+    }
+}
+
+impl TopicPool {
+    /// Returns the partitions ordered by index, so that any run of them is spread over the topics.
+    fn partitions(&self) -> Vec<(i32, &PoolTopic)> {
+        let all = self.topics.iter().flat_map(|topic| (0..topic.partitions).map(move |index| (index, topic)));
+        let mut all: Vec<_> = all.collect();
+        all.sort_unstable_by_key(|(index, topic)| (*index, topic.number));
+        all
+    }
+
+    fn racks<'a>(&self, members: &'a [AssignorMember]) -> Vec<Option<&'a str>> {
+        self.members.iter().map(|member| members[*member].rack.as_deref()).collect()
+    }
+}
+
+impl Assignor {
+    /// All assignors.
+    pub const ALL: [Assignor; 2] = [Assignor::Uniform, Assignor::Range];
+
+    /// Returns the name that members request.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Assignor::Uniform => "uniform",
+            Assignor::Range => "range",
+        }
+    }
+
+    /// Returns the partitions of each member. Every partition goes to one of its subscribers.
+    ///
+    /// # Panics
+    /// A pool names a position that is not in `members`.
+    pub fn assign(self, members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
+        match self {
+            Assignor::Uniform => uniform(members, pools),
+            Assignor::Range => range(members, pools),
+        }
+    }
+}
+
+fn uniform(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
+    let mut owners = BTreeMap::new();
+    for (position, member) in members.iter().enumerate().rev() {
+        owners.extend(member.previous.iter().map(|partition| (*partition, position)));
+    }
+    let partitions: Vec<_> = pools.iter().map(TopicPool::partitions).collect();
+    let candidates: Vec<Vec<Candidate<'_>>> = (pools.iter().zip(&partitions))
+        .map(|(pool, partitions)| {
+            let candidates = partitions.iter().map(|(index, topic)| {
+                let owner = owners.get(&(topic.number, *index));
+                let owner = owner.and_then(|owner| pool.members.binary_search(owner).ok());
+                Candidate { owner, racks: topic.racks_of(*index) }
+            });
+            candidates.collect()
+        })
+        .collect();
+    let quotas = quotas::balance(members.len(), pools, &candidates);
+    let mut assignment = vec![Vec::new(); members.len()];
+    for (at, (pool, quotas)) in pools.iter().zip(quotas).enumerate() {
+        let placed = place(&candidates[at], quotas, &pool.racks(members));
+        for ((index, topic), seat) in partitions[at].iter().zip(placed) {
+            assignment[pool.members[seat]].push((topic.number, *index));
+        }
+    }
+    assignment
+}
+
+fn range(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
+    let mut assignment = vec![Vec::new(); members.len()];
+    for pool in pools {
+        let mut by_size: BTreeMap<i32, Vec<&PoolTopic>> = BTreeMap::new();
+        pool.topics.iter().for_each(|topic| by_size.entry(topic.partitions).or_default().push(topic));
+        for (size, topics) in by_size {
+            // An index is local to a rack only if it is so in all topics.
+            let common_racks = |index| {
+                let mut racks = topics[0].racks_of(index).to_vec();
+                racks.retain(|rack| topics.iter().all(|topic| topic.racks_of(index).contains(rack)));
+                racks
+            };
+            let racks: Vec<_> = (0..size).map(common_racks).collect();
+            let candidates: Vec<_> = racks.iter().map(|racks| Candidate { owner: None, racks }).collect();
+            let (each, extra) = (racks.len() / pool.members.len(), racks.len() % pool.members.len());
+            let quotas = (0..pool.members.len()).map(|seat| each + usize::from(seat < extra)).collect();
+            for (index, seat) in (0..).zip(place(&candidates, quotas, &pool.racks(members))) {
+                assignment[pool.members[seat]].extend(topics.iter().map(|topic| (topic.number, index)));
+            }
+        }
+    }
+    assignment
+}
+
+/// The assignor of share groups. Like `uniform`, but a member that would get nothing shares a partition.
+pub(crate) fn assign_shared(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
+    let mut assignment = uniform(members, pools);
+    for pool in pools {
+        let idle: Vec<usize> =
+            pool.members.iter().copied().filter(|member| assignment[*member].is_empty()).collect();
+        if idle.is_empty() {
+            continue;
+        }
+        let partitions = pool.partitions().into_iter().map(|(index, topic)| ((topic.number, index), 0));
+        let mut sharers: BTreeMap<NumberedPartition, usize> = partitions.collect();
+        let most = idle.len().div_ceil(sharers.len().max(1));
+        for member in &idle {
+            let has_room = |partition: &&NumberedPartition| sharers.get(*partition).is_some_and(|n| *n < most);
+            if let Some(partition) = members[*member].previous.iter().find(has_room) {
+                *sharers.entry(*partition).or_default() += 1;
+                assignment[*member].push(*partition);
+            }
+        }
+        let mut least_shared: BTreeSet<_> = sharers.into_iter().map(|(partition, n)| (n, partition)).collect();
+        for member in idle {
+            if assignment[member].is_empty()
+                && let Some((count, partition)) = least_shared.pop_first()
+            {
+                assignment[member].push(partition);
+                least_shared.insert((count + 1, partition));
+            }
+        }
+    }
+    assignment
+}

@@ -1,0 +1,259 @@
+//! The requests of consumer, share and Streams groups, and their dispatch. Requests and responses keep their wire form.
+
+use std::sync::Arc;
+
+use chronik_base::{ErrorCode, TopicId};
+use chronik_protocol::messages::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use chronik_protocol::messages::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateValue};
+use chronik_protocol::messages::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
+};
+use chronik_protocol::messages::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
+use chronik_protocol::messages::{consumer_group_describe, share_group_describe, streams_group_describe};
+
+use super::group::ModernGroup;
+use crate::context::GroupContext;
+use crate::coordinator::GroupCoordinator;
+use crate::event::RequestId;
+use crate::group::GroupMembership;
+use crate::group_type::GroupType;
+use crate::limits::LimitExceeded;
+use crate::response::GroupResponse;
+use crate::view::TopicView;
+
+/// A request for one consumer, share or Streams group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModernRequest {
+    /// The group's id.
+    pub group_id: Arc<str>,
+    /// What to do.
+    pub operation: ModernOperation,
+}
+
+/// The client of a heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HeartbeatSender {
+    /// The request's version.
+    pub api_version: i16,
+    /// The client id from the request header.
+    pub client_id: Arc<str>,
+    /// The client's address, in Kafka's format (`/10.0.0.1`).
+    pub client_host: Arc<str>,
+}
+
+/// The topics that match a regular expression.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedRegex {
+    /// The regular expression.
+    pub regex: Arc<str>,
+    /// The matching topics, sorted.
+    pub topics: Vec<Arc<str>>,
+    /// The [`MetadataView::topics_version`](crate::MetadataView::topics_version) from before the topics were read.
+    pub version: i64,
+}
+
+/// The operation of a [`ModernRequest`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum ModernOperation {
+    /// ConsumerGroupHeartbeat, with a member id. The last field is set after a [`ModernResponse::UnresolvedRegex`].
+    ConsumerHeartbeat(HeartbeatSender, ConsumerGroupHeartbeatRequest, Option<ResolvedRegex>),
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(HeartbeatSender, ShareGroupHeartbeatRequest),
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(HeartbeatSender, Box<StreamsGroupHeartbeatRequest>),
+    /// StreamsGroupTopologyDescriptionUpdate.
+    StoreTopologyDescription(StreamsGroupTopologyDescriptionUpdateRequest),
+    /// ConsumerGroupDescribe.
+    DescribeConsumer,
+    /// ShareGroupDescribe.
+    DescribeShare,
+    /// StreamsGroupDescribe.
+    DescribeStreams {
+        /// Whether to include the topology description.
+        with_description: bool,
+    },
+    /// A partition leader opens or writes the state of a share-partition.
+    ShareState(ShareStateCall),
+    /// Returns the progress of a share group in all its partitions.
+    DescribeShareOffsets,
+    /// Sets the start offsets of an empty share group, by topic and partition. Creates the group if necessary.
+    AlterShareOffsets(Vec<(TopicId, i32, i64)>),
+    /// Deletes the state of topics from an empty share group.
+    DeleteShareOffsets(Vec<TopicId>),
+}
+
+/// The result of a successful [`ModernRequest`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum ModernResponse {
+    /// The ConsumerGroupHeartbeat response.
+    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// The heartbeat was not handled. The caller must match this expression against the topics that the client may
+    /// describe, and submit the heartbeat again.
+    UnresolvedRegex(Arc<str>),
+    /// The ShareGroupHeartbeat response.
+    ShareHeartbeat(ShareGroupHeartbeatResponse),
+    /// The StreamsGroupHeartbeat response, and the internal topics that the caller must create.
+    StreamsHeartbeat(Box<StreamsGroupHeartbeatResponse>, Vec<TopicInfo>),
+    /// A described consumer group.
+    ConsumerDescription(Box<consumer_group_describe::DescribedGroup>),
+    /// A described share group.
+    ShareDescription(Box<share_group_describe::DescribedGroup>),
+    /// A described Streams group.
+    StreamsDescription(Box<streams_group_describe::DescribedGroup>),
+    /// The state of an opened share-partition.
+    ShareState(ShareStateValue),
+    /// The progress of a share group, ordered by topic id and partition.
+    ShareOffsets(Vec<ShareProgress>),
+    /// For each topic, whether the share group had state to delete.
+    ShareOffsetsDeleted(Vec<bool>),
+    /// The operation has no result.
+    Done,
+}
+
+/// How far a share group has got in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareProgress {
+    /// The topic.
+    pub topic: TopicView,
+    /// The partition's index.
+    pub partition: i32,
+    /// The leader epoch of the last leader that served the group.
+    pub leader_epoch: i32,
+    /// The first offset that is not complete; -1 before the first fetch.
+    pub start_offset: i64,
+    /// The number of complete offsets above `start_offset`. The lag is the log end offset minus both.
+    pub completed: i64,
+}
+
+/// The failure of a [`ModernRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupError {
+    /// The error code.
+    pub code: ErrorCode,
+    /// The message for the client, if the code does not say everything.
+    pub message: Option<String>,
+}
+
+impl GroupError {
+    /// Creates an error with a message.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { code, message: Some(message.into()) }
+    }
+}
+
+impl From<ErrorCode> for GroupError {
+    fn from(code: ErrorCode) -> Self {
+        let message = (code == LimitExceeded::ERROR).then(|| {
+            "The coordinator has reached one of its max.*.per.node limits for groups: its log names the setting."
+                .to_owned()
+        });
+        Self { code, message }
+    }
+}
+
+/// Rejects a request with `INVALID_REQUEST` unless `is_valid`.
+pub(super) fn require(is_valid: bool, message: &str) -> Result<(), GroupError> {
+    if is_valid { Ok(()) } else { Err(GroupError::new(ErrorCode::InvalidRequest, message)) }
+}
+
+impl GroupCoordinator {
+    pub(crate) fn modern_request(&mut self, id: RequestId, request: &ModernRequest) {
+        let result = self.execute(&request.group_id, &request.operation);
+        // A description shows the state in memory, and an error reveals none.
+        let must_wait = !matches!(
+            result,
+            Err(_)
+                | Ok(ModernResponse::UnresolvedRegex(_)
+                    | ModernResponse::ConsumerDescription(_)
+                    | ModernResponse::ShareDescription(_)
+                    | ModernResponse::StreamsDescription(_))
+        );
+        let response = GroupResponse::Modern(result.map(Box::new));
+        match self.groups.get_mut(&request.group_id).filter(|group| !group.is_unused()) {
+            Some(group) if must_wait => group.write_changes(&mut self.ctx, Some((id, response))),
+            group => {
+                if let Some(group) = group {
+                    group.write_changes(&mut self.ctx, None);
+                }
+                self.ctx.reply(id, response);
+            }
+        }
+    }
+
+    fn execute(&mut self, id: &Arc<str>, operation: &ModernOperation) -> Result<ModernResponse, GroupError> {
+        match operation {
+            ModernOperation::ConsumerHeartbeat(sender, request, resolved) => {
+                self.consumer_heartbeat(id, sender, request, resolved.as_ref())
+            }
+            ModernOperation::ShareHeartbeat(sender, request) => self.share_heartbeat(id, sender, request),
+            ModernOperation::StreamsHeartbeat(sender, request) => self.streams_heartbeat(id, sender, request),
+            ModernOperation::StoreTopologyDescription(request) => {
+                let (group, ctx) = self.modern_group(id, GroupType::Streams, false)?;
+                group.store_description(ctx, request)
+            }
+            ModernOperation::DescribeConsumer => {
+                let (group, ctx) = self.modern_group(id, GroupType::Consumer, false)?;
+                Ok(ModernResponse::ConsumerDescription(Box::new(group.describe_consumer(ctx))))
+            }
+            ModernOperation::DescribeShare => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, false)?;
+                Ok(ModernResponse::ShareDescription(Box::new(group.describe_share(ctx))))
+            }
+            ModernOperation::DescribeStreams { with_description } => {
+                let (group, _) = self.modern_group(id, GroupType::Streams, false)?;
+                Ok(ModernResponse::StreamsDescription(Box::new(group.describe_streams(*with_description))))
+            }
+            ModernOperation::ShareState(call) => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, call.is_open)?;
+                if call.is_open { group.open_share_state(ctx, call) } else { group.write_share_state(call) }
+            }
+            ModernOperation::DescribeShareOffsets => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, false)?;
+                Ok(ModernResponse::ShareOffsets(group.share_progress(&*ctx.metadata).collect()))
+            }
+            ModernOperation::AlterShareOffsets(offsets) => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, true)?;
+                group.alter_share_offsets(ctx, offsets)
+            }
+            ModernOperation::DeleteShareOffsets(topics) => {
+                self.modern_group(id, GroupType::Share, false)?.0.delete_share_offsets(topics)
+            }
+        }
+    }
+
+    /// Returns a group of this type. With `may_create`, a missing group is created, and a classic one is converted if
+    /// possible.
+    pub(super) fn modern_group(
+        &mut self,
+        id: &Arc<str>,
+        group_type: GroupType,
+        may_create: bool,
+    ) -> Result<(&mut ModernGroup, &mut GroupContext), GroupError> {
+        let not_found = |message: String| GroupError::new(ErrorCode::GroupIdNotFound, message);
+        if may_create {
+            self.create_group(id)?;
+        }
+        let ctx = &mut self.ctx;
+        let group = self.groups.get_mut(id).ok_or_else(|| not_found(format!("Group {id} not found.")))?;
+        if group.is_dead() {
+            return Err(ErrorCode::CoordinatorNotAvailable.into());
+        }
+        if may_create && group.classic().is_some() {
+            // A share group has no use for committed offsets, so it does not take over a group that may have some.
+            if group.is_unused() || (group.is_empty() && group_type != GroupType::Share) {
+                let modern = ModernGroup::new(group.id.clone(), group_type, &ctx.config.limits);
+                group.end_classic(ctx, modern);
+            } else if group_type == GroupType::Consumer {
+                group.upgrade(ctx)?;
+            }
+        }
+        let actual = group.group_type();
+        match &mut group.membership {
+            GroupMembership::Modern(modern) if actual == group_type => Ok((modern, ctx)),
+            _ => Err(not_found(format!("Group {id} is not a {group_type} group: its type is {actual}."))),
+        }
+    }
+}

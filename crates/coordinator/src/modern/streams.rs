@@ -1,0 +1,441 @@
+//! StreamsGroupHeartbeat, and the assignment of tasks (KIP-1071).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::ErrorCode;
+use chronik_protocol::messages::streams_group_heartbeat::{
+    Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    Subtopology, TaskIds, TaskOffset, TopicPartition, Topology,
+};
+use chronik_protocol::messages::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
+use chronik_protocol::{Decode, Reader, Str, encode_payload};
+
+use super::group::{MemberClaim, ModernGroup, check_size};
+use super::member::{
+    MemberProfile, ModernMember, WorkSource, WorkUnit, by_subtopology, task_offset_bytes, units_of,
+};
+use super::records::RecordPart;
+use super::request::{GroupError, HeartbeatSender, ModernResponse, require};
+use super::target::{MetadataHasher, TargetAssignment};
+use super::topology::{self, ConfiguredTopology, StreamsStatus, inputs, task_count};
+use crate::assignor::{
+    Assignor, AssignorMember, NumberedPartition, PoolTopic, StandbyMember, TopicPool, assign_standbys,
+};
+use crate::context::GroupContext;
+use crate::coordinator::GroupCoordinator;
+use crate::group_type::GroupType;
+use crate::limits::CoordinatorResource;
+use crate::view::{GroupSettings, MetadataView};
+
+/// The memory of a decoded topology, as a multiple of its encoded size. A name of one byte takes a `Str`.
+const DECODED_FACTOR: usize = 16;
+
+/// The part of a group that only Streams groups have.
+#[derive(Debug, Default)]
+pub(crate) struct StreamsState {
+    /// Its subtopologies are sorted by id.
+    pub(super) topology: Topology,
+    /// The topology's record value.
+    pub(super) encoded: Bytes,
+    pub(super) configured: ConfiguredTopology,
+    /// The record value of the topology description (KIP-1331).
+    pub(super) description: Option<Bytes>,
+    /// The subtopology that reads each topic.
+    readers: BTreeMap<Str, Arc<str>>,
+    /// The member that requested a shutdown. Members are sent the request until the group is empty.
+    shutdown_by: Option<Arc<str>>,
+    /// Changes whenever the mapping from endpoints to partitions may have.
+    pub(super) endpoint_epoch: i32,
+}
+
+impl StreamsState {
+    /// Decodes a topology's record value.
+    pub(super) fn set_topology(&mut self, encoded: Bytes) -> Option<()> {
+        let mut reader = Reader::new(encoded.clone());
+        reader.i16("version").ok()?;
+        self.topology = Topology::decode(&mut reader, 0).ok()?;
+        self.encoded = encoded;
+        self.readers.clear();
+        for one in &self.topology.subtopologies {
+            let id: Arc<str> = Arc::from(&*one.subtopology_id);
+            self.readers.extend(inputs(one).map(|topic| (topic.clone(), id.clone())));
+        }
+        Some(())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.encoded.len() * DECODED_FACTOR + self.description.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub(super) fn configure(&mut self, metadata: &dyn MetadataView) {
+        self.configured = topology::configure(&self.topology, metadata);
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.configured.problem.is_none()
+    }
+
+    pub(super) fn input_topics(&self) -> impl Iterator<Item = &str> {
+        self.readers.keys().map(Str::as_str)
+    }
+
+    pub(super) fn subtopology_of(&self, topic: &str) -> Option<Arc<str>> {
+        self.readers.get(topic).cloned()
+    }
+
+    fn subtopology(&self, id: &str) -> Option<(usize, &Subtopology)> {
+        let all = &self.topology.subtopologies;
+        let at = all.binary_search_by(|one| one.subtopology_id.as_str().cmp(id)).ok()?;
+        Some((at, all.get(at)?))
+    }
+
+    /// Returns each subtopology's task count, which is 0 until all topics exist.
+    fn task_counts(&self) -> impl Iterator<Item = i32> {
+        let count = |one| task_count(one, &self.configured.counts).filter(|_| self.is_ready()).unwrap_or(0);
+        self.topology.subtopologies.iter().map(count)
+    }
+
+    /// Returns an upper bound on the number of active and standby tasks.
+    pub(super) fn task_count(&self, settings: &GroupSettings) -> usize {
+        let active: usize = self.task_counts().map(|count| count.unsigned_abs() as usize).sum();
+        active.saturating_mul(settings.standby_replicas.saturating_add(1))
+    }
+
+    pub(super) fn hash(&self, settings: &GroupSettings, hasher: &mut MetadataHasher) {
+        self.task_counts().for_each(|count| hasher.write(&count.to_be_bytes()));
+        hasher.write(&(settings.standby_replicas as u64).to_be_bytes());
+        settings.rack_aware_tags.iter().for_each(|tag| hasher.write(tag.as_bytes()));
+    }
+
+    pub(super) fn on_member_removed(&mut self, is_empty: bool) {
+        self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1);
+        self.shutdown_by.take_if(|_| is_empty);
+    }
+
+    /// Checks that the tasks that a member reports exist.
+    fn check_tasks(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+        let reported = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+        let mut reported = reported.into_iter().flatten().flatten().filter(|_| self.is_ready()).peekable();
+        let counts: Vec<i32> = if reported.peek().is_some() { self.task_counts().collect() } else { Vec::new() };
+        for tasks in reported {
+            let id = &tasks.subtopology_id;
+            let count = self.subtopology(id).and_then(|(at, _)| counts.get(at));
+            if count.is_none_or(|count| tasks.partitions.iter().any(|index| !(0..*count).contains(index))) {
+                return require(false, &format!("The member reports tasks of subtopology {id} that do not exist."));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl GroupCoordinator {
+    pub(super) fn streams_heartbeat(
+        &mut self,
+        group_id: &Arc<str>,
+        sender: &HeartbeatSender,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<ModernResponse, GroupError> {
+        let claim = MemberClaim {
+            member_id: &request.member_id,
+            instance_id: request.instance_id.as_deref(),
+            epoch: request.member_epoch,
+        };
+        validate(group_id, claim, request)?;
+        let topology = request.topology.as_ref().map(encode_topology).transpose()?;
+        let (group, ctx) = self.modern_group(group_id, GroupType::Streams, claim.epoch == 0)?;
+        let mut response = StreamsGroupHeartbeatResponse {
+            member_id: request.member_id.clone(),
+            member_epoch: claim.epoch,
+            status: Some(Vec::new()),
+            ..StreamsGroupHeartbeatResponse::default()
+        };
+        if claim.epoch < 0 {
+            group.leave(ctx, claim)?;
+            group.note_shutdown(request);
+            return Ok(ModernResponse::StreamsHeartbeat(Box::new(response), Vec::new()));
+        }
+        if let (Some(topology), Some(encoded)) = (&request.topology, topology) {
+            group.put_topology(ctx, topology.epoch, encoded)?;
+        }
+        group.refresh(ctx);
+        let owned = owned_tasks(request);
+        let old = group.check_claim(claim, owned.as_ref())?;
+        group.streams.as_ref().map_or(Ok(()), |streams| streams.check_tasks(request))?;
+        let profile = updated_profile(old, sender, request);
+        let has_moved = endpoint_of(&profile) != old.and_then(|old| endpoint_of(old.profile()));
+        let id = group.put_member(ctx, old.map(|old| old.id.clone()), claim.member_id, profile)?;
+        let has_changed = group.advance(ctx, &id, claim.epoch, owned.as_ref())?;
+        group.note_task_offsets(ctx, &id, request);
+        group.note_shutdown(request);
+        let has_endpoint = endpoint_of(group.member(&id)?.profile()).is_some();
+        if let Some(streams) = group.streams.as_mut().filter(|_| has_moved || (has_changed && has_endpoint)) {
+            streams.endpoint_epoch = streams.endpoint_epoch.wrapping_add(1);
+        }
+
+        let (member, Some(streams)) = (group.member(&id)?, &group.streams) else {
+            return Err(ErrorCode::UnknownMemberId.into());
+        };
+        // A member that reports other tasks than it has may have missed a response.
+        if claim.epoch == 0 || has_changed || owned.is_some_and(|owned| !member.assigned.keys().eq(&owned)) {
+            let tasks = |is_active| {
+                let tasks = by_subtopology(member.assigned.keys(), is_active);
+                Some(tasks.map(|(subtopology_id, partitions)| TaskIds { subtopology_id, partitions }).collect())
+            };
+            (response.active_tasks, response.standby_tasks) = (tasks(true), tasks(false));
+            response.warmup_tasks = Some(Vec::new());
+        }
+        response.member_epoch = member.epoch;
+        response.heartbeat_interval_ms = group.heartbeat_interval_ms(member);
+        response.task_offset_interval_ms = group.settings.task_offset_interval_ms;
+        response.acceptable_recovery_lag = group.settings.acceptable_recovery_lag;
+        response.status = Some(group.statuses(streams, member, sender.api_version));
+        response.topology_description_required = streams.description.is_none()
+            && group.members.first_key_value().is_some_and(|(first, _)| *first == id);
+        response.endpoint_information_epoch = streams.endpoint_epoch;
+        if request.endpoint_information_epoch != streams.endpoint_epoch {
+            response.partitions_by_user_endpoint = Some(group.endpoints(streams));
+        }
+        Ok(ModernResponse::StreamsHeartbeat(Box::new(response), streams.configured.missing.clone()))
+    }
+}
+
+impl ModernGroup {
+    /// Stores the topology of a joining member. It can replace another only while the group is empty.
+    fn put_topology(&mut self, ctx: &mut GroupContext, epoch: i32, encoded: Bytes) -> Result<(), GroupError> {
+        match &self.streams {
+            Some(streams) if streams.encoded == encoded => return Ok(()),
+            Some(streams) if !self.members.is_empty() => {
+                return require(
+                    epoch < streams.topology.epoch,
+                    "The topology differs from the group's: stop all instances of the application, and then start \
+                     the new version.",
+                );
+            }
+            _ => {}
+        }
+        ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, encoded.len() * DECODED_FACTOR)])?;
+        let streams = self.streams.get_or_insert_default();
+        streams.set_topology(encoded).ok_or(ErrorCode::StreamsInvalidTopology)?;
+        streams.configure(&*ctx.metadata);
+        self.changed.insert(RecordPart::Topology);
+        if streams.description.take().is_some() {
+            self.changed.insert(RecordPart::Description);
+        }
+        self.recharge();
+        Ok(())
+    }
+
+    pub(super) fn store_description(
+        &mut self,
+        ctx: &mut GroupContext,
+        request: &StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> Result<ModernResponse, GroupError> {
+        require(!request.member_id.is_empty(), "MemberId can't be empty.")?;
+        self.member(&request.member_id)?;
+        let encoded = encode_payload(&request.topology_description, 0);
+        check_size("topology description", encoded.len())?;
+        ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, encoded.len())])?;
+        let streams = self.streams.as_mut().filter(|streams| streams.topology.epoch == request.topology_epoch);
+        let message = format!("Topology epoch {} is not the group's.", request.topology_epoch);
+        streams.ok_or(GroupError::new(ErrorCode::InvalidRequest, message))?.description = Some(encoded);
+        self.changed.insert(RecordPart::Description);
+        self.recharge();
+        Ok(ModernResponse::Done)
+    }
+
+    fn note_shutdown(&mut self, request: &StreamsGroupHeartbeatRequest) {
+        if let Some(streams) = self.streams.as_mut().filter(|_| request.shutdown_application && !self.members.is_empty()) {
+            streams.shutdown_by.get_or_insert_with(|| Arc::from(&*request.member_id));
+        }
+    }
+
+    /// Keeps the reported offsets for describing the group, if the node's limits have room for them.
+    fn note_task_offsets(&mut self, ctx: &GroupContext, id: &str, request: &StreamsGroupHeartbeatRequest) {
+        let Some(member) = self.members.get_mut(id) else { return };
+        for (at, reported) in [&request.task_offsets, &request.task_end_offsets].into_iter().enumerate() {
+            if let (Some(reported), Some(kept)) = (reported, member.task_offsets.get_mut(at))
+                && ctx.config.limits.has_room(CoordinatorResource::GroupBytes, task_offset_bytes(reported))
+            {
+                let detached = |one: &TaskOffset| TaskOffset { subtopology_id: one.subtopology_id.detached(), ..*one };
+                *kept = reported.iter().map(detached).collect();
+                member.recharge();
+            }
+        }
+    }
+
+    fn statuses(&self, streams: &StreamsState, member: &ModernMember, api_version: i16) -> Vec<Status> {
+        let own = member.profile().streams.clone().unwrap_or_default();
+        let mut statuses = Vec::new();
+        if own.topology_epoch < streams.topology.epoch {
+            let (theirs, ours) = (own.topology_epoch, streams.topology.epoch);
+            let detail = format!("The member's topology epoch {theirs} is behind the group's topology epoch {ours}.");
+            statuses.push((StreamsStatus::StaleTopology, detail));
+        }
+        if self.epoch > self.assignment_epoch && member.assigned.is_empty() {
+            statuses.push((StreamsStatus::AssignmentDelayed, "The assignment waits for more members.".to_owned()));
+        }
+        statuses.extend(streams.configured.problem.clone());
+        if let Some(by) = &streams.shutdown_by {
+            let detail = format!("Member {by} had a fatal error, and requested that the whole application shut down.");
+            statuses.push((StreamsStatus::ShutdownApplication, detail));
+        }
+        let tags = self.settings.rack_aware_tags.iter().filter(|tag| !own.tags.contains_key(tag.as_str()));
+        let missing: Vec<&str> = tags.map(String::as_str).collect();
+        if !missing.is_empty() && api_version >= 1 {
+            let detail = format!("Standby tasks are spread by tags that the member lacks: set client.tag.NAME for {}.", missing.join(", "));
+            statuses.push((StreamsStatus::MissingClientTags, detail));
+        }
+        let statuses = statuses.into_iter();
+        statuses.map(|(code, detail)| Status { status_code: code as i8, status_detail: Str::from(detail) }).collect()
+    }
+
+    /// Returns the partitions behind each member's `application.server`, for interactive queries.
+    fn endpoints(&self, streams: &StreamsState) -> Vec<EndpointToPartitions> {
+        let partitions = |member: &ModernMember, is_active| {
+            let mut topics = Vec::new();
+            for (id, tasks) in by_subtopology(member.assigned.keys(), is_active) {
+                for topic in streams.subtopology(&id).into_iter().flat_map(|(_, one)| inputs(one)) {
+                    let count = streams.configured.counts.get(topic).copied().unwrap_or(0);
+                    let partitions: Vec<i32> = tasks.iter().copied().take_while(|index| *index < count).collect();
+                    if !partitions.is_empty() {
+                        topics.push(TopicPartition { topic: topic.clone(), partitions });
+                    }
+                }
+            }
+            topics
+        };
+        let endpoints = self.members.values().filter_map(|member| {
+            let (host, port) = endpoint_of(member.profile())?;
+            Some(EndpointToPartitions {
+                user_endpoint: Endpoint { host: Str::from(&**host), port: *port },
+                active_partitions: partitions(member, true),
+                standby_partitions: partitions(member, false),
+            })
+        });
+        endpoints.collect()
+    }
+
+    /// The `sticky` assignor. Active tasks are balanced like partitions, with the processes that have a task's state in
+    /// the role of its racks.
+    pub(super) fn assign_tasks(&self) -> TargetAssignment {
+        let Some(streams) = self.streams.as_ref().filter(|_| !self.members.is_empty()) else { return Vec::new() };
+        // Alternate between processes, so that a few tasks do not all go to the threads of one.
+        let mut threads: BTreeMap<&str, usize> = BTreeMap::new();
+        let ranked = self.members.values().map(|member| {
+            let rank = threads.entry(member.profile().process_id()).or_default();
+            *rank += 1;
+            ((*rank, &member.id), &**member)
+        });
+        let members: Vec<&ModernMember> = ranked.collect::<BTreeMap<_, _>>().into_values().collect();
+        let numbered = |member: &ModernMember, is_active: bool| {
+            let tasks = by_subtopology(&member.target, is_active).filter_map(|(id, indexes)| {
+                let (number, _) = streams.subtopology(&id)?;
+                Some(indexes.into_iter().map(move |index| (number, index)))
+            });
+            tasks.flatten().collect::<Vec<NumberedPartition>>()
+        };
+
+        let mut topics: Vec<PoolTopic> = (streams.task_counts().enumerate())
+            .map(|(number, partitions)| PoolTopic { number, partitions, racks: vec![Vec::new(); partitions.unsigned_abs() as usize] })
+            .collect();
+        let mut with_state = Vec::new();
+        for member in &members {
+            let tasks = [numbered(member, false), numbered(member, true)].concat();
+            for (number, index) in &tasks {
+                let racks = topics.get_mut(*number).and_then(|topic| topic.racks.get_mut(usize::try_from(*index).ok()?));
+                racks.into_iter().for_each(|racks| racks.push(member.profile().process_id().to_owned()));
+            }
+            with_state.push(tasks);
+        }
+        let inputs = members.iter().map(|member| AssignorMember {
+            rack: Some(member.profile().process_id().into()),
+            previous: numbered(member, true),
+        });
+        let pool = TopicPool { members: (0..members.len()).collect(), topics };
+        let active = Assignor::Uniform.assign(&inputs.collect::<Vec<_>>(), &[pool]);
+
+        let standby_members = members.iter().zip(&active).zip(with_state).map(|((member, active), previous)| {
+            let tag = |name: &String| Some(&**member.profile().streams.as_ref()?.tags.get(name.as_str())?);
+            let tags = self.settings.rack_aware_tags.iter().map(tag).collect();
+            StandbyMember { process: member.profile().process_id(), tags, active, previous }
+        });
+        let all = &streams.topology.subtopologies;
+        let is_stateful = |number: usize| all.get(number).is_some_and(|one| !one.state_changelog_topics.is_empty());
+        let standby = assign_standbys(&standby_members.collect::<Vec<_>>(), is_stateful, self.settings.standby_replicas);
+
+        let ids: Vec<Arc<str>> = all.iter().map(|one| Arc::from(&*one.subtopology_id)).collect();
+        let units = |tasks: &[NumberedPartition], role: fn(Arc<str>) -> WorkSource| -> Vec<WorkUnit> {
+            tasks.iter().filter_map(|(number, index)| Some((role(ids.get(*number)?.clone()), *index))).collect()
+        };
+        let targets = members.iter().zip(active.iter().zip(&standby)).map(|(member, (active, standby))| {
+            let target = units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
+            (member.id.clone(), target.collect())
+        });
+        targets.collect()
+    }
+}
+
+fn validate(group_id: &str, claim: MemberClaim<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+    claim.validate(group_id, request.rack_id.as_deref())?;
+    let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    if claim.epoch == 0 {
+        require(request.rebalance_timeout_ms != -1, "RebalanceTimeoutMs must be provided in first request.")?;
+        let owns_nothing = tasks.iter().all(|tasks| tasks.as_ref().is_some_and(Vec::is_empty));
+        require(owns_nothing, "ActiveTasks, StandbyTasks and WarmupTasks must be empty when (re-)joining.")?;
+    }
+    let is_consistent = tasks.iter().all(|other| other.is_some() == request.active_tasks.is_some());
+    require(is_consistent, "If one task-type is non-null, all must be non-null.")?;
+    require(request.topology.is_some() == (claim.epoch == 0), "Topology must be provided when (re-)joining, and only then.")
+}
+
+/// Validates a topology, and returns its record value.
+fn encode_topology(topology: &Topology) -> Result<Bytes, GroupError> {
+    let mut sorted = topology.clone();
+    sorted.subtopologies.sort_unstable_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
+    topology::validate(&sorted)?;
+    let encoded = encode_payload(&sorted, 0);
+    check_size("topology", encoded.len())?;
+    Ok(encoded)
+}
+
+fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<BTreeSet<WorkUnit>> {
+    let mut owned = BTreeSet::new();
+    for tasks in request.active_tasks.as_ref()? {
+        owned.extend(units_of(WorkSource::Active(Arc::from(&*tasks.subtopology_id)), &tasks.partitions));
+    }
+    for tasks in request.standby_tasks.iter().flatten() {
+        owned.extend(units_of(WorkSource::Standby(Arc::from(&*tasks.subtopology_id)), &tasks.partitions));
+    }
+    Some(owned)
+}
+
+fn updated_profile(
+    old: Option<&ModernMember>,
+    sender: &HeartbeatSender,
+    request: &StreamsGroupHeartbeatRequest,
+) -> MemberProfile {
+    let mut profile = old.map(|old| old.profile().clone()).unwrap_or_default();
+    profile.update(sender, request.instance_id.as_deref(), request.rack_id.as_deref(), request.rebalance_timeout_ms);
+    let mut streams = profile.streams.as_deref().cloned().unwrap_or_default();
+    if let Some(topology) = &request.topology {
+        streams.topology_epoch = topology.epoch;
+    }
+    if let Some(process_id) = &request.process_id {
+        streams.process_id = Arc::from(&**process_id);
+    }
+    if request.user_endpoint.is_some() || request.member_epoch == 0 {
+        streams.endpoint = request.user_endpoint.as_ref().map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port));
+    }
+    if let Some(tags) = &request.client_tags {
+        streams.tags = tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).collect();
+    }
+    profile.streams = Some(Arc::new(streams));
+    profile
+}
+
+fn endpoint_of(profile: &MemberProfile) -> Option<&(Arc<str>, u16)> {
+    profile.streams.as_ref()?.endpoint.as_ref()
+}
