@@ -107,25 +107,7 @@ impl AuditTopic {
             }
         };
         let batch = batch(records)?;
-        if leader == self.node.id {
-            return append(&self.replicas, name, index, batch).await;
-        }
-        if leader < 0 {
-            return Err(format!("partition {index} has no leader"));
-        }
-        let data = PartitionProduceData { index, records: Some(batch) };
-        let topic =
-            TopicProduceData { name: Str::from(name), partition_data: vec![data], ..Default::default() };
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: WRITE_TIMEOUT_MS,
-            topic_data: vec![topic],
-            ..Default::default()
-        };
-        let payload = encode_payload(&request, PRODUCE_VERSION);
-        let timeout = Duration::from_millis(u64::from(WRITE_TIMEOUT_MS.unsigned_abs()));
-        let response = self.peers.call(leader, APPEND_AUDIT, payload, timeout).await;
-        response.map(|_| ()).map_err(|error: CallError| error.to_string())
+        append_at_leader(&self.node, &self.replicas, &self.peers, leader, (name, index), batch).await
     }
 
     /// Returns this node's partition and its leader, or `None` if the topic does not exist. A node always uses the same
@@ -179,6 +161,35 @@ fn batch(records: &[EncodedAuditRecord]) -> Result<Bytes, String> {
         batch.append(record.time, None, Some(&record.json), &[]).map_err(|error| error.to_string())?;
     }
     batch.finish().map_err(|error| error.to_string())
+}
+
+/// Appends a batch of the broker's own to a partition on any node. On success, every in-sync replica has it.
+pub(crate) async fn append_at_leader(
+    node: &Node,
+    replicas: &Replicas,
+    peers: &Peers,
+    leader: NodeId,
+    (name, index): (&str, i32),
+    batch: Bytes,
+) -> Result<(), String> {
+    if leader == node.id {
+        return append(replicas, name, index, batch).await;
+    }
+    if leader < 0 {
+        return Err(format!("partition {index} has no leader"));
+    }
+    let data = PartitionProduceData { index, records: Some(batch) };
+    let topic = TopicProduceData { name: Str::from(name), partition_data: vec![data], ..Default::default() };
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: WRITE_TIMEOUT_MS,
+        topic_data: vec![topic],
+        ..Default::default()
+    };
+    let payload = encode_payload(&request, PRODUCE_VERSION);
+    let timeout = Duration::from_millis(u64::from(WRITE_TIMEOUT_MS.unsigned_abs()));
+    let response = peers.call(leader, APPEND_AUDIT, payload, timeout).await;
+    response.map(|_| ()).map_err(|error: CallError| error.to_string())
 }
 
 /// Handles another node's [`APPEND_AUDIT`] call.

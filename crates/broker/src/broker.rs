@@ -44,6 +44,7 @@ use crate::replicas::{OpenLog, Replicas, Traffic};
 use crate::requests::{Requests, TraceSink};
 use crate::settings::NodeSettings;
 use crate::shared_topic::SharedTopic;
+use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
 use crate::tokens::Tokens;
 use crate::transactions::{TransactionalIds, Transactions};
@@ -133,7 +134,7 @@ impl Broker {
             CredentialSources { administrator, bearers, tokens: tokens.clone(), peers: peers.clone() };
         let producers = Arc::new(ProducerIdAllocator::new(metadata.clone()));
         let groups = Groups::new(
-            ConsumerGroups::new(&settings.fixed, peers.clone()),
+            ConsumerGroups::new(&settings, peers.clone()),
             node.clone(),
             audit.clone(),
             settings.clone(),
@@ -142,7 +143,10 @@ impl Broker {
         );
         let transactional_ids =
             TransactionalIds::new(&settings.fixed, peers.clone(), producers.clone(), groups.clone());
+        let administration =
+            Arc::new(Administration::new(node.clone(), settings.clone(), metadata.clone(), peers.clone()));
         let parts = Arc::new(Parts {
+            shares: ShareGroups::new(groups.clone(), administration.clone(), audit.clone(), peers.clone()),
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
             quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
             client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),
@@ -174,12 +178,7 @@ impl Broker {
             groups,
             producers,
             audit,
-            administration: Arc::new(Administration::new(
-                node.clone(),
-                settings.clone(),
-                metadata.clone(),
-                peers.clone(),
-            )),
+            administration,
             status: StatusReporter::new(
                 node.clone(),
                 settings.clone(),
@@ -381,6 +380,7 @@ impl Broker {
         self.parts.replicas.write_metrics(page);
         self.parts.fetches.write_metrics(page);
         self.parts.groups.write_metrics(page);
+        self.parts.shares.write_metrics(page);
         self.parts.transactions.write_metrics(page);
         self.parts.balancer.write_metrics(page);
         self.parts.status.write_metrics(page);
@@ -501,7 +501,7 @@ impl Parts {
     }
 
     /// Applies the change from one metadata image to the next to all components.
-    fn follow(&self, before: &Image, after: &Image) {
+    fn follow(&self, before: &Image, after: &Arc<Image>) {
         let own = |image: &Image| image.broker_configs(self.node.id).cloned();
         if **before.default_broker_configs() != **after.default_broker_configs() || own(before) != own(after)
         {
@@ -518,6 +518,8 @@ impl Parts {
         self.balancer.follow(after);
         let changes = Image::changed_partitions(before, after);
         self.cluster.follow(before, after, &changes);
+        // First, so that a coordinator that starts now has the topics of this image.
+        self.groups.follow(after, &changes);
         self.replicas.follow(after, &changes);
     }
 }

@@ -38,6 +38,7 @@ mod requests;
 mod schemas;
 mod settings;
 mod shared_topic;
+mod shares;
 mod status;
 mod tokens;
 mod topic_names;

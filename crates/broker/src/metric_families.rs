@@ -124,12 +124,20 @@ families! {
     "Reported by each group's coordinator. At most `metrics.groups.max` series per metric; omitted \
      series are counted.";
     GROUPS = gauge "chronik_groups" ["state"], "Groups, by state";
+    GROUPS_BY_TYPE = gauge "chronik_groups_by_type" ["type"], "Groups, by type: classic, consumer, share or streams";
     GROUP_MEMBERS_LEFT = counter "chronik_group_members_left" ["reason"], "Members removed from their groups: they left, their session timed out (silent), they did not \
-         rejoin (not_rejoined) or sync (not_synced) in time, or the group was full (group_full). Each \
-         is logged";
+         rejoin (not_rejoined) or sync (not_synced) or give up partitions (not_revoked) in time, or the \
+         group was full (group_full). Each is logged";
     CONSUMER_LAG = gauge "chronik_consumer_lag" ["group", "topic", "partition"], "Consumer lag: records between a group's committed offset and the end of the partition, on any \
-         leader; absent while the leader does not respond";
+         leader; absent while the leader does not respond. For a share group, the records that are not \
+         complete";
     CONSUMER_LAG_OMITTED = gauge "chronik_consumer_lag_omitted" [], "Consumer lag series that were omitted because of metrics.groups.max", formerly "chronik_consumer_lag_left_out";
+    SHARE_SESSIONS = gauge "chronik_share_sessions" [], "Share sessions: members of share groups that fetch from this node";
+    SHARE_PARTITIONS = gauge "chronik_share_partitions" [], "Share-partitions that are loaded on this node";
+    SHARE_RECORDS_ACQUIRED = counter "chronik_share_records_acquired" [], "Records delivered to members of share groups, including redeliveries";
+    SHARE_RECORDS_ACKNOWLEDGED = counter "chronik_share_records_acknowledged" ["type"], "Records that members of share groups acknowledged: accept, release, reject or renew";
+    SHARE_DEAD_LETTERS = counter "chronik_share_dead_letters" ["outcome"], "Records for dead-letter topics: written, or dropped because the topic is missing or does not \
+         allow them";
 }
 
 families! {

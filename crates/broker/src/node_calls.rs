@@ -4,8 +4,8 @@
 pub(crate) const DESCRIBE_QUORUM: u8 = 48;
 /// Requests end offsets from a leader. Each payload is a version followed by a ListOffsets message.
 pub(crate) const GET_END_OFFSETS: u8 = 49;
-/// Sends audit records to the leader of `audit.topic`. The request is a version followed by a Produce request, and the
-/// response is empty.
+/// Sends audit records or dead letters to the leader of their partition. The request is a version followed by a Produce
+/// request, and the response is empty.
 pub(crate) const APPEND_AUDIT: u8 = 50;
 /// Adds partitions to a transaction, or verifies that they were added. Each payload is a version followed by an
 /// AddPartitionsToTxn message.
@@ -23,6 +23,9 @@ pub(crate) const APPEND_SHARED: u8 = 55;
 pub(crate) const GET_LAG_HISTORY: u8 = 57;
 /// Reads batches of a replica, to repair the caller's; `replicas/wire.rs` has the request.
 pub(crate) const READ_FOR_REPAIR: u8 = 58;
+/// Opens or writes the state of a share-partition at its group coordinator. The request is a version followed by a
+/// `ShareStateCall`, and the response by a `ShareStateResult`.
+pub(crate) const SHARE_STATE: u8 = 59;
 /// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.
 pub(crate) const BALANCE: u8 = 62;
 /// Calls for services outside the broker, such as search.

@@ -16,7 +16,7 @@ const fn since(key: ApiKey, version: i16, error: ErrorCode, before: ErrorCode) -
     Since { key, version, error, before }
 }
 
-static TABLE: [Since; 12] = [
+static TABLE: [Since; 13] = [
     since(ApiKey::Produce, 4, ErrorCode::KafkaStorageError, ErrorCode::NotLeaderOrFollower),
     since(ApiKey::Fetch, 6, ErrorCode::KafkaStorageError, ErrorCode::NotLeaderOrFollower),
     since(ApiKey::ListOffsets, 5, ErrorCode::OffsetNotAvailable, ErrorCode::LeaderNotAvailable),
@@ -33,6 +33,7 @@ static TABLE: [Since; 12] = [
         ErrorCode::CoordinatorNotAvailable,
     ),
     since(ApiKey::TxnOffsetCommit, 6, ErrorCode::GroupIdNotFound, ErrorCode::IllegalGeneration),
+    since(ApiKey::TxnOffsetCommit, 6, ErrorCode::StaleMemberEpoch, ErrorCode::IllegalGeneration),
     since(ApiKey::DeleteTopics, 3, ErrorCode::TopicDeletionDisabled, ErrorCode::InvalidRequest),
 ];
 

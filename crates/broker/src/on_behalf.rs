@@ -4,7 +4,6 @@
 //! quotas as all others. A request for another node is forwarded in a call that carries the principal.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +18,7 @@ use crate::dispatch::dispatch;
 use crate::node_calls::FORWARD_REQUEST;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
+use crate::util::chunks::join_chunks;
 
 /// The size of a Kafka response's length prefix.
 const LENGTH_BYTES: usize = 4;
@@ -160,37 +160,9 @@ async fn execute(
 
 /// Reads a response into memory, including its file-backed chunks.
 async fn whole(response: Response) -> Result<Bytes, String> {
-    if let [Chunk::Bytes(bytes)] = &response.chunks[..] {
-        return Ok(bytes.clone());
-    }
-    let length = response.len();
     let is_in_memory = response.chunks.iter().all(|chunk| matches!(chunk, Chunk::Bytes(_)));
-    let read = move || {
-        let mut whole = Vec::with_capacity(length);
-        for chunk in &response.chunks {
-            match chunk {
-                Chunk::Bytes(bytes) => whole.extend_from_slice(bytes),
-                Chunk::File(range) => {
-                    let begin = whole.len();
-                    whole.resize(begin + chunk.len(), 0);
-                    let mut target = whole.get_mut(begin..).unwrap_or_default();
-                    let mut position = range.position;
-                    while !target.is_empty() {
-                        match rustix::io::pread(range.file.as_fd(), &mut *target, position) {
-                            Ok(0) => return Err("unexpected end of a log file".to_owned()),
-                            Ok(count) => {
-                                position += count as u64;
-                                target = target.get_mut(count..).unwrap_or_default();
-                            }
-                            Err(rustix::io::Errno::INTR) => {}
-                            Err(error) => return Err(format!("failed to read the log: {error}")),
-                        }
-                    }
-                }
-            }
-        }
-        Ok(Bytes::from(whole))
-    };
+    let read =
+        move || join_chunks(&response.chunks).map_err(|error| format!("failed to read the log: {error}"));
     if is_in_memory {
         return read();
     }

@@ -20,6 +20,7 @@ use crate::replicas::Replicas;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
 use crate::settings::NodeSettings;
+use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
 use crate::tokens::Tokens;
 use crate::transactions::Transactions;
@@ -52,8 +53,10 @@ pub(crate) struct Parts {
     pub(crate) schemas: Arc<SchemaChecks>,
     /// Consumer fetches.
     pub(crate) fetches: Arc<Fetches>,
-    /// Consumer groups.
+    /// Group coordinators.
     pub(crate) groups: Arc<Groups>,
+    /// Share sessions and record locks.
+    pub(crate) shares: Arc<ShareGroups>,
     /// Transactions.
     pub(crate) transactions: Arc<Transactions>,
     /// Producer ids.

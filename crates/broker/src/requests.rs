@@ -193,7 +193,7 @@ impl Requests {
 
 /// Returns whether requests of this API wait for as long as the client allows.
 pub(crate) fn waits_by_design(key: ApiKey) -> bool {
-    matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+    matches!(key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
 /// Formats the duration of each stage.

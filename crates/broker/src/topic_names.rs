@@ -11,8 +11,8 @@ pub(crate) fn is_internal(name: &str) -> bool {
     name == OFFSETS_TOPIC || name == TRANSACTIONS_TOPIC
 }
 
-/// Names of Kafka's internal topics that clients cannot create, so that a future share group implementation finds no
-/// foreign records there. An existing topic with such a name is an ordinary one, and can be deleted.
+/// Names of Kafka's internal topics that clients cannot create, because tools would take them for
+/// Kafka's. An existing topic with such a name is an ordinary one, and can be deleted.
 const RESERVED: [&str; 2] = ["__cluster_metadata", "__share_group_state"];
 
 /// Returns whether a name is unavailable for new topics.

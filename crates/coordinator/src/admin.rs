@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
+use crate::classic::{CONSUMER, ClassicGroup, ClassicState};
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::classic::{ClassicGroup, ClassicState, CONSUMER};
 use crate::group::{Group, GroupMembership};
 use crate::group_type::{GroupState, GroupType};
 use crate::records::GroupRecord;
@@ -46,7 +46,8 @@ impl GroupCoordinator {
             filter.is_empty() || filter.iter().any(|requested| requested.eq_ignore_ascii_case(name))
         };
         // Evaluate the filter once rather than per group: it may be as long as the request.
-        let states = GroupState::ALL.into_iter().filter(|state| matches(&request.states_filter, state.name()));
+        let states =
+            GroupState::ALL.into_iter().filter(|state| matches(&request.states_filter, state.name()));
         let types = GroupType::ALL.into_iter().filter(|kind| matches(&request.types_filter, kind.name()));
         let (states, types): (Vec<_>, Vec<_>) = (states.collect(), types.collect());
         let groups = self

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicPartition};
 
+use crate::classic::Member;
 use crate::config::CoordinatorConfig;
 use crate::event::{Action, Now, RequestId, WriteToken};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
 use crate::limits::{CoordinatorResource, LimitExceeded};
-use crate::classic::Member;
-use crate::view::{MetadataView, NoTopics};
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::{OffsetFetchRequest, TransactionalWrite};
 use crate::response::{GroupResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use crate::timers::{Timer, TimerQueue};
 use crate::transactional_offsets::TransactionalOffsets;
 use crate::transactions::ProducerIdAndEpoch;
+use crate::view::{MetadataView, NoTopics};
 
 /// Identifies one offset of one group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

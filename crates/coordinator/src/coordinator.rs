@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
+use crate::classic::{ClassicGroup, ClassicState, Member, rebalance};
 use crate::config::CoordinatorConfig;
 use crate::context::{GroupContext, OffsetKey};
 use crate::event::{Action, Event, Now, RequestId};
-use crate::classic::{ClassicGroup, ClassicState, Member, rebalance};
 use crate::group::{Group, GroupMembership};
-use crate::group_type::{GroupState, GroupType};
-use crate::modern::{RecordPart, ShareProgress};
 use crate::group_offsets::OffsetEntry;
+use crate::group_type::{GroupState, GroupType};
 use crate::limits::CoordinatorResource;
+use crate::modern::{RecordPart, ShareProgress};
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::GroupRequest;
 use crate::response::GroupResponse;
@@ -307,7 +307,9 @@ impl GroupCoordinator {
     fn on_session_timer(&mut self, group: &Arc<str>, member_id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(group) else { return };
         match &mut group.membership {
-            GroupMembership::Classic(classic) => rebalance::on_session_timer(classic, &mut self.ctx, member_id),
+            GroupMembership::Classic(classic) => {
+                rebalance::on_session_timer(classic, &mut self.ctx, member_id)
+            }
             GroupMembership::Modern(modern) => {
                 if modern.on_member_timer(&mut self.ctx, member_id) {
                     group.on_members_removed(&mut self.ctx);

@@ -43,7 +43,8 @@ pub enum DepartureReason {
 
 impl DepartureReason {
     /// The labels of the reasons, indexed by [`DepartureReason::kind`].
-    pub const KINDS: [&'static str; 6] = ["left", "silent", "not_rejoined", "not_synced", "group_full", "not_revoked"];
+    pub const KINDS: [&'static str; 6] =
+        ["left", "silent", "not_rejoined", "not_synced", "group_full", "not_revoked"];
 
     /// Returns the reason's index in [`DepartureReason::KINDS`].
     pub const fn kind(&self) -> usize {
@@ -77,7 +78,10 @@ impl fmt::Display for DepartureReason {
                 )
             }
             DepartureReason::NotRevoked(ms) => {
-                write!(f, "the member did not revoke its partitions within {ms} ms (the client's max.poll.interval.ms)")
+                write!(
+                    f,
+                    "the member did not revoke its partitions within {ms} ms (the client's max.poll.interval.ms)"
+                )
             }
             DepartureReason::SessionExpired(ms) => {
                 write!(f, "session timed out: no heartbeat for {ms} ms (the group's session.timeout.ms)")

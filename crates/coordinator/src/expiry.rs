@@ -8,9 +8,9 @@ use std::sync::Arc;
 use chronik_base::{Capacity, Timestamp};
 
 use crate::admin;
+use crate::classic::ClassicState;
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::classic::ClassicState;
 use crate::group::{Group, GroupMembership};
 use crate::group_type::GroupType;
 use crate::offsets::OffsetWrites;

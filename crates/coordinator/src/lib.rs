@@ -41,11 +41,6 @@
 mod admin;
 pub mod assignor;
 mod classic;
-mod group_type;
-mod membership_writes;
-mod modern;
-pub mod share_partition;
-mod view;
 mod compact_map;
 mod config;
 mod context;
@@ -55,14 +50,19 @@ mod event;
 mod expiry;
 mod group;
 mod group_offsets;
+mod group_type;
 mod limits;
+mod membership_writes;
+mod modern;
 mod offsets;
 mod records;
 mod request;
 mod response;
+pub mod share_partition;
 mod timers;
 mod transactional_offsets;
 pub mod transactions;
+mod view;
 mod writes;
 
 pub use config::{CoordinatorConfig, MAX_INITIAL_DELAYS};
@@ -70,12 +70,11 @@ pub use coordinator::GroupCoordinator;
 pub use departure::{DepartureReason, MemberDeparture};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group_type::{GroupState, GroupType};
-pub use modern::{
-    GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex, ShareProgress,
-    is_modern_key,
-};
-pub use view::{GroupSettings, MetadataView, TopicView};
 pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
+pub use modern::{
+    GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex,
+    ShareProgress, is_modern_key,
+};
 pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{
     DeleteGroupsRequest, DescribeGroupsRequest, GroupRequest, HeartbeatRequest, JoinGroupRequest,
@@ -89,3 +88,4 @@ pub use response::{
     ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
     OffsetFetchTopic, SyncGroupResponse, TopicErrors,
 };
+pub use view::{GroupSettings, MetadataView, TopicView};

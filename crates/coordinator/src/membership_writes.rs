@@ -46,7 +46,11 @@ impl MembershipWrites {
 
 impl Group {
     /// Writes the changes of a modern group, and sends the response once they and all earlier ones are durable.
-    pub(crate) fn write_changes(&mut self, ctx: &mut GroupContext, reply: Option<(RequestId, GroupResponse)>) {
+    pub(crate) fn write_changes(
+        &mut self,
+        ctx: &mut GroupContext,
+        reply: Option<(RequestId, GroupResponse)>,
+    ) {
         let Some(modern) = self.modern_mut().filter(|modern| !modern.is_dead) else {
             return respond(ctx, reply.into_iter().collect(), Ok(()));
         };

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
+use crate::classic::{ClassicGroup, ClassicState};
 use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use crate::classic::{ClassicGroup, ClassicState};
 use crate::group::{Group, GroupMembership};
-use crate::group_type::GroupType;
 use crate::group_offsets::OffsetEntry;
+use crate::group_type::GroupType;
 use crate::records::OffsetCommitRecord;
 use crate::request::{OffsetCommitPartition, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 use crate::response::{
@@ -157,7 +157,9 @@ impl GroupCoordinator {
 
     pub(crate) fn fetch_offsets(&mut self, id: RequestId, request: &OffsetFetchRequest) {
         let group = self.groups.get(&request.group_id);
-        if let Some(Err(error)) = group.and_then(|group| group.modern()).map(|modern| modern.check_fetch(request)) {
+        if let Some(Err(error)) =
+            group.and_then(|group| group.modern()).map(|modern| modern.check_fetch(request))
+        {
             let response = OffsetFetchResponse { error, topics: Vec::new() };
             return self.ctx.reply(id, GroupResponse::OffsetFetch(response));
         }
@@ -222,7 +224,9 @@ impl GroupCoordinator {
             Some(group) if group.is_dead() || group.group_type() == GroupType::Share => {
                 Err(ErrorCode::GroupIdNotFound)
             }
-            Some(group) if group.is_empty() || group.classic().is_none_or(ClassicGroup::is_consumer_group) => {
+            Some(group)
+                if group.is_empty() || group.classic().is_none_or(ClassicGroup::is_consumer_group) =>
+            {
                 Ok(group)
             }
             Some(_) => Err(ErrorCode::NonEmptyGroup),
@@ -281,7 +285,11 @@ impl GroupCoordinator {
 
 /// Checks whether the sender may commit. For a transactional commit, the transaction coordinator already ensures that
 /// only one producer does, so a client that omits its member id is trusted.
-fn check_commit(group: &ClassicGroup, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
+fn check_commit(
+    group: &ClassicGroup,
+    request: &OffsetCommitRequest,
+    in_transaction: bool,
+) -> Result<(), ErrorCode> {
     // A non-member (an administrator, or a consumer with manual assignment) may commit while the group is empty.
     if request.generation < 0 && group.is(ClassicState::Empty) {
         return Ok(());

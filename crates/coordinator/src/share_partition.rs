@@ -157,7 +157,10 @@ impl SharePartition {
                 _ => (RecordState::DeadLetter(DeadLetterCause::DeliveryLimit), i16::MAX),
             };
             if first <= last {
-                partition.insert(first, IncompleteRange { last, deliveries: range.delivery_count.min(most), state });
+                partition.insert(
+                    first,
+                    IncompleteRange { last, deliveries: range.delivery_count.min(most), state },
+                );
                 next = last + 1;
             }
         }
@@ -204,8 +207,17 @@ impl SharePartition {
         if acquisition.wanted <= 0 {
             return None;
         }
-        let cursor = acquisition.cursor;
-        let available = self.overlapping(cursor, i64::MAX).find(|(_, range)| range.state == RecordState::Available);
+        self.acquirable_from(acquisition.cursor)
+    }
+
+    /// Returns the first offset that a new acquisition could take, if the log has it.
+    pub fn first_acquirable(&self) -> Option<i64> {
+        self.acquirable_from(0)
+    }
+
+    fn acquirable_from(&self, cursor: i64) -> Option<i64> {
+        let available =
+            self.overlapping(cursor, i64::MAX).find(|(_, range)| range.state == RecordState::Available);
         let new = (self.incomplete < self.rules.max_locks).then_some(self.end);
         available.map(|(first, _)| *first).or(new).map(|offset| offset.max(cursor))
     }
@@ -227,7 +239,8 @@ impl SharePartition {
             // A record's last delivery is made alone, so that a record that crashes its consumers does not take others
             // with it.
             let is_last = range.deliveries >= 2 && range.deliveries + 1 >= self.rules.delivery_limit;
-            let room = if is_last { i64::from(acquisition.acquired.is_empty()) } else { acquisition.wanted + slack };
+            let room =
+                if is_last { i64::from(acquisition.acquired.is_empty()) } else { acquisition.wanted + slack };
             range.last = range.last.min(range.first.saturating_add(room - 1));
             range.deliveries += 1;
             if room > 0 {
@@ -297,7 +310,8 @@ impl SharePartition {
         let start = self.ranges.first_key_value().map_or(self.end, |(first, _)| *first);
         for &RangeAcknowledgement { first, last, action } in acknowledgements {
             if last >= self.end {
-                let message = format!("Offset {last} was never delivered: the share group is at offset {}.", self.end);
+                let message =
+                    format!("Offset {last} was never delivered: the share group is at offset {}.", self.end);
                 return Err(GroupError::new(ErrorCode::InvalidRequest, message));
             }
             // Only a lock that exists can be renewed, and only the holder of a lock can end it.
@@ -341,8 +355,7 @@ impl SharePartition {
 
     /// Releases the records whose locks have expired.
     pub fn expire_locks(&mut self, now_ms: u64) {
-        let has_expired =
-            |state: &RecordState| matches!(state, RecordState::Acquired { deadline_ms, .. } if *deadline_ms <= now_ms);
+        let has_expired = |state: &RecordState| matches!(state, RecordState::Acquired { deadline_ms, .. } if *deadline_ms <= now_ms);
         for range in self.select(0, i64::MAX, has_expired) {
             self.release(range);
         }
@@ -397,7 +410,12 @@ impl SharePartition {
     }
 
     /// Returns the records in `first..=last` whose state is selected.
-    fn select(&self, first: i64, last: i64, is_selected: impl Fn(&RecordState) -> bool) -> Vec<DeliveryRange> {
+    fn select(
+        &self,
+        first: i64,
+        last: i64,
+        is_selected: impl Fn(&RecordState) -> bool,
+    ) -> Vec<DeliveryRange> {
         let selected = self.overlapping(first, last).filter(|(_, range)| is_selected(&range.state));
         let clipped = selected.map(|(from, range)| DeliveryRange {
             first: first.max(*from),
@@ -435,7 +453,8 @@ impl SharePartition {
         self.incomplete += range.last - first + 1;
         match self.ranges.range_mut(..first).next_back() {
             Some((_, before))
-                if before.last + 1 == first && (before.deliveries, &before.state) == (range.deliveries, &range.state) =>
+                if before.last + 1 == first
+                    && (before.deliveries, &before.state) == (range.deliveries, &range.state) =>
             {
                 before.last = range.last;
             }

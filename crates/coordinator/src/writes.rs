@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
+use crate::classic::{ClassicState, rebalance, sync};
 use crate::context::{OffsetKey, PendingWrite, WriteCompletion, client_error};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
-use crate::classic::{ClassicState, rebalance, sync};
 use crate::group_offsets::{LogOrder, OffsetEntry};
 use crate::response::GroupResponse;
 
@@ -67,7 +67,9 @@ impl GroupCoordinator {
                 }
             }
             WriteCompletion::StaticMember { group, generation, member, request, response } => {
-                let Some(group) = self.groups.get_mut(&group).and_then(|group| group.classic_mut()) else { return };
+                let Some(group) = self.groups.get_mut(&group).and_then(|group| group.classic_mut()) else {
+                    return;
+                };
                 // A rebalance has started in the meantime, and responds to the JoinGroup request when it completes.
                 if !group.is(ClassicState::Stable)
                     || group.generation != generation

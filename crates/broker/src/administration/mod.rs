@@ -130,10 +130,20 @@ impl Administration {
     /// created is reported to the client as missing.
     #[must_use]
     pub(crate) async fn create_missing_topics(&self, names: Vec<Str>) -> Vec<AuditEntry> {
+        self.create_topics_with(names, &BTreeMap::new()).await
+    }
+
+    /// Like [`Self::create_missing_topics`], with topic configs.
+    #[must_use]
+    pub(crate) async fn create_topics_with(
+        &self,
+        names: Vec<Str>,
+        configs: &BTreeMap<String, String>,
+    ) -> Vec<AuditEntry> {
         let (image, limit) = (self.metadata.image(), self.settings.now().config.max_partitions_per_node);
         let (mut commands, mut planned, mut promised) = (Vec::new(), Vec::new(), 0);
         for name in names {
-            let Some((command, count)) = self.default_topic(&name) else { continue };
+            let Some((command, count)) = self.default_topic(&name, configs) else { continue };
             if let Err(refusal) = check_room(&image, promised, count, limit) {
                 tracing::warn!(topic = &*name, error = %refusal.message, "failed to auto-create topic");
                 // The remaining topics need as many partitions.
@@ -150,7 +160,7 @@ impl Administration {
     }
 
     /// Returns the command that creates a topic with the node's defaults, and its partition count.
-    fn default_topic(&self, name: &str) -> Option<(Command, usize)> {
+    fn default_topic(&self, name: &str, configs: &BTreeMap<String, String>) -> Option<(Command, usize)> {
         let image = self.metadata.image();
         if is_reserved(name) {
             return None;
@@ -170,7 +180,7 @@ impl Administration {
             id: random::uuid(),
             created: self.node.wall_ms(),
             assignments,
-            configs: BTreeMap::new(),
+            configs: configs.clone(),
         };
         Some((command, count))
     }

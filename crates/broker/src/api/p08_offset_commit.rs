@@ -6,8 +6,8 @@
 //!   coordinator, whose checks are in `chronik_coordinator`.
 //! - The retention time of versions 2 to 4 is stored with the offset.
 //! - Versions 0 and 1, which wrote to ZooKeeper or carried their own timestamp, are not supported.
-//!
-//! Gap: the new consumer group protocol (KIP-848) is not implemented yet.
+//! - Members of consumer and Streams groups need version 9. An earlier member epoch is accepted for partitions that the
+//!   member has held since that epoch (KIP-1251).
 
 use std::sync::Arc;
 

@@ -11,8 +11,7 @@
 //!   may have later offsets. If it cannot know yet, it checks first, and closes the connection without a response if it
 //!   was replaced.
 //! - Duplicate partitions are listed again, up to a limit.
-//!
-//! Gap: the member id and epoch of the new consumer group protocol (KIP-848) are ignored.
+//! - From version 9, a member of a consumer or Streams group may name itself, and its epoch is then checked (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -68,7 +67,11 @@ pub(crate) fn handle(
             .topics
             .as_ref()
             .map(|topics| topics.iter().map(|topic| requested(replicas, topic, version)).collect());
-        let request = coordinator::OffsetFetchRequest { group_id: group_id.clone(), topics, require_stable };
+        let is_member = group.member_id.is_some() || group.member_epoch >= 0;
+        let member =
+            is_member.then(|| (arc(group.member_id.as_deref().unwrap_or_default()), group.member_epoch));
+        let request =
+            coordinator::OffsetFetchRequest { group_id: group_id.clone(), topics, require_stable, member };
         (group_id, coordinator::GroupRequest::OffsetFetch(request))
     });
     let requests = requests.collect();

@@ -10,7 +10,8 @@
 //!   `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`. That is the only code that every client treats as fatal: librdkafka
 //!   retries the others forever.
 //!
-//! Gap: share groups are not supported yet, and get `INVALID_REQUEST`.
+//! Key type 2, with which Kafka's brokers find each other's share coordinators, gets `INVALID_REQUEST`: here the group
+//! coordinator stores that state.
 
 use std::sync::Arc;
 
@@ -134,7 +135,10 @@ fn find(
         (TRANSACTION, Ok(())) if lookup.transactions.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
         (GROUP | TRANSACTION, Ok(())) => leader(lookup, requester, key_type, &key)
             .ok_or((ErrorCode::CoordinatorNotAvailable, "the coordinator's partition has no leader")),
-        _ => Err((ErrorCode::InvalidRequest, "share groups are not supported yet")),
+        _ => Err((
+            ErrorCode::InvalidRequest,
+            "the key type must be 0 (any kind of group) or 1 (transactional id)",
+        )),
     };
     match found {
         Ok(Address { id, host, port, .. }) => {

@@ -1,7 +1,7 @@
 //! DescribeGroups (15), versions 0 to 6: returns the state, protocol and members of groups.
 //!
-//! An unknown group is reported as dead, and from version 6 also as an error (KIP-1043). Duplicate groups are listed
-//! again, up to a limit.
+//! An unknown group, or one that is not classic, is reported as dead, and from version 6 also as an error (KIP-1043).
+//! Duplicate groups are listed again, up to a limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -68,7 +68,12 @@ fn build_response(group: coordinator::GroupDescription, operations: i32) -> Desc
     });
     DescribedGroup {
         error_code: group.error.code(),
-        error_message: group_error_message(group.error, &group.group_id),
+        error_message: match group.other_type.filter(|_| !group.error.is_ok()) {
+            Some(other) => {
+                Some(format!("Group {} is not a classic group: its type is {other}.", group.group_id).into())
+            }
+            None => group_error_message(group.error, &group.group_id),
+        },
         group_id: text(&group.group_id),
         group_state: group.state.map_or_else(Str::default, |state| text(state.name())),
         protocol_type: text(&group.protocol_type),

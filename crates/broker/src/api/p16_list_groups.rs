@@ -1,7 +1,7 @@
 //! ListGroups (16), versions 0 to 5: lists this node's groups, optionally filtered by state (KIP-518) and type
 //! (KIP-848).
 //!
-//! Every group has type `classic`. While a coordinator is loading, the response has `COORDINATOR_LOAD_IN_PROGRESS` and
+//! While a coordinator is loading, the response has `COORDINATOR_LOAD_IN_PROGRESS` and
 //! the groups of the other coordinators.
 
 use std::sync::Arc;
@@ -17,8 +17,6 @@ use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::util::text::{arc, text};
-
-const GROUP_TYPE: &str = "classic";
 
 /// Returns a short filter that matches the same `known` names, because every coordinator gets a copy.
 fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
@@ -40,7 +38,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<G
             &request.states_filter,
             &coordinator::GroupState::ALL.map(|state| state.name()),
         ),
-        types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
+        types_filter: reduced(&request.types_filter, &coordinator::GroupType::ALL.map(|kind| kind.name())),
     });
     group_requests::respond(call, groups.submit_to_all(&request), move |responses| {
         let mut body = build_response(responses);
@@ -65,7 +63,7 @@ fn build_response(responses: Vec<coordinator::GroupResponse>) -> ListGroupsRespo
             group_id: text(&group.group_id),
             protocol_type: text(&group.protocol_type),
             group_state: text(group.state.name()),
-            group_type: Str::from_static(GROUP_TYPE),
+            group_type: Str::from_static(group.group_type.name()),
         }));
     }
     body

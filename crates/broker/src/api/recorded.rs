@@ -60,7 +60,7 @@ fn read<A: Decode>(
 }
 
 /// Decodes a response.
-fn decode_response<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A> {
+pub(super) fn decode_response<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A> {
     let mut bytes = BytesMut::with_capacity(response.len());
     for chunk in &response.chunks {
         let Chunk::Bytes(piece) = chunk else { return None };

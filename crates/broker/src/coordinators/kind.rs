@@ -75,6 +75,11 @@ pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
         false
     }
 
+    /// Returns whether these records should go into one batch, so that a failover keeps all of them or none.
+    fn is_atomic(_records: &[Self::Record]) -> bool {
+        false
+    }
+
     /// Replays one record of the log during loading.
     fn load(machine: &mut Self::Machine, writer: RecordOrigin, record: Self::Record);
     /// Replays a transaction marker during loading.

@@ -1,18 +1,17 @@
 //! Loads a partition of an internal topic into its coordinator.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, Chunk};
+use chronik_base::Capacity;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_log::ReadError;
 use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
 
 use super::{CoordinatorKind, Coordinators, RecordOrigin, Shard};
+use crate::util::chunks::join_chunks;
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -110,8 +109,7 @@ fn read<K: CoordinatorKind>(shard: &Shard<K>, max_decompressed: usize) -> Result
     let mut damaged = 0;
     while offset < end {
         let plan = log.read(offset, READ_BYTES.get(), end, true)?;
-        let mut bytes = Vec::with_capacity(plan.bytes);
-        plan.chunks.iter().try_for_each(|chunk| append(chunk, &mut bytes))?;
+        let bytes = join_chunks(&plan.chunks)?;
         for batch in Batches::new(&bytes) {
             let batch = batch?;
             let header = *batch.header();
@@ -150,19 +148,6 @@ fn read<K: CoordinatorKind>(shard: &Shard<K>, max_decompressed: usize) -> Result
 /// Decodes a record. The outer `None` means that it is corrupt, and the inner one that its type is unknown.
 fn decode<K: CoordinatorKind>(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Option<K::Record>> {
     K::decode(Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice)).ok()
-}
-
-fn append(chunk: &Chunk, bytes: &mut Vec<u8>) -> io::Result<()> {
-    match chunk {
-        Chunk::Bytes(more) => bytes.extend_from_slice(more),
-        Chunk::File(range) => {
-            let file = File::from(range.file.as_fd().try_clone_to_owned()?);
-            let start = bytes.len();
-            bytes.resize(start + chunk.len(), 0);
-            file.read_exact_at(bytes.get_mut(start..).unwrap_or_default(), range.position)?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ const LOAD_WAIT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT_MS: i32 = 5_000;
 /// The records of one write are split into batches of about this size.
 const BATCH_BYTES: Capacity = Capacity::new(512 << 10, 200);
+/// The same for records that should be atomic: 8 MiB.
+const ATOMIC_BATCH_BYTES: usize = 8 << 20;
 /// The maximum record size: 16 MiB. Group members supply arbitrary metadata, and a batch that exceeds one frame would
 /// block replication. Kafka uses `max.message.bytes` as the limit.
 const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -379,6 +381,7 @@ fn batches<K: CoordinatorKind>(
             ..BatchOptions::default()
         },
     };
+    let batch_bytes = if K::is_atomic(records) { ATOMIC_BATCH_BYTES } else { BATCH_BYTES.get() };
     let mut builder = BatchBuilder::new(options);
     for record in records {
         let (key, value) = K::encode(record);
@@ -386,7 +389,7 @@ fn batches<K: CoordinatorKind>(
         if size > RECORD_BYTES_MAX {
             return Err(UnfitRecords::TooLarge { size });
         }
-        if !builder.is_empty() && builder.size() + size > BATCH_BYTES.get() {
+        if !builder.is_empty() && builder.size() + size > batch_bytes {
             let full = std::mem::replace(&mut builder, BatchBuilder::new(options));
             batches.push((full.count(), full.finish()?));
         }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use chronik_base::TopicId;
-use chronik_coordinator::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
+use chronik_coordinator::{
+    GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord, is_modern_key,
+};
 use chronik_protocol::messages::group_records::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue,
 };
@@ -29,10 +31,11 @@ pub(super) fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {
             let key = GroupMetadataKey { group: text(group) };
             (encode_payload(&key, GROUP_KEY_VERSION), value.as_ref().map(encode_group))
         }
+        GroupRecord::Modern { key, value } => (key.clone(), value.clone()),
     }
 }
 
-/// Decodes a record. Returns `None` for key types of protocols that are not supported yet.
+/// Decodes a record. Returns `None` for unknown key types.
 pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
     match payload_version(&key)? {
         0 | OFFSET_KEY_VERSION => {
@@ -50,7 +53,7 @@ pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRec
             let value = value.map(decode_group).transpose()?;
             Ok(Some(GroupRecord::GroupMetadata { group: arc(&key.group), value }))
         }
-        _ => Ok(None),
+        version => Ok(is_modern_key(version).then_some(GroupRecord::Modern { key, value })),
     }
 }
 
@@ -197,7 +200,7 @@ mod tests {
     fn unknown_key_types_are_skipped() {
         let (key, _) = encode(&GroupRecord::GroupMetadata { group: "g".into(), value: None });
         let mut key = key.to_vec();
-        key[1] = 3;
+        key[1] = 99;
         assert_eq!(decode(Bytes::from(key), None), Ok(None));
         assert!(decode(Bytes::from_static(b"\0"), None).is_err());
     }

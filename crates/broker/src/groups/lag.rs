@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
-use chronik_coordinator::GroupState;
+use chronik_coordinator::{GroupCoordinator, GroupState, GroupType};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -37,16 +37,18 @@ impl Groups {
         let most = self.settings.now().config.metrics_groups_max;
         let shards = self.shards();
         let mut states = GroupState::ALL.map(|state| (state, 0usize));
+        let mut types = GroupType::ALL.map(|kind| (kind, 0usize));
         let mut committed = Vec::new();
         let mut omitted = 0usize;
         for shard in shards.iter() {
             shard.inspect(|coordinator| {
-                for (total, (_, count)) in states.iter_mut().zip(coordinator.groups_by_state()) {
-                    total.1 += count;
+                for (kind, state) in coordinator.group_states() {
+                    states.iter_mut().filter(|total| total.0 == state).for_each(|total| total.1 += 1);
+                    types.iter_mut().filter(|total| total.0 == kind).for_each(|total| total.1 += 1);
                 }
-                for (group, topic, partition, offset) in coordinator.committed_offsets() {
+                for position in positions(coordinator) {
                     if committed.len() < most {
-                        committed.push((group.clone(), (topic.clone(), partition), offset.offset));
+                        committed.push(position);
                     } else {
                         omitted += 1;
                     }
@@ -57,6 +59,7 @@ impl Groups {
         self.kind.limits.configure(&self.settings.now().config);
         self.kind.limits.write_metrics(page);
         page.lines(&families::GROUPS, states.map(|(state, count)| ([state.to_string()], count as f64)));
+        page.lines(&families::GROUPS_BY_TYPE, types.map(|(kind, count)| ([kind.name()], count as f64)));
         let ends = self.ends(committed.iter().map(|(_, place, _)| place));
         let lags = committed.into_iter().filter_map(|(group, place, offset)| {
             let lag = ends.get(&place)?.saturating_sub(offset).max(0);
@@ -67,7 +70,7 @@ impl Groups {
     }
 
     /// Returns the high watermarks of these partitions that are known locally or that their leaders report in time.
-    pub(super) fn ends<'a>(&self, keys: impl Iterator<Item = &'a (Arc<str>, i32)>) -> ByPartition<i64> {
+    pub(crate) fn ends<'a>(&self, keys: impl Iterator<Item = &'a (Arc<str>, i32)>) -> ByPartition<i64> {
         let image = self.metadata.image();
         let mut ends = ByPartition::new();
         let mut elsewhere: BTreeMap<NodeId, ByPartition<()>> = BTreeMap::new();
@@ -105,6 +108,20 @@ impl Groups {
         }
         ends
     }
+}
+
+/// Returns each group's position in each partition, which is the end offset minus its lag. A group's entries are
+/// adjacent.
+pub(super) fn positions(
+    coordinator: &GroupCoordinator,
+) -> impl Iterator<Item = (Arc<str>, (Arc<str>, i32), i64)> {
+    let committed = coordinator.committed_offsets();
+    let committed = committed
+        .map(|(group, topic, partition, commit)| (group.clone(), (topic.clone(), partition), commit.offset));
+    let shared = coordinator.share_progress().filter(|(_, one)| one.start_offset >= 0);
+    committed.chain(shared.map(|(group, one)| {
+        (group.clone(), (one.topic.name, one.partition), one.start_offset + one.completed)
+    }))
 }
 
 fn list_offsets_request(keys: &ByPartition<()>) -> Bytes {

@@ -10,6 +10,7 @@ use chronik_base::{NodeId, Transport};
 use parking_lot::Mutex;
 
 use super::Groups;
+use super::lag::positions;
 use crate::node_calls::GET_LAG_HISTORY;
 
 /// The length of the history.
@@ -61,11 +62,7 @@ impl Groups {
         let mut committed = Vec::new();
         for shard in self.shards().iter() {
             shard.inspect(|coordinator| {
-                let offsets = coordinator.committed_offsets();
-                let offsets = offsets.map(|(group, topic, partition, offset)| {
-                    (group.clone(), (topic.clone(), partition), offset.offset)
-                });
-                committed.extend(offsets.take(OFFSETS_MAX.saturating_sub(committed.len())));
+                committed.extend(positions(coordinator).take(OFFSETS_MAX.saturating_sub(committed.len())));
             });
         }
         if committed.len() == OFFSETS_MAX

@@ -5,18 +5,26 @@ mod departures;
 mod lag;
 mod lag_history;
 mod limits;
+mod modern;
+mod regex;
+mod view;
+
+pub(crate) use modern::{ModernResult, modern_request, modern_result};
+pub(crate) use view::GroupsView;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_config::NodeConfig;
+use chronik_coordinator::assignor::Assignor;
 use chronik_coordinator::{
     Action, CoordinatorConfig, Event, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, Now,
     RequestId, ResourceLimits, WriteToken,
 };
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
+use parking_lot::RwLock;
 
 use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
 use crate::settings::NodeSettings;
@@ -31,6 +39,7 @@ pub(crate) type Groups = Coordinators<ConsumerGroups>;
 /// The state shared by the group coordinators.
 pub(crate) struct ConsumerGroups {
     config: CoordinatorConfig,
+    view: RwLock<Arc<GroupsView>>,
     peers: Peers,
     departures: Departures,
     lags: LagHistory,
@@ -39,11 +48,13 @@ pub(crate) struct ConsumerGroups {
 }
 
 impl ConsumerGroups {
-    pub(crate) fn new(config: &NodeConfig, peers: Peers) -> Self {
+    pub(crate) fn new(settings: &NodeSettings, peers: Peers) -> Self {
+        let config = &settings.fixed;
         let limits = CoordinatorLimits::default();
         limits.configure(config);
         Self {
             config: coordinator_config(config, limits.shared.clone()),
+            view: RwLock::new(Arc::new(GroupsView::new(settings.now()))),
             limits,
             peers,
             departures: Departures::default(),
@@ -76,7 +87,9 @@ impl CoordinatorKind for ConsumerGroups {
     }
 
     fn machine(&self) -> GroupCoordinator {
-        GroupCoordinator::new(self.config.clone())
+        let mut coordinator = GroupCoordinator::new(self.config.clone());
+        coordinator.handle(Now::default(), Event::MetadataChanged(self.view.read().clone()));
+        coordinator
     }
 
     fn apply_settings(&self, config: &NodeConfig) {
@@ -110,6 +123,10 @@ impl CoordinatorKind for ConsumerGroups {
             }
             other => ShardAction::Other(other),
         }
+    }
+
+    fn is_atomic(records: &[GroupRecord]) -> bool {
+        records.iter().any(|record| matches!(record, GroupRecord::Modern { .. }))
     }
 
     fn load(machine: &mut GroupCoordinator, writer: RecordOrigin, record: GroupRecord) {
@@ -209,7 +226,16 @@ impl Groups {
 }
 
 fn coordinator_config(config: &NodeConfig, limits: ResourceLimits) -> CoordinatorConfig {
+    let policy = config.group_consumer_migration_policy.to_ascii_lowercase();
+    // Kafka also accepts the names of its classes.
+    let find = |name: &String| {
+        Assignor::ALL.into_iter().find(|known| name.to_ascii_lowercase().contains(known.name()))
+    };
+    let assignors: Vec<Assignor> = config.group_consumer_assignors.iter().filter_map(find).collect();
     CoordinatorConfig {
+        assignors: if assignors.is_empty() { Assignor::ALL.to_vec() } else { assignors },
+        allows_upgrade: policy == "bidirectional" || policy == "upgrade",
+        allows_downgrade: policy == "bidirectional" || policy == "downgrade",
         min_session_timeout_ms: config.group_min_session_timeout_ms,
         max_session_timeout_ms: config.group_max_session_timeout_ms,
         max_group_size: usize::try_from(config.group_max_size).unwrap_or(1),

@@ -252,7 +252,7 @@ impl RequestUsage {
         let request_ms = limiter.charge(now_ms, QuotaKey::RequestPercentage, client, percent);
         let bytes_ms = match key {
             ApiKey::Produce => limiter.charge(now_ms, QuotaKey::ProducerByteRate, client, 0.0),
-            ApiKey::Fetch => {
+            ApiKey::Fetch | ApiKey::ShareFetch => {
                 limiter.charge(now_ms, QuotaKey::ConsumerByteRate, client, response.len() as f64)
             }
             _ => 0,

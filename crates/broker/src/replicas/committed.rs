@@ -77,7 +77,7 @@ impl Replicas {
             }
         }
         if !aborted.is_empty() {
-            bytes = without(&bytes, aborted);
+            bytes = without_aborted(&bytes, aborted);
         }
         Ok((bytes, plan.next_offset))
     }
@@ -109,7 +109,7 @@ impl Replicas {
 
 /// Removes the batches of aborted transactions. Markers are kept, as when nothing was aborted, because search tracks
 /// leader epochs through them. Unparsable bytes are kept for the reader to report.
-fn without(bytes: &[u8], aborted: Vec<AbortedTransaction>) -> Vec<u8> {
+pub(crate) fn without_aborted(bytes: &[u8], aborted: Vec<AbortedTransaction>) -> Vec<u8> {
     let mut aborted = AbortedTransactions::new(aborted.iter().map(|a| (a.producer_id, a.first_offset)));
     let mut kept = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -145,6 +145,6 @@ mod tests {
         let mut log = records.finish().unwrap().to_vec();
         log.extend_from_slice(&marker);
         let aborted = vec![AbortedTransaction { producer_id: 1, first_offset: 0 }];
-        assert_eq!(without(&log, aborted), marker);
+        assert_eq!(without_aborted(&log, aborted), marker);
     }
 }

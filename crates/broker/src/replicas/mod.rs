@@ -69,15 +69,16 @@ use throttle::ReplicationThrottle;
 use waits::Waits;
 
 pub(crate) use appends::{Acks, AppendTime, PartitionAppendError, TransactionMarker};
+pub(crate) use committed::without_aborted;
 pub use committed::{CommittedBounds, CommittedError};
 pub(crate) use counters::ReplicaCounters;
 pub use counters::Traffic;
-pub(crate) use fetch_wait::{FetchWait, WatermarkAdvanced};
+pub(crate) use fetch_wait::{FetchWait, Watchers, WatermarkAdvanced};
 pub(crate) use messages::{FIRST_KIND, brings_records};
 pub(crate) use partition::Partition;
 #[cfg(test)]
 pub(crate) use partition_tests::World;
-pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait};
+pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait, Wakers};
 pub use stages::STAGES;
 pub(crate) use stages::Stages;
 pub(crate) use topics::{Topic, TopicRegistry};

@@ -162,13 +162,15 @@ pub(crate) fn assign_shared(members: &[AssignorMember], pools: &[TopicPool]) -> 
         let mut sharers: BTreeMap<NumberedPartition, usize> = partitions.collect();
         let most = idle.len().div_ceil(sharers.len().max(1));
         for member in &idle {
-            let has_room = |partition: &&NumberedPartition| sharers.get(*partition).is_some_and(|n| *n < most);
+            let has_room =
+                |partition: &&NumberedPartition| sharers.get(*partition).is_some_and(|n| *n < most);
             if let Some(partition) = members[*member].previous.iter().find(has_room) {
                 *sharers.entry(*partition).or_default() += 1;
                 assignment[*member].push(*partition);
             }
         }
-        let mut least_shared: BTreeSet<_> = sharers.into_iter().map(|(partition, n)| (n, partition)).collect();
+        let mut least_shared: BTreeSet<_> =
+            sharers.into_iter().map(|(partition, n)| (n, partition)).collect();
         for member in idle {
             if assignment[member].is_empty()
                 && let Some((count, partition)) = least_shared.pop_first()

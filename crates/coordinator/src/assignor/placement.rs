@@ -16,7 +16,11 @@ pub(super) struct Candidate<'a> {
 ///
 /// A member in a partition's rack is preferred to its previous owner: a move happens once, but traffic between racks is
 /// paid for continuously.
-pub(super) fn place(candidates: &[Candidate<'_>], mut room: Vec<usize>, racks: &[Option<&str>]) -> Vec<usize> {
+pub(super) fn place(
+    candidates: &[Candidate<'_>],
+    mut room: Vec<usize>,
+    racks: &[Option<&str>],
+) -> Vec<usize> {
     let mut placed: Vec<Option<usize>> = vec![None; candidates.len()];
     if candidates.windows(2).any(|pair| pair[0].racks != pair[1].racks) {
         let is_local = |candidate: &Candidate<'_>, seat: usize| {

@@ -125,7 +125,11 @@ fn improve(
 }
 
 /// Finds a cycle of negative cost with the Bellman-Ford algorithm.
-fn negative_cycle<'a>(nodes: usize, edges: &'a [ResidualEdge], steps: &mut usize) -> Option<Vec<&'a ResidualEdge>> {
+fn negative_cycle<'a>(
+    nodes: usize,
+    edges: &'a [ResidualEdge],
+    steps: &mut usize,
+) -> Option<Vec<&'a ResidualEdge>> {
     let mut distances = vec![0; nodes];
     let mut reached_by: Vec<Option<&ResidualEdge>> = vec![None; nodes];
     loop {
@@ -139,7 +143,9 @@ fn negative_cycle<'a>(nodes: usize, edges: &'a [ResidualEdge], steps: &mut usize
             }
         }
         // A path of as many edges as there are nodes ends in a cycle.
-        let Some(start) = (0..nodes).try_fold(last?, |node, _| Some(reached_by[node]?.from)) else { continue };
+        let Some(start) = (0..nodes).try_fold(last?, |node, _| Some(reached_by[node]?.from)) else {
+            continue;
+        };
         let mut cycle = vec![reached_by[start]?];
         while cycle.last()?.from != start {
             cycle.push(reached_by[cycle.last()?.from]?);

@@ -35,8 +35,9 @@ pub(crate) fn assign_standbys(
         holders.extend(stateful.map(|task| (*task, vec![at])));
     }
     let quota = (loads.iter().sum::<usize>() + holders.len() * replicas).div_ceil(members.len().max(1));
-    let is_elsewhere =
-        |at: usize, holders: &[usize]| holders.iter().all(|other| members[*other].process != members[at].process);
+    let is_elsewhere = |at: usize, holders: &[usize]| {
+        holders.iter().all(|other| members[*other].process != members[at].process)
+    };
     let shared_tags = |at: usize, holders: &[usize]| {
         let pairs = holders.iter().flat_map(|other| members[*other].tags.iter().zip(&members[at].tags));
         pairs.filter(|(theirs, own)| own.is_some() && theirs == own).count()
@@ -59,8 +60,11 @@ pub(crate) fn assign_standbys(
     let mut assignment = vec![Vec::new(); members.len()];
     for (task, mut holders) in holders {
         while holders.len() <= replicas {
-            let candidates = by_load.iter().filter(|(_, at)| is_elsewhere(*at, &holders)).take(CANDIDATES_MAX);
-            let Some(&(load, at)) = candidates.min_by_key(|(_, at)| shared_tags(*at, &holders)) else { break };
+            let candidates =
+                by_load.iter().filter(|(_, at)| is_elsewhere(*at, &holders)).take(CANDIDATES_MAX);
+            let Some(&(load, at)) = candidates.min_by_key(|(_, at)| shared_tags(*at, &holders)) else {
+                break;
+            };
             by_load.remove(&(load, at));
             by_load.insert((load + 1, at));
             holders.push(at);

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, Timestamp};
 
+use super::member::Member;
+use super::subscription::subscribed_topics;
 use crate::event::{RequestId, WriteToken};
 use crate::group_type::GroupState;
 use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
-use super::member::Member;
 use crate::records::GroupMetadataRecord;
 use crate::request::JoinGroupRequest;
 use crate::response::JoinGroupMember;
-use super::subscription::subscribed_topics;
 use crate::timers::TimerHandle;
 
 /// The protocol type of Kafka's consumers.
@@ -96,8 +96,7 @@ pub(crate) struct ClassicGroup {
 impl ClassicGroup {
     pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &ResourceLimits) -> Box<Self> {
         Box::new(Self {
-            charge: limits
-                .charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [0, 0]),
+            charge: limits.charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [0, 0]),
             id,
             state: ClassicState::Empty,
             state_since: now,

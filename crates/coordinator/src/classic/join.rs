@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Uuid};
 
+use super::group::{ClassicGroup, ClassicState};
+use super::member::{Member, protocol_bytes};
+use super::rebalance;
+use super::subscription::subscribed_topics;
 use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
-use super::group::{ClassicGroup, ClassicState};
 use crate::limits::CoordinatorResource;
-use super::member::{Member, protocol_bytes};
-use super::rebalance;
 use crate::request::JoinGroupRequest;
-use super::subscription::subscribed_topics;
 use crate::timers::Timer;
 
 /// The first version in which a dynamic member is issued an id before it joins with that id (KIP-394).
@@ -109,7 +109,9 @@ fn has_room(group: &ClassicGroup, request: &JoinGroupRequest, max_size: usize) -
         ClassicState::PreparingRebalance => {
             member.is_some_and(|member| member.join.is_some()) || group.awaiting_join() < max_size
         }
-        ClassicState::CompletingRebalance | ClassicState::Stable => member.is_some() || group.size() < max_size,
+        ClassicState::CompletingRebalance | ClassicState::Stable => {
+            member.is_some() || group.size() < max_size
+        }
     }
 }
 
@@ -120,7 +122,12 @@ fn stop_waiting_for(group: &mut ClassicGroup, ctx: &mut GroupContext, member_id:
     rebalance::complete_if_all_joined(group, ctx);
 }
 
-fn join_first_time(group: &mut ClassicGroup, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
+fn join_first_time(
+    group: &mut ClassicGroup,
+    ctx: &mut GroupContext,
+    id: RequestId,
+    request: &JoinGroupRequest,
+) {
     let member_id = new_member_id(id_prefix(request), request.random);
     match &request.group_instance_id {
         Some(instance_id) => match group.static_member(instance_id) {
@@ -187,7 +194,12 @@ fn add_member(
     rebalance::begin_or_complete(group, ctx);
 }
 
-fn update_member(group: &mut ClassicGroup, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
+fn update_member(
+    group: &mut ClassicGroup,
+    ctx: &mut GroupContext,
+    id: RequestId,
+    request: &JoinGroupRequest,
+) {
     if let Some(earlier) = group.update(&request.member_id, request, id) {
         ctx.reject_join(earlier, ErrorCode::RebalanceInProgress, request.member_id.clone());
     }

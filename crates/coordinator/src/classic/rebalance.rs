@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
+use super::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::config::MAX_INITIAL_DELAYS;
 use crate::context::{GroupContext, WriteCompletion};
 use crate::departure::{DepartureReason, MemberDeparture};
 use crate::event::Action;
-use super::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::response::{JoinGroupMember, JoinGroupResponse};
 use crate::timers::Timer;
 
@@ -127,7 +127,12 @@ fn remove_and_rebalance(
 }
 
 /// Removes a member. Its pending requests are rejected, so that its client rejoins if it is alive.
-pub(crate) fn remove_member(group: &mut ClassicGroup, ctx: &mut GroupContext, member: &str, why: DepartureReason) {
+pub(crate) fn remove_member(
+    group: &mut ClassicGroup,
+    ctx: &mut GroupContext,
+    member: &str,
+    why: DepartureReason,
+) {
     let Some(mut member) = group.remove(member) else { return };
     ctx.actions.push(Action::MemberLeft(MemberDeparture::new(&group.id, group.generation, &member, why)));
     ctx.end_session(&mut member);
@@ -152,7 +157,11 @@ pub(crate) fn drop_assignments(group: &mut ClassicGroup, ctx: &mut GroupContext,
 }
 
 /// Builds a member's JoinGroup response for the current generation.
-pub(crate) fn joined(group: &ClassicGroup, member: &Arc<str>, members: Vec<JoinGroupMember>) -> JoinGroupResponse {
+pub(crate) fn joined(
+    group: &ClassicGroup,
+    member: &Arc<str>,
+    members: Vec<JoinGroupMember>,
+) -> JoinGroupResponse {
     JoinGroupResponse {
         error: ErrorCode::None,
         generation: group.generation,

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
+use super::group::{ClassicGroup, ClassicState};
+use super::member::owned;
+use super::rebalance;
 use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
-use super::group::{ClassicGroup, ClassicState};
 use crate::limits::CoordinatorResource;
-use super::member::owned;
-use super::rebalance;
 use crate::request::SyncGroupRequest;
 use crate::response::SyncGroupResponse;
 

@@ -52,14 +52,17 @@ impl GroupCoordinator {
             GroupType::Consumer if is_migrating => modern.join_classic(ctx, request),
             _ => Err(ErrorCode::InconsistentGroupProtocol),
         };
-        let response = result.unwrap_or_else(|error| JoinGroupResponse::refusal(error, request.member_id.clone()));
+        let response =
+            result.unwrap_or_else(|error| JoinGroupResponse::refusal(error, request.member_id.clone()));
         group.write_changes(ctx, Some((id, GroupResponse::JoinGroup(response))));
         true
     }
 
     pub(crate) fn sync_in_consumer_group(&mut self, id: RequestId, request: &SyncGroupRequest) {
         self.in_consumer_group(id, &request.group_id, |group, ctx| {
-            GroupResponse::SyncGroup(group.sync_classic(ctx, request).unwrap_or_else(SyncGroupResponse::refusal))
+            GroupResponse::SyncGroup(
+                group.sync_classic(ctx, request).unwrap_or_else(SyncGroupResponse::refusal),
+            )
         });
     }
 
@@ -79,7 +82,11 @@ impl GroupCoordinator {
                 let member_id = known.map_or(&identity.member_id, |known| &known.id).clone();
                 let error = group.identify(&member_id, instance_id).err().map(|error| error.code);
                 if error.is_none() {
-                    group.remove_member(ctx, &member_id, Some(DepartureReason::Left(identity.reason.clone())));
+                    group.remove_member(
+                        ctx,
+                        &member_id,
+                        Some(DepartureReason::Left(identity.reason.clone())),
+                    );
                 }
                 LeaveGroupMember {
                     member_id: identity.member_id.clone(),
@@ -87,7 +94,10 @@ impl GroupCoordinator {
                     error: error.unwrap_or(ErrorCode::None),
                 }
             });
-            GroupResponse::LeaveGroup(LeaveGroupResponse { error: ErrorCode::None, members: members.collect() })
+            GroupResponse::LeaveGroup(LeaveGroupResponse {
+                error: ErrorCode::None,
+                members: members.collect(),
+            })
         });
         if let Some(group) = self.groups.get_mut(&request.group_id) {
             group.on_members_removed(&mut self.ctx);
@@ -107,7 +117,11 @@ impl GroupCoordinator {
 }
 
 impl ModernGroup {
-    fn join_classic(&mut self, ctx: &mut GroupContext, request: &JoinGroupRequest) -> Result<JoinGroupResponse, ErrorCode> {
+    fn join_classic(
+        &mut self,
+        ctx: &mut GroupContext,
+        request: &JoinGroupRequest,
+    ) -> Result<JoinGroupResponse, ErrorCode> {
         self.refresh(ctx);
         let instance_id = request.group_instance_id.as_deref();
         let (protocol, metadata) = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
@@ -124,7 +138,8 @@ impl ModernGroup {
         } else {
             let known = self.identify(&request.member_id, instance_id);
             // A dynamic member joins with the id that it was issued.
-            let known = if instance_id.is_some() { Some(known.map_err(|error| error.code)?) } else { known.ok() };
+            let known =
+                if instance_id.is_some() { Some(known.map_err(|error| error.code)?) } else { known.ok() };
             (request.member_id.clone(), known)
         };
         let timeouts = (request.session_timeout_ms, request.rebalance_timeout_ms);
@@ -161,10 +176,20 @@ impl ModernGroup {
         !common.is_empty()
     }
 
-    fn sync_classic(&mut self, ctx: &mut GroupContext, request: &SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
-        let member = self.classic_member(&request.member_id, request.group_instance_id.as_deref(), request.generation)?;
-        let protocol = member.profile().classic.iter().flat_map(|classic| &classic.supported_protocols).next();
-        let differs = |given: &Option<Arc<str>>, own: Option<&str>| given.is_some() && given.as_deref() != own;
+    fn sync_classic(
+        &mut self,
+        ctx: &mut GroupContext,
+        request: &SyncGroupRequest,
+    ) -> Result<SyncGroupResponse, ErrorCode> {
+        let member = self.classic_member(
+            &request.member_id,
+            request.group_instance_id.as_deref(),
+            request.generation,
+        )?;
+        let protocol =
+            member.profile().classic.iter().flat_map(|classic| &classic.supported_protocols).next();
+        let differs =
+            |given: &Option<Arc<str>>, own: Option<&str>| given.is_some() && given.as_deref() != own;
         if differs(&request.protocol_type, Some(CONSUMER))
             || differs(&request.protocol_name, protocol.map(|protocol| protocol.name.as_str()))
         {
@@ -184,7 +209,11 @@ impl ModernGroup {
         })
     }
 
-    fn heartbeat_classic(&mut self, ctx: &mut GroupContext, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    fn heartbeat_classic(
+        &mut self,
+        ctx: &mut GroupContext,
+        request: &HeartbeatRequest,
+    ) -> Result<(), ErrorCode> {
         let id = &request.member_id;
         self.classic_member(id, request.group_instance_id.as_deref(), request.generation)?;
         self.refresh(ctx);
@@ -204,7 +233,12 @@ impl ModernGroup {
         Err(ErrorCode::RebalanceInProgress)
     }
 
-    fn classic_member(&self, id: &str, instance_id: Option<&str>, generation: i32) -> Result<&ModernMember, ErrorCode> {
+    fn classic_member(
+        &self,
+        id: &str,
+        instance_id: Option<&str>,
+        generation: i32,
+    ) -> Result<&ModernMember, ErrorCode> {
         match self.identify(id, instance_id).map_err(|error| error.code)? {
             member if !member.is_classic() => Err(ErrorCode::UnknownMemberId),
             member if member.epoch != generation => Err(ErrorCode::IllegalGeneration),
@@ -240,7 +274,11 @@ pub(super) fn classic_profile(
     let classic = ClassicMemberMetadata { session_timeout_ms, supported_protocols: protocols.collect() };
     let mut profile = MemberProfile {
         rack_id: subscription.rack_id.as_deref().filter(|rack| !rack.is_empty()).map(Arc::from),
-        rebalance_timeout_ms: if rebalance_timeout_ms < 0 { session_timeout_ms } else { rebalance_timeout_ms },
+        rebalance_timeout_ms: if rebalance_timeout_ms < 0 {
+            session_timeout_ms
+        } else {
+            rebalance_timeout_ms
+        },
         classic: Some(Arc::new(classic)),
         ..MemberProfile::default()
     };

@@ -13,7 +13,11 @@ const MEMBER_EPOCH_FROM: i16 = 9;
 impl ModernGroup {
     /// Checks the sender of a commit. An earlier epoch is accepted for partitions that the member has held ever since
     /// (KIP-1251), because a commit can cross a heartbeat that raises the epoch.
-    pub(crate) fn check_commit(&self, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
+    pub(crate) fn check_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        in_transaction: bool,
+    ) -> Result<(), ErrorCode> {
         if self.group_type == GroupType::Share {
             return Err(ErrorCode::GroupIdNotFound);
         }
@@ -33,17 +37,23 @@ impl ModernGroup {
                     None => Some(WorkSource::Topic(topic.topic_id)),
                 };
                 topic.partitions.iter().all(|partition| {
-                    let since = source.clone().and_then(|source| member.held_since(&(source, partition.partition)));
+                    let since =
+                        source.clone().and_then(|source| member.held_since(&(source, partition.partition)));
                     since.is_some_and(|since| since <= epoch)
                 })
             })
         };
-        if epoch == member.epoch || (epoch < member.epoch && has_held_all()) { Ok(()) } else { Err(stale(member)) }
+        if epoch == member.epoch || (epoch < member.epoch && has_held_all()) {
+            Ok(())
+        } else {
+            Err(stale(member))
+        }
     }
 
     /// Checks the sender of an OffsetFetch request, if it names itself.
     pub(crate) fn check_fetch(&self, request: &OffsetFetchRequest) -> Result<(), ErrorCode> {
-        let Some((id, epoch)) = request.member.as_ref().filter(|_| self.group_type != GroupType::Share) else {
+        let Some((id, epoch)) = request.member.as_ref().filter(|_| self.group_type != GroupType::Share)
+        else {
             return Ok(());
         };
         let member = self.member(id).map_err(|error| error.code)?;

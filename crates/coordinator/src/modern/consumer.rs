@@ -33,7 +33,8 @@ impl GroupCoordinator {
             epoch: request.member_epoch,
         };
         validate(group_id, claim, request)?;
-        let assignor = request.server_assignor.as_ref().map(|name| find_assignor(&self.ctx, name)).transpose()?;
+        let assignor =
+            request.server_assignor.as_ref().map(|name| find_assignor(&self.ctx, name)).transpose()?;
         let mut response = ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: claim.epoch,
@@ -55,7 +56,10 @@ impl GroupCoordinator {
         let (group, ctx) = self.modern_group(group_id, GroupType::Consumer, claim.epoch == 0)?;
         group.refresh(ctx);
         let owned: Option<BTreeSet<WorkUnit>> = request.topic_partitions.as_ref().map(|topics| {
-            topics.iter().flat_map(|topic| units_of(WorkSource::Topic(topic.topic_id), &topic.partitions)).collect()
+            topics
+                .iter()
+                .flat_map(|topic| units_of(WorkSource::Topic(topic.topic_id), &topic.partitions))
+                .collect()
         });
         let old = group.check_claim(claim, owned.as_ref())?;
         let mut profile = old.map(|old| old.profile().clone()).unwrap_or_default();
@@ -67,7 +71,8 @@ impl GroupCoordinator {
             profile.subscribe(request.subscribed_topic_names.as_deref().unwrap_or_default());
         }
         if request.subscribed_topic_regex.is_some() || claim.epoch == 0 {
-            profile.regex = request.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty()).map(Arc::from);
+            profile.regex =
+                request.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty()).map(Arc::from);
         }
         let resolved = resolved.filter(|resolved| profile.regex.as_ref() == Some(&resolved.regex));
         let old_id = old.map(|old| old.id.clone());
@@ -85,7 +90,8 @@ impl GroupCoordinator {
         let has_changed = group.advance(ctx, &id, claim.epoch, owned.as_ref())?;
 
         // After an error or a lost response, a client sends all fields.
-        let has_subscription = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+        let has_subscription =
+            request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let is_full = request.rebalance_timeout_ms != -1 && has_subscription && owned.is_some();
         let member = group.member(&id)?;
         response.member_epoch = member.epoch;
@@ -104,7 +110,13 @@ impl GroupCoordinator {
         let regex = match request.subscribed_topic_regex.as_deref() {
             Some(regex) => regex,
             None if request.member_epoch == 0 => return None,
-            None => group.filter(|group| !group.regexes.is_empty())?.member(&request.member_id).ok()?.profile().regex.as_deref()?,
+            None => group
+                .filter(|group| !group.regexes.is_empty())?
+                .member(&request.member_id)
+                .ok()?
+                .profile()
+                .regex
+                .as_deref()?,
         };
         let version = group.and_then(|group| group.regexes.get(regex)).map(|resolved| resolved.version);
         (!regex.is_empty() && version != Some(self.ctx.metadata.topics_version())).then(|| regex.into())
@@ -131,7 +143,11 @@ impl ModernGroup {
     }
 }
 
-fn validate(group_id: &str, claim: MemberClaim<'_>, request: &ConsumerGroupHeartbeatRequest) -> Result<(), GroupError> {
+fn validate(
+    group_id: &str,
+    claim: MemberClaim<'_>,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<(), GroupError> {
     claim.validate(group_id, request.rack_id.as_deref())?;
     if claim.epoch != 0 {
         return Ok(());

@@ -34,7 +34,8 @@ fn named_partitions<'a, T>(
 
 impl ModernGroup {
     pub(super) fn describe_consumer(&self, ctx: &GroupContext) -> consumer::DescribedGroup {
-        let topic = |topic_id, topic_name, partitions| consumer::TopicPartitions { topic_id, topic_name, partitions };
+        let topic =
+            |topic_id, topic_name, partitions| consumer::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
             let profile = member.profile();
             consumer::Member {
@@ -46,8 +47,12 @@ impl ModernGroup {
                 client_host: text(&profile.client_host),
                 subscribed_topic_names: profile.topics.iter().map(text).collect(),
                 subscribed_topic_regex: Some(profile.regex.as_ref().map(text).unwrap_or_default()),
-                assignment: consumer::Assignment { topic_partitions: named_partitions(ctx, member.assigned.keys(), topic) },
-                target_assignment: consumer::Assignment { topic_partitions: named_partitions(ctx, &member.target, topic) },
+                assignment: consumer::Assignment {
+                    topic_partitions: named_partitions(ctx, member.assigned.keys(), topic),
+                },
+                target_assignment: consumer::Assignment {
+                    topic_partitions: named_partitions(ctx, &member.target, topic),
+                },
                 member_type: i8::from(!member.is_classic()),
             }
         });
@@ -63,7 +68,8 @@ impl ModernGroup {
     }
 
     pub(super) fn describe_share(&self, ctx: &GroupContext) -> share::DescribedGroup {
-        let topic = |topic_id, topic_name, partitions| share::TopicPartitions { topic_id, topic_name, partitions };
+        let topic =
+            |topic_id, topic_name, partitions| share::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
             let profile = member.profile();
             share::Member {
@@ -73,7 +79,9 @@ impl ModernGroup {
                 client_id: text(&profile.client_id),
                 client_host: text(&profile.client_host),
                 subscribed_topic_names: profile.topics.iter().map(text).collect(),
-                assignment: share::Assignment { topic_partitions: named_partitions(ctx, member.assigned.keys(), topic) },
+                assignment: share::Assignment {
+                    topic_partitions: named_partitions(ctx, member.assigned.keys(), topic),
+                },
             }
         });
         share::DescribedGroup {
@@ -88,7 +96,8 @@ impl ModernGroup {
     }
 
     pub(super) fn describe_streams(&self, with_description: bool) -> streams::DescribedGroup {
-        let stored = self.streams.as_ref().and_then(|state| state.description.clone()).filter(|_| with_description);
+        let stored =
+            self.streams.as_ref().and_then(|state| state.description.clone()).filter(|_| with_description);
         // After its version, the stored description has the layout of version 1 of this response.
         let description = stored.and_then(|stored| {
             let mut reader = Reader::new(stored);
@@ -140,16 +149,23 @@ fn describe_streams_member(member: &ModernMember) -> streams::Member {
     let assignment = |units: Vec<&WorkUnit>| {
         let tasks = |is_active| {
             let tasks = by_subtopology(units.iter().copied(), is_active);
-            tasks.map(|(subtopology_id, partitions)| streams::TaskIds { subtopology_id, partitions }).collect()
+            tasks
+                .map(|(subtopology_id, partitions)| streams::TaskIds { subtopology_id, partitions })
+                .collect()
         };
-        streams::Assignment { active_tasks: tasks(true), standby_tasks: tasks(false), warmup_tasks: Vec::new() }
+        streams::Assignment {
+            active_tasks: tasks(true),
+            standby_tasks: tasks(false),
+            warmup_tasks: Vec::new(),
+        }
     };
     let offset = |one: &TaskOffset| streams::TaskOffset {
         subtopology_id: one.subtopology_id.clone(),
         partition: one.partition,
         offset: one.offset,
     };
-    let [task_offsets, task_end_offsets] = member.task_offsets.each_ref().map(|all| all.iter().map(offset).collect());
+    let [task_offsets, task_end_offsets] =
+        member.task_offsets.each_ref().map(|all| all.iter().map(offset).collect());
     let profile = member.profile();
     let own = profile.streams.clone().unwrap_or_default();
     streams::Member {
@@ -161,8 +177,15 @@ fn describe_streams_member(member: &ModernMember) -> streams::Member {
         client_host: text(&profile.client_host),
         topology_epoch: own.topology_epoch,
         process_id: text(&own.process_id),
-        user_endpoint: own.endpoint.as_ref().map(|(host, port)| streams::Endpoint { host: text(host), port: *port }),
-        client_tags: own.tags.iter().map(|(key, value)| streams::KeyValue { key: text(key), value: text(value) }).collect(),
+        user_endpoint: own
+            .endpoint
+            .as_ref()
+            .map(|(host, port)| streams::Endpoint { host: text(host), port: *port }),
+        client_tags: own
+            .tags
+            .iter()
+            .map(|(key, value)| streams::KeyValue { key: text(key), value: text(value) })
+            .collect(),
         task_offsets,
         task_end_offsets,
         assignment: assignment(member.assigned.keys().collect()),

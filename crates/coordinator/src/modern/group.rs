@@ -6,9 +6,7 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, Timestamp, TopicId};
 use chronik_protocol::messages::share_group_records::ShareStateValue;
 
-use super::member::{
-    LEAVE_EPOCH, MemberProfile, ModernMember, NAME_OVERHEAD, STATIC_LEAVE_EPOCH, WorkUnit,
-};
+use super::member::{LEAVE_EPOCH, MemberProfile, ModernMember, NAME_OVERHEAD, STATIC_LEAVE_EPOCH, WorkUnit};
 use super::records::RecordPart;
 use super::request::{GroupError, ResolvedRegex, require};
 use super::streams::StreamsState;
@@ -129,7 +127,8 @@ impl ModernGroup {
     }
 
     pub(crate) fn state(&self) -> GroupState {
-        let is_reconciled = || self.members.values().all(|member| member.is_reconciled(self.assignment_epoch));
+        let is_reconciled =
+            || self.members.values().all(|member| member.is_reconciled(self.assignment_epoch));
         if self.is_dead {
             GroupState::Dead
         } else if self.members.is_empty() {
@@ -169,7 +168,10 @@ impl ModernGroup {
     pub(super) fn identify(&self, id: &str, instance_id: Option<&str>) -> Result<&ModernMember, GroupError> {
         let Some(instance) = instance_id else { return self.member(id) };
         match self.static_member(instance_id) {
-            None => Err(GroupError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))),
+            None => Err(GroupError::new(
+                ErrorCode::UnknownMemberId,
+                format!("Instance id {instance} is unknown."),
+            )),
             Some(member) if *member.id == *id => Ok(member),
             Some(member) => Err(GroupError::new(
                 ErrorCode::FencedInstanceId,
@@ -187,7 +189,9 @@ impl ModernGroup {
         if claim.epoch == 0 {
             return match self.static_member(claim.instance_id) {
                 // The same member id is a retry, or a member that rejoins after it was fenced.
-                Some(old) if old.epoch == STATIC_LEAVE_EPOCH || old.is_classic() || *old.id == *claim.member_id => {
+                Some(old)
+                    if old.epoch == STATIC_LEAVE_EPOCH || old.is_classic() || *old.id == *claim.member_id =>
+                {
                     Ok(Some(old))
                 }
                 Some(old) => Err(GroupError::new(
@@ -236,14 +240,19 @@ impl ModernGroup {
         require(!is_renamed || !self.members.contains_key(id), "MemberId belongs to another member.")?;
         if old.is_none() && self.members.len() >= self.settings.max_size {
             let (kind, max) = (self.group_type, self.settings.max_size);
-            let message = format!("The {kind} group has reached its maximum of {max} members (group.{kind}.max.size).");
+            let message =
+                format!("The {kind} group has reached its maximum of {max} members (group.{kind}.max.size).");
             return Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message));
         }
         let bytes = profile.bytes();
         check_size("member's subscription", bytes)?;
-        let growth = (id.len() + bytes).saturating_sub(old.map_or(0, |old| old.id.len() + old.profile().bytes()));
+        let growth =
+            (id.len() + bytes).saturating_sub(old.map_or(0, |old| old.id.len() + old.profile().bytes()));
         let members = usize::from(old.is_none());
-        ctx.admit(&self.id, &[(CoordinatorResource::Members, members), (CoordinatorResource::GroupBytes, growth)])?;
+        ctx.admit(
+            &self.id,
+            &[(CoordinatorResource::Members, members), (CoordinatorResource::GroupBytes, growth)],
+        )?;
 
         let needs_assignment = old.is_none_or(|old| !old.profile().is_assigned_like(&profile));
         if needs_assignment && old.is_some() {
@@ -289,7 +298,12 @@ impl ModernGroup {
     }
 
     /// Removes a member from the group and its indexes.
-    fn take_member(&mut self, ctx: &mut GroupContext, id: &str, deletes_records: bool) -> Option<Box<ModernMember>> {
+    fn take_member(
+        &mut self,
+        ctx: &mut GroupContext,
+        id: &str,
+        deletes_records: bool,
+    ) -> Option<Box<ModernMember>> {
         let mut member = self.members.remove(id)?;
         ctx.timers.cancel(member.timer.take());
         if let Some(instance_id) = &member.profile().instance_id {
@@ -336,7 +350,9 @@ impl ModernGroup {
 
     fn session_timeout_ms(&self, member: &ModernMember) -> u64 {
         let classic = member.profile().classic.as_ref();
-        classic.map_or(self.settings.session_timeout_ms, |classic| classic.session_timeout_ms.unsigned_abs().into())
+        classic.map_or(self.settings.session_timeout_ms, |classic| {
+            classic.session_timeout_ms.unsigned_abs().into()
+        })
     }
 
     /// Extends a member's session, and ensures that its timer covers both of its deadlines.

@@ -194,7 +194,9 @@ pub(super) fn task_offset_bytes(offsets: &[TaskOffset]) -> usize {
 }
 
 /// Groups sorted units by their source.
-pub(super) fn by_source<'a>(units: impl IntoIterator<Item = &'a WorkUnit>) -> Vec<(&'a WorkSource, Vec<i32>)> {
+pub(super) fn by_source<'a>(
+    units: impl IntoIterator<Item = &'a WorkUnit>,
+) -> Vec<(&'a WorkSource, Vec<i32>)> {
     let mut sources: Vec<(&WorkSource, Vec<i32>)> = Vec::new();
     for (source, index) in units {
         match sources.last_mut() {
@@ -221,7 +223,9 @@ pub(super) fn by_subtopology<'a>(
     is_active: bool,
 ) -> impl Iterator<Item = (Str, Vec<i32>)> {
     by_source(units).into_iter().filter_map(move |(source, partitions)| match (source, is_active) {
-        (WorkSource::Active(id), true) | (WorkSource::Standby(id), false) => Some((Str::from(&**id), partitions)),
+        (WorkSource::Active(id), true) | (WorkSource::Standby(id), false) => {
+            Some((Str::from(&**id), partitions))
+        }
         _ => None,
     })
 }

@@ -61,7 +61,9 @@ impl Group {
     /// Converts the group to a classic one for a new classic member, if the group is empty, or if the member replaces
     /// its last member of the consumer protocol.
     pub(super) fn downgrade_for(&mut self, ctx: &mut GroupContext, instance_id: Option<&str>) {
-        let Some(modern) = self.modern_mut().filter(|modern| modern.group_type != GroupType::Share) else { return };
+        let Some(modern) = self.modern_mut().filter(|modern| modern.group_type != GroupType::Share) else {
+            return;
+        };
         let replaced = modern.static_member(instance_id).map(|member| member.id.clone());
         if let Some(id) = replaced.filter(|id| modern.may_downgrade(ctx, Some(id))) {
             modern.remove_member(ctx, &id, None);
@@ -166,7 +168,9 @@ fn classic_member_of(member: &ModernMember, ctx: &GroupContext) -> Member {
         client_host: profile.client_host.clone(),
         session_timeout_ms: profile.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms),
         rebalance_timeout_ms: profile.rebalance_timeout_ms,
-        protocols: protocols.map(|protocol| (Arc::from(&*protocol.name), protocol.metadata.clone())).collect(),
+        protocols: protocols
+            .map(|protocol| (Arc::from(&*protocol.name), protocol.metadata.clone()))
+            .collect(),
         ..JoinGroupRequest::default()
     };
     let mut classic = Member::joining(member.id.clone(), &request, &ctx.config.limits);

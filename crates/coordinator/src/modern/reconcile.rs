@@ -36,7 +36,9 @@ impl ModernGroup {
         }
         let target = &member.target;
         // A standby task that becomes active stays until it can be promoted, and so keeps its state up to date.
-        let is_kept = |unit: &WorkUnit| target.contains(unit) || counterpart(unit, true).is_some_and(|active| target.contains(&active));
+        let is_kept = |unit: &WorkUnit| {
+            target.contains(unit) || counterpart(unit, true).is_some_and(|active| target.contains(&active))
+        };
         let lost: Vec<_> = member.assigned.extract_if(.., |unit, _| !is_kept(unit)).collect();
         let mut has_changed = !lost.is_empty();
         self.release_revoked(id);
@@ -62,7 +64,9 @@ impl ModernGroup {
 
     /// Frees the units that a member was revoking.
     pub(super) fn release_revoked(&mut self, id: &Arc<str>) {
-        let Some(member) = self.members.get_mut(id).filter(|member| !member.revoking.is_empty()) else { return };
+        let Some(member) = self.members.get_mut(id).filter(|member| !member.revoking.is_empty()) else {
+            return;
+        };
         member.rebalance_deadline = None;
         for unit in std::mem::take(&mut member.revoking).into_keys() {
             self.holders.remove(&(unit, id.clone()));
@@ -74,12 +78,16 @@ impl ModernGroup {
     pub(super) fn free_units<'a>(&'a self, member: &'a ModernMember) -> impl Iterator<Item = &'a WorkUnit> {
         let others = move |unit: WorkUnit| {
             let holders = self.holders.range((unit.clone(), Arc::default())..);
-            holders.take_while(move |(held, _)| *held == unit).map(|(_, id)| id).filter(move |id| **id != member.id)
+            holders
+                .take_while(move |(held, _)| *held == unit)
+                .map(|(_, id)| id)
+                .filter(move |id| **id != member.id)
         };
         // A process has one state directory per task.
         let runs_in_process = move |unit: WorkUnit| {
             let process = member.profile().process_id();
-            others(unit).any(|id| self.members.get(id).is_some_and(|other| other.profile().process_id() == process))
+            others(unit)
+                .any(|id| self.members.get(id).is_some_and(|other| other.profile().process_id() == process))
         };
         member.target.iter().filter(move |unit| !member.assigned.contains_key(*unit)).filter(move |unit| {
             let is_blocked = match unit.0 {

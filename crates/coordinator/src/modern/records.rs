@@ -82,11 +82,15 @@ pub fn is_modern_key(version: i16) -> bool {
 
 /// Encodes a record's key. Returns `None` for a classic group.
 pub(crate) fn encode_key(group: &Arc<str>, group_type: GroupType, part: &RecordPart) -> Option<Bytes> {
-    let is_same = |build: &PartBuilder| std::mem::discriminant(&build(Arc::default())) == std::mem::discriminant(part);
+    let is_same =
+        |build: &PartBuilder| std::mem::discriminant(&build(Arc::default())) == std::mem::discriminant(part);
     let (version, ..) = KEYS.iter().find(|(_, known, build)| *known == group_type && is_same(build))?;
     let group = text(group);
     Some(match part {
-        RecordPart::Regex(entry) | RecordPart::Member(entry) | RecordPart::Target(entry) | RecordPart::Current(entry) => {
+        RecordPart::Regex(entry)
+        | RecordPart::Member(entry)
+        | RecordPart::Target(entry)
+        | RecordPart::Current(entry) => {
             encode_payload(&ModernGroupEntryKey { group, entry: text(entry) }, *version)
         }
         RecordPart::ShareState(topic_id, partition) => {
@@ -131,7 +135,9 @@ impl ModernGroup {
         }
         parts.extend(self.regexes.keys().cloned().map(RecordPart::Regex));
         parts.extend(self.members.keys().flat_map(RecordPart::of_member));
-        parts.extend(self.share_states.keys().map(|(topic, partition)| RecordPart::ShareState(*topic, *partition)));
+        parts.extend(
+            self.share_states.keys().map(|(topic, partition)| RecordPart::ShareState(*topic, *partition)),
+        );
         parts
     }
 
@@ -139,7 +145,9 @@ impl ModernGroup {
     pub(crate) fn encode_value(&self, part: &RecordPart) -> Option<Bytes> {
         let (epoch, metadata_hash) = (self.epoch, self.metadata_hash);
         Some(match (part, self.group_type) {
-            (RecordPart::Epoch, GroupType::Share) => encode(&share::ShareGroupMetadataValue { epoch, metadata_hash }),
+            (RecordPart::Epoch, GroupType::Share) => {
+                encode(&share::ShareGroupMetadataValue { epoch, metadata_hash })
+            }
             (RecordPart::Epoch, GroupType::Streams) => {
                 let ready = self.streams.as_ref().filter(|state| state.is_ready());
                 encode(&streams::StreamsGroupMetadataValue {
@@ -164,7 +172,9 @@ impl ModernGroup {
             (RecordPart::Member(id), kind) => encode_profile(self.members.get(id)?.profile(), kind),
             (RecordPart::Target(id), kind) => encode_target(self.members.get(id)?, kind),
             (RecordPart::Current(id), kind) => encode_current(self.members.get(id)?, kind),
-            (RecordPart::ShareState(topic, partition), _) => encode(self.share_states.get(&(*topic, *partition))?),
+            (RecordPart::ShareState(topic, partition), _) => {
+                encode(self.share_states.get(&(*topic, *partition))?)
+            }
         })
     }
 
@@ -215,7 +225,8 @@ impl ModernGroup {
             }
             (RecordPart::TargetEpoch, _) => {
                 let value: consumer::ConsumerGroupTargetAssignmentMetadataValue = decode(value)?;
-                (self.assignment_epoch, self.assignment_timestamp_ms) = (value.assignment_epoch, value.assignment_timestamp);
+                (self.assignment_epoch, self.assignment_timestamp_ms) =
+                    (value.assignment_epoch, value.assignment_timestamp);
             }
             (RecordPart::Topology, _) => self.streams.get_or_insert_default().set_topology(value)?,
             (RecordPart::Description, _) => self.streams.get_or_insert_default().description = Some(value),
@@ -225,7 +236,9 @@ impl ModernGroup {
                 // Versions are local to a process, so the next heartbeat resolves the expression again.
                 self.regexes.insert(regex.clone(), ResolvedRegex { regex, topics, version: -1 });
             }
-            (RecordPart::ShareState(topic, partition), _) => self.set_share_state((topic, partition), Some(decode(value)?)),
+            (RecordPart::ShareState(topic, partition), _) => {
+                self.set_share_state((topic, partition), Some(decode(value)?))
+            }
             (RecordPart::Member(_) | RecordPart::Target(_) | RecordPart::Current(_), _) => {}
         }
         self.changed.clear();
@@ -239,7 +252,11 @@ impl ModernGroup {
             RecordPart::ShareState(topic, partition) => self.set_share_state((*topic, *partition), None),
             RecordPart::Description => self.streams.iter_mut().for_each(|streams| streams.description = None),
             // These are deleted only together with their member or group.
-            RecordPart::Epoch | RecordPart::Topology | RecordPart::Target(_) | RecordPart::TargetEpoch | RecordPart::Current(_) => {}
+            RecordPart::Epoch
+            | RecordPart::Topology
+            | RecordPart::Target(_)
+            | RecordPart::TargetEpoch
+            | RecordPart::Current(_) => {}
         }
         self.changed.clear();
     }
@@ -282,7 +299,11 @@ impl GroupCoordinator {
                 return self.load_group_tombstone(&id, group_type);
             }
             if let Some(group) = self.groups.get_mut(&id) {
-                group.modern_mut().filter(|modern| modern.group_type == group_type).into_iter().for_each(|modern| modern.load_tombstone(&part));
+                group
+                    .modern_mut()
+                    .filter(|modern| modern.group_type == group_type)
+                    .into_iter()
+                    .for_each(|modern| modern.load_tombstone(&part));
                 group.writes.unwritten.remove(&(group_type, part));
             }
             return;
@@ -317,12 +338,22 @@ fn encode_profile(profile: &MemberProfile, group_type: GroupType) -> Bytes {
             rebalance_timeout_ms,
             topology_epoch: own.topology_epoch,
             process_id: text(&own.process_id),
-            user_endpoint: own.endpoint.as_ref().map(|(host, port)| streams::Endpoint { host: text(host), port: *port }),
-            client_tags: own.tags.iter().map(|(key, value)| streams::KeyValue { key: text(key), value: text(value) }).collect(),
+            user_endpoint: own
+                .endpoint
+                .as_ref()
+                .map(|(host, port)| streams::Endpoint { host: text(host), port: *port }),
+            client_tags: own
+                .tags
+                .iter()
+                .map(|(key, value)| streams::KeyValue { key: text(key), value: text(value) })
+                .collect(),
         }),
-        (None, GroupType::Share) => {
-            encode(&share::ShareGroupMemberMetadataValue { rack_id, client_id, client_host, subscribed_topic_names })
-        }
+        (None, GroupType::Share) => encode(&share::ShareGroupMemberMetadataValue {
+            rack_id,
+            client_id,
+            client_host,
+            subscribed_topic_names,
+        }),
         (None, _) => encode(&consumer::ConsumerGroupMemberMetadataValue {
             instance_id,
             rack_id,
@@ -342,8 +373,19 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
     // The other two types have a subset of this one's fields, apart from those of Streams.
     let value = match group_type {
         GroupType::Share => {
-            let share::ShareGroupMemberMetadataValue { rack_id, client_id, client_host, subscribed_topic_names } = decode(value)?;
-            consumer::ConsumerGroupMemberMetadataValue { rack_id, client_id, client_host, subscribed_topic_names, ..Default::default() }
+            let share::ShareGroupMemberMetadataValue {
+                rack_id,
+                client_id,
+                client_host,
+                subscribed_topic_names,
+            } = decode(value)?;
+            consumer::ConsumerGroupMemberMetadataValue {
+                rack_id,
+                client_id,
+                client_host,
+                subscribed_topic_names,
+                ..Default::default()
+            }
         }
         GroupType::Streams => {
             let value: streams::StreamsGroupMemberMetadataValue = decode(value)?;
@@ -351,7 +393,11 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
                 topology_epoch: value.topology_epoch,
                 process_id: Arc::from(&*value.process_id),
                 endpoint: value.user_endpoint.map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port)),
-                tags: value.client_tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).collect(),
+                tags: value
+                    .client_tags
+                    .iter()
+                    .map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value)))
+                    .collect(),
             }));
             consumer::ConsumerGroupMemberMetadataValue {
                 instance_id: value.instance_id,
@@ -372,7 +418,9 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         topics: Arc::default(),
         regex: value.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty()).map(Arc::from),
-        assignor: Assignor::ALL.into_iter().find(|known| value.server_assignor.as_deref() == Some(known.name())),
+        assignor: Assignor::ALL
+            .into_iter()
+            .find(|known| value.server_assignor.as_deref() == Some(known.name())),
         classic: value.classic_member_metadata.map(Arc::new),
         streams: own,
     };
@@ -382,12 +430,17 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
 
 fn encode_target(member: &ModernMember, group_type: GroupType) -> Bytes {
     if group_type != GroupType::Streams {
-        let topics = by_topic(&member.target).map(|(topic_id, partitions)| consumer::TargetPartitions { topic_id, partitions });
-        return encode(&consumer::ConsumerGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() });
+        let topics = by_topic(&member.target)
+            .map(|(topic_id, partitions)| consumer::TargetPartitions { topic_id, partitions });
+        return encode(&consumer::ConsumerGroupTargetAssignmentMemberValue {
+            topic_partitions: topics.collect(),
+        });
     }
     let tasks = |is_active| {
         let tasks = by_subtopology(&member.target, is_active);
-        tasks.map(|(subtopology_id, partitions)| streams::TargetTaskIds { subtopology_id, partitions }).collect()
+        tasks
+            .map(|(subtopology_id, partitions)| streams::TargetTaskIds { subtopology_id, partitions })
+            .collect()
     };
     encode(&streams::StreamsGroupTargetAssignmentMemberValue {
         active_tasks: tasks(true),
@@ -401,7 +454,9 @@ fn decode_target(value: Bytes, group_type: GroupType) -> Option<HeldUnits> {
     if group_type == GroupType::Streams {
         let value: streams::StreamsGroupTargetAssignmentMemberValue = decode(value)?;
         for (role, all) in ROLES.into_iter().zip([value.active_tasks, value.standby_tasks]) {
-            all.iter().for_each(|tasks| hold(&mut target, role(Arc::from(&*tasks.subtopology_id)), &tasks.partitions, None, 0));
+            all.iter().for_each(|tasks| {
+                hold(&mut target, role(Arc::from(&*tasks.subtopology_id)), &tasks.partitions, None, 0)
+            });
         }
     } else {
         for topic in decode::<consumer::ConsumerGroupTargetAssignmentMemberValue>(value)?.topic_partitions {
@@ -414,7 +469,13 @@ fn decode_target(value: Bytes, group_type: GroupType) -> Option<HeldUnits> {
 const ROLES: [fn(Arc<str>) -> WorkSource; 2] = [WorkSource::Active, WorkSource::Standby];
 
 /// Adds units with their assignment epochs, or with the member's epoch if the record has none.
-fn hold(held: &mut HeldUnits, source: WorkSource, indexes: &[i32], epochs: Option<&[i32]>, member_epoch: i32) {
+fn hold(
+    held: &mut HeldUnits,
+    source: WorkSource,
+    indexes: &[i32],
+    epochs: Option<&[i32]>,
+    member_epoch: i32,
+) {
     let epochs = epochs.unwrap_or_default().iter().copied().chain(std::iter::repeat(member_epoch));
     held.extend(units_of(source, indexes).zip(epochs));
 }
@@ -432,7 +493,8 @@ fn encode_current(member: &ModernMember, group_type: GroupType) -> Bytes {
     };
     match group_type {
         GroupType::Share => {
-            let topics = by_topic(member.assigned.keys()).map(|(topic_id, partitions)| share::TopicPartitions { topic_id, partitions });
+            let topics = by_topic(member.assigned.keys())
+                .map(|(topic_id, partitions)| share::TopicPartitions { topic_id, partitions });
             encode(&share::ShareGroupCurrentMemberAssignmentValue {
                 member_epoch,
                 previous_member_epoch,
@@ -442,10 +504,17 @@ fn encode_current(member: &ModernMember, group_type: GroupType) -> Bytes {
         }
         GroupType::Streams => {
             let tasks = |held: &HeldUnits, is_active: bool| {
-                let tasks = by_subtopology(held.keys(), is_active).map(|(subtopology_id, partitions)| streams::TaskIds {
-                    assignment_epochs: epochs(held, WorkSource::Active(Arc::from(&*subtopology_id)), &partitions).filter(|_| is_active),
-                    subtopology_id,
-                    partitions,
+                let tasks = by_subtopology(held.keys(), is_active).map(|(subtopology_id, partitions)| {
+                    streams::TaskIds {
+                        assignment_epochs: epochs(
+                            held,
+                            WorkSource::Active(Arc::from(&*subtopology_id)),
+                            &partitions,
+                        )
+                        .filter(|_| is_active),
+                        subtopology_id,
+                        partitions,
+                    }
                 });
                 tasks.collect()
             };
@@ -488,18 +557,32 @@ fn decode_current(value: Bytes, group_type: GroupType) -> Option<(i32, i32, Held
         GroupType::Share => {
             let value: share::ShareGroupCurrentMemberAssignmentValue = decode(value)?;
             for topic in &value.assigned_partitions {
-                hold(&mut assigned, WorkSource::Topic(topic.topic_id), &topic.partitions, None, value.member_epoch);
+                hold(
+                    &mut assigned,
+                    WorkSource::Topic(topic.topic_id),
+                    &topic.partitions,
+                    None,
+                    value.member_epoch,
+                );
             }
             (value.member_epoch, value.previous_member_epoch)
         }
         GroupType::Streams => {
             let value: streams::StreamsGroupCurrentMemberAssignmentValue = decode(value)?;
             let revoked = [value.active_tasks_pending_revocation, value.standby_tasks_pending_revocation];
-            for (held, lists) in [(&mut assigned, [value.active_tasks, value.standby_tasks]), (&mut revoking, revoked)] {
+            for (held, lists) in
+                [(&mut assigned, [value.active_tasks, value.standby_tasks]), (&mut revoking, revoked)]
+            {
                 for (role, all) in ROLES.into_iter().zip(lists) {
                     for tasks in all {
                         let source = role(Arc::from(&*tasks.subtopology_id));
-                        hold(held, source, &tasks.partitions, tasks.assignment_epochs.as_deref(), value.member_epoch);
+                        hold(
+                            held,
+                            source,
+                            &tasks.partitions,
+                            tasks.assignment_epochs.as_deref(),
+                            value.member_epoch,
+                        );
                     }
                 }
             }
@@ -507,10 +590,19 @@ fn decode_current(value: Bytes, group_type: GroupType) -> Option<(i32, i32, Held
         }
         _ => {
             let value: consumer::ConsumerGroupCurrentMemberAssignmentValue = decode(value)?;
-            for (held, topics) in [(&mut assigned, value.assigned_partitions), (&mut revoking, value.partitions_pending_revocation)] {
+            for (held, topics) in [
+                (&mut assigned, value.assigned_partitions),
+                (&mut revoking, value.partitions_pending_revocation),
+            ] {
                 for topic in topics {
                     let source = WorkSource::Topic(topic.topic_id);
-                    hold(held, source, &topic.partitions, topic.assignment_epochs.as_deref(), value.member_epoch);
+                    hold(
+                        held,
+                        source,
+                        &topic.partitions,
+                        topic.assignment_epochs.as_deref(),
+                        value.member_epoch,
+                    );
                 }
             }
             (value.member_epoch, value.previous_member_epoch)

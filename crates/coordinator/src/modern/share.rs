@@ -31,7 +31,8 @@ impl GroupCoordinator {
         sender: &HeartbeatSender,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<ModernResponse, GroupError> {
-        let claim = MemberClaim { member_id: &request.member_id, instance_id: None, epoch: request.member_epoch };
+        let claim =
+            MemberClaim { member_id: &request.member_id, instance_id: None, epoch: request.member_epoch };
         let topics = request.subscribed_topic_names.as_deref();
         require(claim.epoch >= LEAVE_EPOCH, "MemberEpoch is invalid.")?;
         claim.validate(group_id, request.rack_id.as_deref())?;
@@ -72,7 +73,11 @@ impl GroupCoordinator {
 impl ModernGroup {
     /// Creates the missing states of a topic's partitions. Partitions that were added to a topic that the group already
     /// reads start at their beginning, because records may arrive before any member fetches.
-    pub(super) fn add_share_topic(&mut self, ctx: &mut GroupContext, topic: &TopicView) -> Result<(), GroupError> {
+    pub(super) fn add_share_topic(
+        &mut self,
+        ctx: &mut GroupContext,
+        topic: &TopicView,
+    ) -> Result<(), GroupError> {
         let last = self.share_states.range((topic.id, 0)..=(topic.id, i32::MAX)).next_back();
         let known = last.map_or(0, |((_, partition), _)| partition.saturating_add(1));
         let missing = known..topic.partitions;
@@ -82,7 +87,11 @@ impl ModernGroup {
         ctx.admit(&self.id, &[(CoordinatorResource::Offsets, missing.len())])?;
         let end_offset = if known == 0 { UNINITIALIZED } else { 0 };
         for partition in missing {
-            let state = ShareStateValue { create_timestamp: ctx.now.wall_ms, end_offset, ..ShareStateValue::default() };
+            let state = ShareStateValue {
+                create_timestamp: ctx.now.wall_ms,
+                end_offset,
+                ..ShareStateValue::default()
+            };
             self.set_share_state((topic.id, partition), Some(state));
         }
         self.recharge();
@@ -101,13 +110,21 @@ impl ModernGroup {
     }
 
     /// Returns a partition's state, which is created if necessary.
-    fn share_state(&mut self, ctx: &mut GroupContext, key: (TopicId, i32)) -> Result<ShareStateValue, GroupError> {
+    fn share_state(
+        &mut self,
+        ctx: &mut GroupContext,
+        key: (TopicId, i32),
+    ) -> Result<ShareStateValue, GroupError> {
         let topic = ctx.metadata.topic_by_id(key.0).ok_or(ErrorCode::UnknownTopicId)?;
         self.add_share_topic(ctx, &topic)?;
         Ok(self.share_states.get(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone())
     }
 
-    pub(super) fn open_share_state(&mut self, ctx: &mut GroupContext, call: &ShareStateCall) -> Result<ModernResponse, GroupError> {
+    pub(super) fn open_share_state(
+        &mut self,
+        ctx: &mut GroupContext,
+        call: &ShareStateCall,
+    ) -> Result<ModernResponse, GroupError> {
         let key = (call.topic_id, call.partition);
         let mut state = self.share_state(ctx, key)?;
         if call.state.leader_epoch < state.leader_epoch {
@@ -142,7 +159,8 @@ impl ModernGroup {
         offsets: &[(TopicId, i32, i64)],
     ) -> Result<ModernResponse, GroupError> {
         self.check_empty()?;
-        let states = offsets.iter().map(|(topic, partition, _)| self.share_state(ctx, (*topic, *partition)).map(drop));
+        let states =
+            offsets.iter().map(|(topic, partition, _)| self.share_state(ctx, (*topic, *partition)).map(drop));
         states.collect::<Result<(), _>>()?;
         for &(topic, partition, offset) in offsets {
             let old = self.share_state(ctx, (topic, partition))?;
@@ -161,7 +179,9 @@ impl ModernGroup {
 
     pub(super) fn delete_share_offsets(&mut self, topics: &[TopicId]) -> Result<ModernResponse, GroupError> {
         self.check_empty()?;
-        Ok(ModernResponse::ShareOffsetsDeleted(topics.iter().map(|topic| self.remove_share_topic(*topic)).collect()))
+        Ok(ModernResponse::ShareOffsetsDeleted(
+            topics.iter().map(|topic| self.remove_share_topic(*topic)).collect(),
+        ))
     }
 
     fn check_empty(&self) -> Result<(), GroupError> {
@@ -174,24 +194,30 @@ impl ModernGroup {
 
     /// Removes the states of a topic. Returns whether there were any.
     fn remove_share_topic(&mut self, topic: TopicId) -> bool {
-        let keys: Vec<_> = self.share_states.range((topic, 0)..=(topic, i32::MAX)).map(|(key, _)| *key).collect();
+        let keys: Vec<_> =
+            self.share_states.range((topic, 0)..=(topic, i32::MAX)).map(|(key, _)| *key).collect();
         keys.iter().for_each(|key| self.set_share_state(*key, None));
         self.recharge();
         !keys.is_empty()
     }
 
     pub(crate) fn remove_states_of_deleted_topics(&mut self, metadata: &dyn MetadataView) {
-        let topics = self.share_states.keys().filter(|(_, partition)| *partition == 0).map(|(topic, _)| *topic);
+        let topics =
+            self.share_states.keys().filter(|(_, partition)| *partition == 0).map(|(topic, _)| *topic);
         let deleted: Vec<_> = topics.filter(|topic| metadata.topic_by_id(*topic).is_none()).collect();
         for topic in deleted {
             self.remove_share_topic(topic);
         }
     }
 
-    pub(crate) fn share_progress<'a>(&'a self, metadata: &'a dyn MetadataView) -> impl Iterator<Item = ShareProgress> + 'a {
+    pub(crate) fn share_progress<'a>(
+        &'a self,
+        metadata: &'a dyn MetadataView,
+    ) -> impl Iterator<Item = ShareProgress> + 'a {
         self.share_states.iter().filter_map(|((topic, partition), state)| {
             let start_offset = state.pending.first().map_or(state.end_offset, |range| range.first_offset);
-            let incomplete: i64 = state.pending.iter().map(|range| range.last_offset - range.first_offset + 1).sum();
+            let incomplete: i64 =
+                state.pending.iter().map(|range| range.last_offset - range.first_offset + 1).sum();
             Some(ShareProgress {
                 topic: metadata.topic_by_id(*topic)?,
                 partition: *partition,

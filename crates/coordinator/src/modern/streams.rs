@@ -119,12 +119,16 @@ impl StreamsState {
     fn check_tasks(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
         let reported = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
         let mut reported = reported.into_iter().flatten().flatten().filter(|_| self.is_ready()).peekable();
-        let counts: Vec<i32> = if reported.peek().is_some() { self.task_counts().collect() } else { Vec::new() };
+        let counts: Vec<i32> =
+            if reported.peek().is_some() { self.task_counts().collect() } else { Vec::new() };
         for tasks in reported {
             let id = &tasks.subtopology_id;
             let count = self.subtopology(id).and_then(|(at, _)| counts.get(at));
             if count.is_none_or(|count| tasks.partitions.iter().any(|index| !(0..*count).contains(index))) {
-                return require(false, &format!("The member reports tasks of subtopology {id} that do not exist."));
+                return require(
+                    false,
+                    &format!("The member reports tasks of subtopology {id} that do not exist."),
+                );
             }
         }
         Ok(())
@@ -182,7 +186,11 @@ impl GroupCoordinator {
         if claim.epoch == 0 || has_changed || owned.is_some_and(|owned| !member.assigned.keys().eq(&owned)) {
             let tasks = |is_active| {
                 let tasks = by_subtopology(member.assigned.keys(), is_active);
-                Some(tasks.map(|(subtopology_id, partitions)| TaskIds { subtopology_id, partitions }).collect())
+                Some(
+                    tasks
+                        .map(|(subtopology_id, partitions)| TaskIds { subtopology_id, partitions })
+                        .collect(),
+                )
             };
             (response.active_tasks, response.standby_tasks) = (tasks(true), tasks(false));
             response.warmup_tasks = Some(Vec::new());
@@ -238,7 +246,8 @@ impl ModernGroup {
         let encoded = encode_payload(&request.topology_description, 0);
         check_size("topology description", encoded.len())?;
         ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, encoded.len())])?;
-        let streams = self.streams.as_mut().filter(|streams| streams.topology.epoch == request.topology_epoch);
+        let streams =
+            self.streams.as_mut().filter(|streams| streams.topology.epoch == request.topology_epoch);
         let message = format!("Topology epoch {} is not the group's.", request.topology_epoch);
         streams.ok_or(GroupError::new(ErrorCode::InvalidRequest, message))?.description = Some(encoded);
         self.changed.insert(RecordPart::Description);
@@ -247,7 +256,9 @@ impl ModernGroup {
     }
 
     fn note_shutdown(&mut self, request: &StreamsGroupHeartbeatRequest) {
-        if let Some(streams) = self.streams.as_mut().filter(|_| request.shutdown_application && !self.members.is_empty()) {
+        if let Some(streams) =
+            self.streams.as_mut().filter(|_| request.shutdown_application && !self.members.is_empty())
+        {
             streams.shutdown_by.get_or_insert_with(|| Arc::from(&*request.member_id));
         }
     }
@@ -259,7 +270,8 @@ impl ModernGroup {
             if let (Some(reported), Some(kept)) = (reported, member.task_offsets.get_mut(at))
                 && ctx.config.limits.has_room(CoordinatorResource::GroupBytes, task_offset_bytes(reported))
             {
-                let detached = |one: &TaskOffset| TaskOffset { subtopology_id: one.subtopology_id.detached(), ..*one };
+                let detached =
+                    |one: &TaskOffset| TaskOffset { subtopology_id: one.subtopology_id.detached(), ..*one };
                 *kept = reported.iter().map(detached).collect();
                 member.recharge();
             }
@@ -271,25 +283,35 @@ impl ModernGroup {
         let mut statuses = Vec::new();
         if own.topology_epoch < streams.topology.epoch {
             let (theirs, ours) = (own.topology_epoch, streams.topology.epoch);
-            let detail = format!("The member's topology epoch {theirs} is behind the group's topology epoch {ours}.");
+            let detail =
+                format!("The member's topology epoch {theirs} is behind the group's topology epoch {ours}.");
             statuses.push((StreamsStatus::StaleTopology, detail));
         }
         if self.epoch > self.assignment_epoch && member.assigned.is_empty() {
-            statuses.push((StreamsStatus::AssignmentDelayed, "The assignment waits for more members.".to_owned()));
+            statuses.push((
+                StreamsStatus::AssignmentDelayed,
+                "The assignment waits for more members.".to_owned(),
+            ));
         }
         statuses.extend(streams.configured.problem.clone());
         if let Some(by) = &streams.shutdown_by {
-            let detail = format!("Member {by} had a fatal error, and requested that the whole application shut down.");
+            let detail =
+                format!("Member {by} had a fatal error, and requested that the whole application shut down.");
             statuses.push((StreamsStatus::ShutdownApplication, detail));
         }
         let tags = self.settings.rack_aware_tags.iter().filter(|tag| !own.tags.contains_key(tag.as_str()));
         let missing: Vec<&str> = tags.map(String::as_str).collect();
         if !missing.is_empty() && api_version >= 1 {
-            let detail = format!("Standby tasks are spread by tags that the member lacks: set client.tag.NAME for {}.", missing.join(", "));
+            let detail = format!(
+                "Standby tasks are spread by tags that the member lacks: set client.tag.NAME for {}.",
+                missing.join(", ")
+            );
             statuses.push((StreamsStatus::MissingClientTags, detail));
         }
         let statuses = statuses.into_iter();
-        statuses.map(|(code, detail)| Status { status_code: code as i8, status_detail: Str::from(detail) }).collect()
+        statuses
+            .map(|(code, detail)| Status { status_code: code as i8, status_detail: Str::from(detail) })
+            .collect()
     }
 
     /// Returns the partitions behind each member's `application.server`, for interactive queries.
@@ -299,7 +321,8 @@ impl ModernGroup {
             for (id, tasks) in by_subtopology(member.assigned.keys(), is_active) {
                 for topic in streams.subtopology(&id).into_iter().flat_map(|(_, one)| inputs(one)) {
                     let count = streams.configured.counts.get(topic).copied().unwrap_or(0);
-                    let partitions: Vec<i32> = tasks.iter().copied().take_while(|index| *index < count).collect();
+                    let partitions: Vec<i32> =
+                        tasks.iter().copied().take_while(|index| *index < count).collect();
                     if !partitions.is_empty() {
                         topics.push(TopicPartition { topic: topic.clone(), partitions });
                     }
@@ -321,7 +344,9 @@ impl ModernGroup {
     /// The `sticky` assignor. Active tasks are balanced like partitions, with the processes that have a task's state in
     /// the role of its racks.
     pub(super) fn assign_tasks(&self) -> TargetAssignment {
-        let Some(streams) = self.streams.as_ref().filter(|_| !self.members.is_empty()) else { return Vec::new() };
+        let Some(streams) = self.streams.as_ref().filter(|_| !self.members.is_empty()) else {
+            return Vec::new();
+        };
         // Alternate between processes, so that a few tasks do not all go to the threads of one.
         let mut threads: BTreeMap<&str, usize> = BTreeMap::new();
         let ranked = self.members.values().map(|member| {
@@ -339,13 +364,19 @@ impl ModernGroup {
         };
 
         let mut topics: Vec<PoolTopic> = (streams.task_counts().enumerate())
-            .map(|(number, partitions)| PoolTopic { number, partitions, racks: vec![Vec::new(); partitions.unsigned_abs() as usize] })
+            .map(|(number, partitions)| PoolTopic {
+                number,
+                partitions,
+                racks: vec![Vec::new(); partitions.unsigned_abs() as usize],
+            })
             .collect();
         let mut with_state = Vec::new();
         for member in &members {
             let tasks = [numbered(member, false), numbered(member, true)].concat();
             for (number, index) in &tasks {
-                let racks = topics.get_mut(*number).and_then(|topic| topic.racks.get_mut(usize::try_from(*index).ok()?));
+                let racks = topics
+                    .get_mut(*number)
+                    .and_then(|topic| topic.racks.get_mut(usize::try_from(*index).ok()?));
                 racks.into_iter().for_each(|racks| racks.push(member.profile().process_id().to_owned()));
             }
             with_state.push(tasks);
@@ -357,28 +388,43 @@ impl ModernGroup {
         let pool = TopicPool { members: (0..members.len()).collect(), topics };
         let active = Assignor::Uniform.assign(&inputs.collect::<Vec<_>>(), &[pool]);
 
-        let standby_members = members.iter().zip(&active).zip(with_state).map(|((member, active), previous)| {
-            let tag = |name: &String| Some(&**member.profile().streams.as_ref()?.tags.get(name.as_str())?);
-            let tags = self.settings.rack_aware_tags.iter().map(tag).collect();
-            StandbyMember { process: member.profile().process_id(), tags, active, previous }
-        });
+        let standby_members =
+            members.iter().zip(&active).zip(with_state).map(|((member, active), previous)| {
+                let tag =
+                    |name: &String| Some(&**member.profile().streams.as_ref()?.tags.get(name.as_str())?);
+                let tags = self.settings.rack_aware_tags.iter().map(tag).collect();
+                StandbyMember { process: member.profile().process_id(), tags, active, previous }
+            });
         let all = &streams.topology.subtopologies;
-        let is_stateful = |number: usize| all.get(number).is_some_and(|one| !one.state_changelog_topics.is_empty());
-        let standby = assign_standbys(&standby_members.collect::<Vec<_>>(), is_stateful, self.settings.standby_replicas);
+        let is_stateful =
+            |number: usize| all.get(number).is_some_and(|one| !one.state_changelog_topics.is_empty());
+        let standby = assign_standbys(
+            &standby_members.collect::<Vec<_>>(),
+            is_stateful,
+            self.settings.standby_replicas,
+        );
 
         let ids: Vec<Arc<str>> = all.iter().map(|one| Arc::from(&*one.subtopology_id)).collect();
         let units = |tasks: &[NumberedPartition], role: fn(Arc<str>) -> WorkSource| -> Vec<WorkUnit> {
-            tasks.iter().filter_map(|(number, index)| Some((role(ids.get(*number)?.clone()), *index))).collect()
+            tasks
+                .iter()
+                .filter_map(|(number, index)| Some((role(ids.get(*number)?.clone()), *index)))
+                .collect()
         };
         let targets = members.iter().zip(active.iter().zip(&standby)).map(|(member, (active, standby))| {
-            let target = units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
+            let target =
+                units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
             (member.id.clone(), target.collect())
         });
         targets.collect()
     }
 }
 
-fn validate(group_id: &str, claim: MemberClaim<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+fn validate(
+    group_id: &str,
+    claim: MemberClaim<'_>,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), GroupError> {
     claim.validate(group_id, request.rack_id.as_deref())?;
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     if claim.epoch == 0 {
@@ -388,7 +434,10 @@ fn validate(group_id: &str, claim: MemberClaim<'_>, request: &StreamsGroupHeartb
     }
     let is_consistent = tasks.iter().all(|other| other.is_some() == request.active_tasks.is_some());
     require(is_consistent, "If one task-type is non-null, all must be non-null.")?;
-    require(request.topology.is_some() == (claim.epoch == 0), "Topology must be provided when (re-)joining, and only then.")
+    require(
+        request.topology.is_some() == (claim.epoch == 0),
+        "Topology must be provided when (re-)joining, and only then.",
+    )
 }
 
 /// Validates a topology, and returns its record value.
@@ -418,7 +467,12 @@ fn updated_profile(
     request: &StreamsGroupHeartbeatRequest,
 ) -> MemberProfile {
     let mut profile = old.map(|old| old.profile().clone()).unwrap_or_default();
-    profile.update(sender, request.instance_id.as_deref(), request.rack_id.as_deref(), request.rebalance_timeout_ms);
+    profile.update(
+        sender,
+        request.instance_id.as_deref(),
+        request.rack_id.as_deref(),
+        request.rebalance_timeout_ms,
+    );
     let mut streams = profile.streams.as_deref().cloned().unwrap_or_default();
     if let Some(topology) = &request.topology {
         streams.topology_epoch = topology.epoch;
@@ -427,7 +481,8 @@ fn updated_profile(
         streams.process_id = Arc::from(&**process_id);
     }
     if request.user_endpoint.is_some() || request.member_epoch == 0 {
-        streams.endpoint = request.user_endpoint.as_ref().map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port));
+        streams.endpoint =
+            request.user_endpoint.as_ref().map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
         streams.tags = tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).collect();

@@ -65,7 +65,8 @@ impl ModernGroup {
             alike.entry((&member.profile().topics, &member.profile().regex)).or_default().push(at);
         }
         let subscriptions = alike.into_iter().map(|((names, regex), members)| {
-            let matched = regex.iter().filter_map(|regex| self.regexes.get(regex)).flat_map(|found| &found.topics);
+            let matched =
+                regex.iter().filter_map(|regex| self.regexes.get(regex)).flat_map(|found| &found.topics);
             (names.iter().chain(matched).cloned().collect(), members)
         });
         subscriptions.collect()
@@ -132,7 +133,8 @@ impl ModernGroup {
                 self.changed.insert(RecordPart::Target(id));
             }
         }
-        let used: BTreeSet<_> = self.members.values().filter_map(|member| member.profile().regex.as_ref()).collect();
+        let used: BTreeSet<_> =
+            self.members.values().filter_map(|member| member.profile().regex.as_ref()).collect();
         let unused = self.regexes.extract_if(.., |regex, _| !used.contains(regex));
         self.changed.extend(unused.map(|(regex, _)| RecordPart::Regex(regex)));
         self.metadata_hash = self.hash(&*ctx.metadata);
@@ -151,7 +153,8 @@ impl ModernGroup {
 
     fn assign_partitions(&mut self, ctx: &mut GroupContext) -> Result<TargetAssignment, GroupError> {
         let metadata = ctx.metadata.clone();
-        let topics: Vec<TopicView> = self.subscribed_topics().iter().filter_map(|name| metadata.topic(name)).collect();
+        let topics: Vec<TopicView> =
+            self.subscribed_topics().iter().filter_map(|name| metadata.topic(name)).collect();
         self.admit_units(ctx, topics.iter().map(|topic| topic.partitions.unsigned_abs() as usize).sum())?;
         if self.group_type == GroupType::Share {
             topics.iter().try_for_each(|topic| self.add_share_topic(ctx, topic))?;
@@ -168,13 +171,15 @@ impl ModernGroup {
         let has_racks = self.has_racks();
         let mut pools: BTreeMap<Vec<usize>, Vec<PoolTopic>> = BTreeMap::new();
         for (number, topic) in topics.iter().enumerate() {
-            let racks = (0..topic.partitions).filter(|_| has_racks).map(|index| metadata.racks(topic.id, index));
+            let racks =
+                (0..topic.partitions).filter(|_| has_racks).map(|index| metadata.racks(topic.id, index));
             let pool = pools.entry(subscribed_by.remove(&*topic.name).unwrap_or_default()).or_default();
             pool.push(PoolTopic { number, partitions: topic.partitions, racks: racks.collect() });
         }
         let pools: Vec<TopicPool> = (pools.into_iter())
             .map(|(subscribers, topics)| {
-                let members = subscribers.iter().filter_map(|at| subscriptions.get(*at)).flat_map(|(_, of)| of);
+                let members =
+                    subscribers.iter().filter_map(|at| subscriptions.get(*at)).flat_map(|(_, of)| of);
                 let mut members: Vec<usize> = members.copied().collect();
                 members.sort_unstable();
                 TopicPool { members, topics }
@@ -186,7 +191,8 @@ impl ModernGroup {
         let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).collect();
         let inputs: Vec<AssignorMember> = (members.iter())
             .map(|member| {
-                let previous = member.target.iter().filter_map(|(source, index)| Some((*numbers.get(source)?, *index)));
+                let previous =
+                    member.target.iter().filter_map(|(source, index)| Some((*numbers.get(source)?, *index)));
                 AssignorMember { rack: member.profile().rack_id.clone(), previous: previous.collect() }
             })
             .collect();
@@ -195,7 +201,9 @@ impl ModernGroup {
             _ => self.assignor(ctx).assign(&inputs, &pools),
         };
         let targets = members.iter().zip(assignment).map(|(member, partitions)| {
-            let units = partitions.into_iter().filter_map(|(number, index)| Some((sources.get(number)?.clone(), index)));
+            let units = partitions
+                .into_iter()
+                .filter_map(|(number, index)| Some((sources.get(number)?.clone(), index)));
             (member.id.clone(), units.collect())
         });
         Ok(targets.collect())

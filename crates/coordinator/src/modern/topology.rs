@@ -43,7 +43,10 @@ pub(super) struct ConfiguredTopology {
 
 /// Returns the topics that a subtopology reads.
 pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
-    subtopology.source_topics.iter().chain(subtopology.repartition_source_topics.iter().map(|topic| &topic.name))
+    subtopology
+        .source_topics
+        .iter()
+        .chain(subtopology.repartition_source_topics.iter().map(|topic| &topic.name))
 }
 
 fn internal_topics(topology: &Topology) -> impl Iterator<Item = &TopicInfo> {
@@ -70,7 +73,10 @@ pub(super) fn validate(topology: &Topology) -> Result<(), GroupError> {
     for one in all {
         let id = &one.subtopology_id;
         if let Some(topic) = one.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
-            return invalid(format!("Changelog topic {} must have an undefined partition count.", topic.name));
+            return invalid(format!(
+                "Changelog topic {} must have an undefined partition count.",
+                topic.name
+            ));
         }
         require(
             one.source_topic_regex.is_empty(),
@@ -82,18 +88,23 @@ pub(super) fn validate(topology: &Topology) -> Result<(), GroupError> {
         if inputs(one).next().is_none() {
             return invalid(format!("No source topics found for subtopology {id}."));
         }
-        let is_within = |indexes: &[i16], count| indexes.iter().all(|at| usize::try_from(*at).is_ok_and(|at| at < count));
+        let is_within =
+            |indexes: &[i16], count| indexes.iter().all(|at| usize::try_from(*at).is_ok_and(|at| at < count));
         if !one.copartition_groups.iter().all(|group| {
             is_within(&group.source_topics, one.source_topics.len())
                 && is_within(&group.repartition_source_topics, one.repartition_source_topics.len())
         }) {
-            return invalid(format!("A copartition group of subtopology {id} names a topic that it does not read."));
+            return invalid(format!(
+                "A copartition group of subtopology {id} names a topic that it does not read."
+            ));
         }
     }
     let mut counts = all.iter().flat_map(|one| &one.source_topics).map(|name| (name.clone(), 1)).collect();
     count_repartition_topics(topology, &mut counts);
     match all.iter().flat_map(inputs).find(|name| !counts.contains_key(*name)) {
-        Some(name) => invalid(format!("No source topic determines the partition count of repartition topic {name}.")),
+        Some(name) => {
+            invalid(format!("No source topic determines the partition count of repartition topic {name}."))
+        }
         None => Ok(()),
     }
 }
@@ -106,7 +117,9 @@ pub(super) fn task_count(subtopology: &Subtopology, counts: &PartitionCounts) ->
 /// A repartition topic without a fixed count gets the task count of the subtopology that writes it.
 fn count_repartition_topics(topology: &Topology, counts: &mut PartitionCounts) {
     let fixed = topology.subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
-    counts.extend(fixed.filter(|topic| topic.partitions > 0).map(|topic| (topic.name.clone(), topic.partitions)));
+    counts.extend(
+        fixed.filter(|topic| topic.partitions > 0).map(|topic| (topic.name.clone(), topic.partitions)),
+    );
     let mut open: Vec<&Subtopology> = topology.subtopologies.iter().collect();
     loop {
         let before = open.len();
@@ -134,7 +147,8 @@ fn copartition(topology: &Topology, counts: &mut PartitionCounts) -> Result<(), 
                 .partition(|topic| topic.partitions > 0);
             let sources = group.source_topics.iter().filter_map(|index| one.source_topics.get(at(index)));
             let given = sources.chain(fixed.iter().map(|topic| &topic.name));
-            let given: BTreeMap<&Str, i32> = given.filter_map(|name| Some((name, *counts.get(name)?))).collect();
+            let given: BTreeMap<&Str, i32> =
+                given.filter_map(|name| Some((name, *counts.get(name)?))).collect();
             let first = given.first_key_value().map(|(name, count)| (*name, *count));
             if let Some((name, count)) = first
                 && let Some((other, other_count)) = given.iter().find(|(_, other)| **other != count)
@@ -156,11 +170,16 @@ fn copartition(topology: &Topology, counts: &mut PartitionCounts) -> Result<(), 
 
 /// Applies a valid topology to the existing topics.
 pub(super) fn configure(topology: &Topology, metadata: &dyn MetadataView) -> ConfiguredTopology {
-    try_configure(topology, metadata)
-        .unwrap_or_else(|problem| ConfiguredTopology { problem: Some(problem), ..ConfiguredTopology::default() })
+    try_configure(topology, metadata).unwrap_or_else(|problem| ConfiguredTopology {
+        problem: Some(problem),
+        ..ConfiguredTopology::default()
+    })
 }
 
-fn try_configure(topology: &Topology, metadata: &dyn MetadataView) -> Result<ConfiguredTopology, TopologyProblem> {
+fn try_configure(
+    topology: &Topology,
+    metadata: &dyn MetadataView,
+) -> Result<ConfiguredTopology, TopologyProblem> {
     let (mut counts, mut absent) = (PartitionCounts::new(), BTreeSet::new());
     for name in topology.subtopologies.iter().flat_map(|one| &one.source_topics) {
         match metadata.topic(name) {

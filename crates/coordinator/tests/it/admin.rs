@@ -42,6 +42,7 @@ fn a_stable_group_is_described_in_full() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
     let mut description = GroupDescription {
+        other_type: None,
         error: ErrorCode::None,
         group_id: GROUP.into(),
         state: Some(GroupState::Stable),
@@ -75,6 +76,7 @@ fn a_stable_group_is_described_in_full() {
 fn an_unknown_group_is_dead_and_from_version_6_an_error() {
     let mut h = Harness::new();
     let description = |error| GroupDescription {
+        other_type: None,
         error,
         group_id: "no".into(),
         state: Some(GroupState::Dead),

@@ -217,6 +217,7 @@ pub fn commit(member: &str, generation: i32, offset: i64) -> OffsetCommitRequest
 
 pub fn fetch_request() -> GroupRequest {
     GroupRequest::OffsetFetch(OffsetFetchRequest {
+        member: None,
         group_id: GROUP.into(),
         topics: Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() }]),
         require_stable: true,

@@ -446,7 +446,7 @@ impl World {
                 };
                 let topics = (!all).then(|| vec![topic("t"), topic("u")]);
                 let group_id = GROUPS[group].into();
-                let request = OffsetFetchRequest { group_id, topics, require_stable: true };
+                let request = OffsetFetchRequest { member: None, group_id, topics, require_stable: true };
                 self.send(None, GroupRequest::OffsetFetch(request));
             }
             Step::DeleteOffsets { group } => {

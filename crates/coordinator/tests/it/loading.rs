@@ -164,7 +164,8 @@ fn resigning_fails_all_pending_requests() {
     let request = OffsetCommitRequest { group_id: "other".into(), ..commit("", -1, 5) };
     h.send(GroupRequest::OffsetCommit(request));
     let written = h.last();
-    let request = OffsetFetchRequest { group_id: "other".into(), topics: None, require_stable: false };
+    let request =
+        OffsetFetchRequest { member: None, group_id: "other".into(), topics: None, require_stable: false };
     assert_eq!(h.send(GroupRequest::OffsetFetch(request)), []);
     assert!(h.coordinator.has_writes());
     let error = ErrorCode::NotCoordinator;

@@ -207,7 +207,8 @@ fn all_offsets_are_fetched_by_topic() {
     request.topics.push(OffsetCommitTopic { topic: "a".into(), ..request.topics[0].clone() });
     let actions = h.send(GroupRequest::OffsetCommit(request));
     h.persist_all(actions);
-    let fetch = OffsetFetchRequest { group_id: GROUP.into(), topics: None, require_stable: false };
+    let fetch =
+        OffsetFetchRequest { member: None, group_id: GROUP.into(), topics: None, require_stable: false };
     let topic = |name: &str| OffsetFetchTopic {
         topic: name.into(),
         partitions: vec![(0, Some(value(5)))],
@@ -236,6 +237,7 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
     for (topic_id, shown) in [(TopicId::ZERO, true), (id(1), true), (id(2), false)] {
         let requested = TopicPartitions { topic: "t".into(), topic_id, partitions: vec![0] };
         let request = OffsetFetchRequest {
+            member: None,
             group_id: GROUP.into(),
             topics: Some(vec![requested]),
             require_stable: false,

@@ -77,8 +77,12 @@ fn unstable_offsets_are_looked_up() {
         partitions: (0..1_000_000).rev().collect(),
         ..Default::default()
     };
-    let fetch =
-        OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![requested]), require_stable: true };
+    let fetch = OffsetFetchRequest {
+        member: None,
+        group_id: GROUP.into(),
+        topics: Some(vec![requested]),
+        require_stable: true,
+    };
     let began = std::time::Instant::now();
     let replies = h.send(GroupRequest::OffsetFetch(fetch));
     assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());

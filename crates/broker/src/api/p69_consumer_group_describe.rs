@@ -1,0 +1,51 @@
+//! ConsumerGroupDescribe (69), versions 0 and 1: returns the epochs, members and assignments of consumer groups.
+//!
+//! A group of another type gets `GROUP_ID_NOT_FOUND`, and one with topics that the client may not describe gets
+//! `TOPIC_AUTHORIZATION_FAILED`. Duplicate groups are listed again, up to a limit.
+
+use std::sync::Arc;
+
+use chronik_access::ResourceKind;
+use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
+use chronik_protocol::messages::consumer_group_describe::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
+};
+
+use super::modern_groups::{describe, failure, may_see, wire_error};
+use crate::access::RequestContext;
+use crate::call::Call;
+use crate::groups::{Groups, ModernResult};
+use crate::outcome::Outcome;
+
+pub(crate) fn handle(
+    call: &Call<'_>,
+    request: ConsumerGroupDescribeRequest,
+    groups: &Arc<Groups>,
+) -> Outcome {
+    let (operation, with_operations) =
+        (ModernOperation::DescribeConsumer, request.include_authorized_operations);
+    describe(call, groups, (GroupType::Consumer, operation), request.group_ids, move |requester, results| {
+        let groups = results.into_iter().map(|(group_id, result)| match visible(requester, result) {
+            Ok(group) => DescribedGroup {
+                authorized_operations: requester.operations(ResourceKind::Group, &group_id, with_operations),
+                ..group
+            },
+            Err(error) => {
+                let (error_code, error_message) = wire_error(error);
+                DescribedGroup { group_id, error_code, error_message, ..DescribedGroup::default() }
+            }
+        });
+        ConsumerGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 }
+    })
+}
+
+fn visible(requester: RequestContext<'_>, result: ModernResult) -> Result<DescribedGroup, GroupError> {
+    let Ok(ModernResponse::ConsumerDescription(group)) = result else { return Err(failure(result)) };
+    let topics = group.members.iter().flat_map(|member| {
+        let assigned =
+            member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);
+        assigned.map(|topic| &topic.topic_name)
+    });
+    may_see(requester, topics)?;
+    Ok(*group)
+}

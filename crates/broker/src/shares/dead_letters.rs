@@ -1,0 +1,220 @@
+//! Writes rejected and undeliverable records to a share group's dead-letter topic (KIP-1191).
+//!
+//! A record stays incomplete until its dead letter is durable, so a failover can repeat the letter but not lose it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_config::TopicConfig;
+use chronik_coordinator::share_partition::{DeadLetterCause, DeliveryRange};
+use chronik_meta::Topic;
+use chronik_protocol::Str;
+use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
+
+use super::acquire::read_batches;
+use super::{LedSharePartition, ShareGroups};
+use crate::audit_topic::append_at_leader;
+
+/// The topic config that allows dead letters.
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+/// The backoff after a failed write.
+const RETRY: Duration = Duration::from_millis(500);
+/// How much of the log one step reads.
+const READ_BYTES: usize = 1 << 20;
+/// The maximum size of a batch of dead letters, unless it has only one.
+const BATCH_BYTES: usize = 256 << 10;
+/// An upper bound on the size of a letter's own headers and of its batch's header, excluding the group id.
+const OVERHEAD_BYTES: usize = 1_024;
+
+impl ShareGroups {
+    /// Writes dead letters until there are none, or the partition is closed.
+    pub(super) async fn write_dead_letters(self: Arc<Self>, led: Arc<LedSharePartition>) {
+        while let Some((Some((range, cause, name, copies)), _)) = led.change(|loaded| {
+            let (range, cause) = loaded.machine.next_dead_letters()?;
+            let config = &loaded.config;
+            Some((
+                range,
+                cause,
+                config.errors_deadletterqueue_topic_name.clone(),
+                config.errors_deadletterqueue_copy_record_enable,
+            ))
+        }) {
+            let (group, topic, partition) = (&led.group, &led.partition.topic, led.partition.index);
+            let may_log = || self.log_line.allow(self.groups.node.now_ms());
+            let last = match self.dead_letter_topic(&name).await {
+                Ok(target) => {
+                    match self.write_next(&led, &target, DeadLetters { range, cause, copies }).await {
+                        Ok(last) => last,
+                        Err(error) => {
+                            if let Some(suppressed) = may_log() {
+                                tracing::warn!(suppressed, ?group, %topic, partition, dead_letter_topic = name, error, "failed to write dead letters; retrying");
+                            }
+                            tokio::time::sleep(RETRY).await;
+                            continue;
+                        }
+                    }
+                }
+                // As in Kafka, a wrong config does not stop the group.
+                Err(remedy) => {
+                    if let Some(suppressed) = may_log() {
+                        tracing::error!(suppressed, ?group, %topic, partition, first = range.first, last = range.last, dead_letter_topic = name, remedy, "archived records without dead letters");
+                    }
+                    self.counters.dead_letters_dropped.inc_by(range.last.abs_diff(range.first) + 1);
+                    range.last
+                }
+            };
+            led.change(|loaded| loaded.machine.complete_dead_letters(range.first, last));
+        }
+    }
+
+    /// Returns the dead-letter topic, or how to fix the configuration. Creates the topic if the settings allow it.
+    async fn dead_letter_topic(&self, name: &str) -> Result<Arc<Topic>, String> {
+        let settings = self.groups.settings.now();
+        let prefix = &settings.config.errors_deadletterqueue_topic_name_prefix;
+        if !name.starts_with(prefix) {
+            return Err(format!(
+                "use a topic whose name starts with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
+            ));
+        }
+        let find = || {
+            self.groups
+                .metadata
+                .image()
+                .topic(name)
+                .filter(|topic| topic.configs.get(ENABLE).is_some_and(|value| value == "true"))
+                .cloned()
+        };
+        if find().is_none() {
+            self.administration.catch_up().await;
+            if settings.config.errors_deadletterqueue_auto_create_topics_enable {
+                let configs = BTreeMap::from([(ENABLE.to_owned(), "true".to_owned())]);
+                let created = self.administration.create_topics_with(vec![Str::from(name)], &configs).await;
+                self.audit.record(&self.audit.by_node(), created);
+            }
+        }
+        find().ok_or_else(|| format!("create the topic, and set {ENABLE}=true on it"))
+    }
+
+    /// Writes one batch of letters from the start of the range. Returns the last offset that it covers.
+    async fn write_next(
+        &self,
+        led: &Arc<LedSharePartition>,
+        target: &Topic,
+        letters: DeadLetters,
+    ) -> Result<i64, String> {
+        let groups = &self.groups;
+        let max_bytes =
+            TopicConfig::resolve(&target.configs, &groups.settings.now().settings).max_message_bytes;
+        let limits = (usize::try_from(max_bytes).unwrap_or(0), groups.settings.fixed.max_decompressed_bytes);
+        let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
+        let built = tokio::task::spawn_blocking(move || letters.build(&source, limits, wall_ms)).await;
+        let (builder, last) = built.map_err(|error| error.to_string())??;
+        let count = builder.count();
+        if count > 0 {
+            let index =
+                led.partition.index % i32::try_from(target.partitions.len()).unwrap_or(i32::MAX).max(1);
+            let leader = target.partitions.get(index).map_or(-1, |partition| partition.leader);
+            let batch = builder.finish().map_err(|error| error.to_string())?;
+            append_at_leader(
+                &groups.node,
+                &groups.replicas,
+                &self.peers,
+                leader,
+                (&target.name, index),
+                batch,
+            )
+            .await?;
+            self.counters.dead_letters.inc_by(count as u64);
+        }
+        Ok(last)
+    }
+}
+
+/// Records that get dead letters.
+#[derive(Clone, Copy)]
+struct DeadLetters {
+    range: DeliveryRange,
+    cause: DeadLetterCause,
+    /// Whether a letter has its record's key, value and headers.
+    copies: bool,
+}
+
+impl DeadLetters {
+    /// Builds a batch of at most `max_bytes`, and returns it with the last offset that it covers. Records that were
+    /// deleted meanwhile get no letter.
+    fn build(
+        self,
+        led: &LedSharePartition,
+        (max_bytes, max_decompressed): (usize, usize),
+        wall_ms: i64,
+    ) -> Result<(BatchBuilder, i64), String> {
+        let (log, range) = (&led.partition.log, self.range);
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        let from = range.first.max(log.log_start_offset());
+        let read =
+            |bound, max_bytes, at_least_one| read_batches(log, (from, bound), max_bytes, at_least_one, false);
+        let (bytes, next_offset) = match read(range.last + 1, READ_BYTES, false) {
+            _ if from > range.last => (Bytes::new(), from),
+            Ok((_, next_offset)) if next_offset <= from => {
+                read(i64::MAX, 0, true).map_err(|error| error.name())?
+            }
+            result => result.map_err(|error| error.name())?,
+        };
+        for batch in Batches::new(&bytes) {
+            let records = batch
+                .map_err(|error| error.to_string())?
+                .records(max_decompressed)
+                .map_err(|error| error.to_string())?;
+            for record in &records {
+                let record = record.map_err(|error| error.to_string())?;
+                if !(from..=range.last).contains(&record.offset) {
+                    continue;
+                }
+                let own = OVERHEAD_BYTES + led.group.len();
+                let fits = own + record.encoded_size() <= max_bytes;
+                let size = own + if self.copies && fits { record.encoded_size() } else { 0 };
+                if !builder.is_empty() && builder.size() + size > max_bytes.min(BATCH_BYTES) {
+                    return Ok((builder, record.offset - 1));
+                }
+                self.append(&mut builder, led, &record, fits, wall_ms)?;
+            }
+        }
+        Ok((builder, if next_offset > from { range.last.min(next_offset - 1) } else { range.last }))
+    }
+
+    fn append(
+        self,
+        builder: &mut BatchBuilder,
+        led: &LedSharePartition,
+        record: &Record<'_>,
+        fits: bool,
+        wall_ms: i64,
+    ) -> Result<(), String> {
+        let cause = match self.cause {
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+        };
+        let omission = if self.copies && !fits {
+            " The record was not copied: it exceeds this topic's max.message.bytes."
+        } else {
+            ""
+        };
+        let own = [
+            ("__dlq.errors.topic", led.partition.topic.to_string()),
+            ("__dlq.errors.partition", led.partition.index.to_string()),
+            ("__dlq.errors.offset", record.offset.to_string()),
+            ("__dlq.errors.group", led.group.to_string()),
+            ("__dlq.errors.delivery.count", self.range.deliveries.to_string()),
+            ("__dlq.errors.message", format!("{cause}{omission}")),
+        ];
+        let copied = (self.copies && fits).then_some(record);
+        let headers =
+            copied.into_iter().flat_map(|record| record.headers).map(|header| (header.key, header.value));
+        let headers: Vec<_> =
+            headers.chain(own.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())))).collect();
+        let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
+        builder.append(wall_ms, key, value, &headers).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,228 @@
+//! The task of one share-partition. It opens the state at the group coordinator, stores its changes, expires locks and
+//! writes dead letters. It ends when the partition is idle, or when another leader or an operator takes over the state.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::{ErrorCode, Transport};
+use chronik_config::{GroupConfig, ShareOffsetReset};
+use chronik_coordinator::share_partition::{DeliveryRules, SharePartition};
+use chronik_coordinator::{ModernOperation, ModernResponse};
+use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateResult, ShareStateValue};
+use chronik_protocol::{Str, decode_payload, encode_payload};
+use tokio::task::JoinHandle;
+
+use super::partition::LoadedShareState;
+use super::{LedSharePartition, ShareGroups};
+use crate::node_calls::SHARE_STATE;
+use crate::topic_names::OFFSETS_TOPIC;
+
+/// How often the task checks leadership and configs when nothing else wakes it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A partition without fetches and locks is unloaded after this many milliseconds.
+const IDLE_MS: u64 = 60_000;
+/// The timeout of a call to a coordinator on another node.
+const CALL_TIMEOUT: Duration = Duration::from_secs(6);
+/// The backoff after a failed call. It doubles with each retry.
+const RETRY_FIRST: Duration = Duration::from_millis(10);
+const RETRY_MOST: Duration = Duration::from_millis(500);
+/// The `share.version` from which groups have dead-letter topics.
+const DEAD_LETTERS_FROM: u16 = 2;
+
+pub(super) async fn run(shares: Arc<ShareGroups>, led: Arc<LedSharePartition>) {
+    let closed = tokio::select! {
+        result = drive(&shares, &led) => result.err().unwrap_or(ErrorCode::None),
+        () = shares.groups.node.closing() => ErrorCode::NotLeaderOrFollower,
+    };
+    *led.loaded.lock() = None;
+    led.progress.send_modify(|progress| progress.closed = Some(closed));
+    let key = (led.group.clone(), led.partition.key());
+    let mut partitions = shares.partitions.lock();
+    if partitions.get(&key).is_some_and(|current| Arc::ptr_eq(current, &led)) {
+        partitions.remove(&key);
+    }
+    drop(partitions);
+    led.wake_fetches();
+}
+
+/// Returns when the partition is idle.
+async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Result<(), ErrorCode> {
+    let groups = &shares.groups;
+    let opening = ShareStateValue { leader_epoch: led.leader_epoch, ..ShareStateValue::default() };
+    let mut state = shares.call_with_retries(led, true, &opening).await?;
+    // The view may be behind a config that was set through another node just before the first fetch.
+    if state.end_offset < 0 {
+        groups.metadata.is_up_to_date(|| groups.node.now_ms()).await;
+    }
+    let mut view = groups.view();
+    let config = view.config(&led.group);
+    let end = match state.end_offset {
+        ..0 => initial_offset(shares, led, config.share_auto_offset_reset).await?,
+        // An unclean election or a reset may have put the end offset beyond the log.
+        end => end.min(led.partition.log.log_end_offset()),
+    };
+    let machine = SharePartition::new(shares.rules(&config), end, &state.pending);
+    *led.loaded.lock() = Some(LoadedShareState { machine, config, used_ms: groups.node.now_ms() });
+    led.wake_fetches();
+
+    let mut dead_letters: Option<JoinHandle<()>> = None;
+    loop {
+        check_leadership(led)?;
+        let current = groups.view();
+        let config = (!Arc::ptr_eq(&view, &current)).then(|| current.config(&led.group));
+        view = current;
+        let (now_ms, stored) = (groups.node.now_ms(), led.progress.borrow().stored);
+        let step = led.change(|loaded| {
+            if let Some(config) = config {
+                (loaded.machine.rules, loaded.config) = (shares.rules(&config), config);
+            }
+            let machine = &mut loaded.machine;
+            machine.expire_locks(now_ms);
+            let snapshot = (machine.revision() > stored).then(|| machine.snapshot());
+            (snapshot, machine.next_deadline(), machine.next_dead_letters().is_some())
+        });
+        let ((snapshot, deadline, has_dead_letters), revision) =
+            step.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if has_dead_letters && dead_letters.as_ref().is_none_or(JoinHandle::is_finished) {
+            dead_letters = Some(groups.runtime.spawn(shares.clone().write_dead_letters(led.clone())));
+        }
+        if let Some((end_offset, pending)) = snapshot {
+            state = ShareStateValue { sequence: state.sequence + 1, end_offset, pending, ..state };
+            shares.call_with_retries(led, false, &state).await?;
+            led.progress.send_modify(|progress| progress.stored = revision);
+            if led.has_checks.swap(false, Ordering::SeqCst) {
+                led.wake_fetches();
+            }
+            continue;
+        }
+        let is_idle = |loaded: &mut LoadedShareState| {
+            loaded.machine.revision() == stored && now_ms > loaded.used_ms + IDLE_MS
+        };
+        if deadline.is_none() && !has_dead_letters && led.loaded.lock().take_if(is_idle).is_some() {
+            return Ok(());
+        }
+        let sleep = deadline
+            .map_or(CHECK_INTERVAL, |deadline| Duration::from_millis(deadline.saturating_sub(now_ms)));
+        let _ = tokio::time::timeout(sleep.min(CHECK_INTERVAL), led.changed.notified()).await;
+    }
+}
+
+fn check_leadership(led: &LedSharePartition) -> Result<(), ErrorCode> {
+    if led.partition.led_epoch() == Some(led.leader_epoch) {
+        Ok(())
+    } else {
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+}
+
+/// Returns where a group starts in a partition that it has not read before.
+async fn initial_offset(
+    shares: &ShareGroups,
+    led: &LedSharePartition,
+    reset: ShareOffsetReset,
+) -> Result<i64, ErrorCode> {
+    let partition = led.partition.clone();
+    // Like ListOffsets, this counts every acknowledged record as existing.
+    let end = partition.log.log_end_offset();
+    let age_ms = match reset {
+        ShareOffsetReset::Earliest => return Ok(partition.log.log_start_offset()),
+        ShareOffsetReset::Latest => return Ok(end),
+        ShareOffsetReset::ByDuration(age_ms) => age_ms,
+    };
+    let since = shares.groups.node.wall_ms().saturating_sub_unsigned(age_ms).max(0);
+    match tokio::task::spawn_blocking(move || partition.log.offset_for_timestamp(since)).await {
+        Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
+        _ => Err(ErrorCode::KafkaStorageError),
+    }
+}
+
+impl ShareGroups {
+    fn rules(&self, config: &GroupConfig) -> DeliveryRules {
+        DeliveryRules {
+            lock_duration_ms: config.share_record_lock_duration_ms.unsigned_abs().into(),
+            delivery_limit: i16::try_from(config.share_delivery_count_limit).unwrap_or(i16::MAX),
+            max_locks: config.share_partition_max_record_locks.into(),
+            has_dead_letters: !config.errors_deadletterqueue_topic_name.is_empty()
+                && self.groups.metadata.image().feature("share.version") >= DEAD_LETTERS_FROM,
+        }
+    }
+
+    /// Opens or writes the state, retrying while the coordinator is unavailable and this node leads the partition.
+    async fn call_with_retries(
+        &self,
+        led: &LedSharePartition,
+        is_open: bool,
+        state: &ShareStateValue,
+    ) -> Result<ShareStateValue, ErrorCode> {
+        let key = led.partition.key();
+        let call = ShareStateCall {
+            group_id: Str::from(led.group.clone()),
+            topic_id: key.topic_id,
+            partition: key.partition,
+            is_open,
+            state: state.clone(),
+        };
+        let mut retry = RETRY_FIRST;
+        loop {
+            let error = match self.call(&call).await {
+                Ok(state) => return Ok(state),
+                // The group was deleted.
+                Err(ErrorCode::GroupIdNotFound) if !is_open => return Err(ErrorCode::FencedStateEpoch),
+                Err(ErrorCode::FencedLeaderEpoch) => return Err(ErrorCode::NotLeaderOrFollower),
+                Err(
+                    error @ (ErrorCode::FencedStateEpoch
+                    | ErrorCode::GroupIdNotFound
+                    | ErrorCode::PolicyViolation),
+                ) => {
+                    return Err(error);
+                }
+                Err(error) => error,
+            };
+            if retry == RETRY_MOST
+                && let Some(suppressed) = self.log_line.allow(self.groups.node.now_ms())
+            {
+                tracing::warn!(suppressed, group = ?led.group, topic = %led.partition.topic, partition = key.partition, error = error.name(), "failed to reach the coordinator of a share group; retrying");
+            }
+            tokio::time::sleep(retry).await;
+            retry = (retry * 2).min(RETRY_MOST);
+            check_leadership(led)?;
+        }
+    }
+
+    async fn call(&self, call: &ShareStateCall) -> Result<ShareStateValue, ErrorCode> {
+        let groups = &self.groups;
+        if !groups.has_topic() {
+            groups.create_topic().await?;
+        }
+        let index = groups.partition_of(&call.group_id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let leader =
+            groups.metadata.image().partition(OFFSETS_TOPIC, index).map_or(-1, |partition| partition.leader);
+        let result = if leader == groups.node.id {
+            self.execute(call.clone()).await
+        } else {
+            let response = self.peers.call(leader, SHARE_STATE, encode_payload(call, 0), CALL_TIMEOUT).await;
+            let decoded = response.ok().and_then(|response| decode_payload(response).ok());
+            decoded.ok_or(ErrorCode::CoordinatorNotAvailable)?.1
+        };
+        match ErrorCode::from_code(result.error_code) {
+            Some(ErrorCode::None) => Ok(result.state),
+            error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
+        }
+    }
+
+    async fn execute(&self, call: ShareStateCall) -> ShareStateResult {
+        match self.groups.execute(Arc::from(&*call.group_id), ModernOperation::ShareState(call)).await {
+            Ok(ModernResponse::ShareState(state)) => ShareStateResult { error_code: 0, state },
+            Ok(_) => ShareStateResult::default(),
+            Err(error) => ShareStateResult { error_code: error.code.code(), ..ShareStateResult::default() },
+        }
+    }
+
+    /// Handles another node's [`SHARE_STATE`] call.
+    pub(crate) async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
+        let (_, call) = decode_payload(payload).map_err(|error| error.to_string())?;
+        Ok(encode_payload(&self.execute(call).await, 0))
+    }
+}

@@ -1,0 +1,120 @@
+//! The part of share groups (KIP-932) that runs on partition leaders: sessions, record locks and acknowledgements.
+//!
+//! A share-partition is loaded from its group coordinator on first use, and has a task until it is idle (`driver.rs`).
+//! The delivery rules are in [`chronik_coordinator::share_partition`].
+
+mod acquire;
+mod dead_letters;
+mod driver;
+mod fetch;
+mod partition;
+mod sessions;
+
+pub(crate) use fetch::{ShareFetch, ShareFetchLimits};
+pub(crate) use partition::{LedSharePartition, PendingAcknowledgement};
+pub(crate) use sessions::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use chronik_base::{ErrorCode, LogLimiter};
+use chronik_log::PartitionKey;
+use chronik_metrics::MetricsPage;
+use chronik_peer::Peers;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+
+use crate::administration::Administration;
+use crate::audit::Audit;
+use crate::groups::Groups;
+use crate::metric_families as families;
+use sessions::ShareSessions;
+
+/// The maximum number of loaded share-partitions on a node.
+const PARTITIONS_MAX: usize = 200_000;
+
+/// A group and a partition.
+type SharePartitionKey = (Arc<str>, PartitionKey);
+
+/// The share sessions and the loaded share-partitions of this node.
+pub(crate) struct ShareGroups {
+    /// Also provides the node, its settings, the metadata and the replicas.
+    pub(crate) groups: Arc<Groups>,
+    administration: Arc<Administration>,
+    audit: Arc<Audit>,
+    peers: Peers,
+    sessions: Mutex<ShareSessions>,
+    partitions: Mutex<HashMap<SharePartitionKey, Arc<LedSharePartition>>>,
+    counters: ShareCounters,
+    log_line: LogLimiter,
+}
+
+#[derive(Default)]
+struct ShareCounters {
+    acquired: Counter,
+    /// Accepted, released, rejected and renewed records.
+    acknowledged: [Counter; 4],
+    dead_letters: Counter,
+    dead_letters_dropped: Counter,
+}
+
+impl ShareGroups {
+    pub(crate) fn new(
+        groups: Arc<Groups>,
+        administration: Arc<Administration>,
+        audit: Arc<Audit>,
+        peers: Peers,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            groups,
+            administration,
+            audit,
+            peers,
+            sessions: Mutex::default(),
+            partitions: Mutex::default(),
+            counters: ShareCounters::default(),
+            log_line: LogLimiter::default(),
+        })
+    }
+
+    /// Returns a share-partition, if it is loaded or loading.
+    fn loaded(&self, group: &Arc<str>, key: PartitionKey) -> Option<Arc<LedSharePartition>> {
+        self.partitions.lock().get(&(group.clone(), key)).cloned()
+    }
+
+    /// Returns a share-partition that this node leads, and starts loading it if necessary.
+    fn load(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        key: PartitionKey,
+    ) -> Result<Arc<LedSharePartition>, ErrorCode> {
+        let topic = self.groups.replicas.topics.by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let partition = topic.led(key.partition)?;
+        let epoch = partition.led_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let mut partitions = self.partitions.lock();
+        let key = (group.clone(), key);
+        match partitions.get(&key) {
+            Some(led) if led.leader_epoch == epoch && led.closed().is_none() => return Ok(led.clone()),
+            None if partitions.len() >= PARTITIONS_MAX => return Err(ErrorCode::PolicyViolation),
+            _ => {}
+        }
+        let led = LedSharePartition::new(group.clone(), partition.clone(), epoch);
+        partitions.insert(key, led.clone());
+        self.groups.runtime.spawn(driver::run(self.clone(), led.clone()));
+        Ok(led)
+    }
+
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
+        let counters = &self.counters;
+        page.value(&families::SHARE_SESSIONS, self.sessions.lock().len());
+        page.value(&families::SHARE_PARTITIONS, self.partitions.lock().len());
+        page.value(&families::SHARE_RECORDS_ACQUIRED, counters.acquired.get());
+        let types = ["accept", "release", "reject", "renew"].into_iter().zip(&counters.acknowledged);
+        page.lines(
+            &families::SHARE_RECORDS_ACKNOWLEDGED,
+            types.map(|(name, count)| ([name], count.get() as f64)),
+        );
+        let outcomes = [("written", &counters.dead_letters), ("dropped", &counters.dead_letters_dropped)];
+        page.lines(&families::SHARE_DEAD_LETTERS, outcomes.map(|(name, count)| ([name], count.get() as f64)));
+    }
+}

@@ -1,0 +1,180 @@
+//! Share sessions: the partitions that a member fetches from this node. A session ends with its connection, which
+//! releases the member's records.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chronik_base::ErrorCode;
+use chronik_coordinator::GroupError;
+use chronik_log::PartitionKey;
+
+use super::ShareGroups;
+use crate::access::ConnectionContext;
+
+/// The session epoch that opens a session.
+pub(crate) const INITIAL_EPOCH: i32 = 0;
+/// The session epoch that closes a session.
+pub(crate) const FINAL_EPOCH: i32 = -1;
+/// The maximum number of partitions in all sessions of a node.
+const PARTITIONS_MAX: usize = 1_000_000;
+/// How often the sessions are checked for closed connections.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A member of a share group, as one of its requests identifies it.
+#[derive(Clone, Debug)]
+pub(crate) struct ShareSession {
+    pub(crate) group: Arc<str>,
+    pub(crate) member: Arc<str>,
+    is_closed: Arc<AtomicBool>,
+}
+
+impl ShareSession {
+    pub(crate) fn new(group: &str, member: &str) -> Self {
+        Self { group: group.into(), member: member.into(), is_closed: Arc::default() }
+    }
+
+    /// Returns true once the session has ended, so that a waiting fetch acquires nothing more.
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    fn key(&self) -> (Arc<str>, Arc<str>) {
+        (self.group.clone(), self.member.clone())
+    }
+}
+
+struct SessionState {
+    session: ShareSession,
+    next_epoch: i32,
+    partitions: BTreeSet<PartitionKey>,
+    connection: Weak<ConnectionContext>,
+}
+
+/// The open sessions.
+#[derive(Default)]
+pub(super) struct ShareSessions {
+    by_member: HashMap<(Arc<str>, Arc<str>), SessionState>,
+    partition_count: usize,
+    has_sweeper: bool,
+}
+
+impl ShareSessions {
+    pub(super) fn len(&self) -> usize {
+        self.by_member.len()
+    }
+
+    fn remove(&mut self, key: &(Arc<str>, Arc<str>)) -> Option<SessionState> {
+        let state = self.by_member.remove(key)?;
+        self.partition_count -= state.partitions.len();
+        state.session.is_closed.store(true, Ordering::Release);
+        Some(state)
+    }
+}
+
+impl ShareGroups {
+    /// Opens a session, which replaces the member's previous one.
+    pub(crate) fn open_session(
+        self: &Arc<Self>,
+        session: &ShareSession,
+        connection: &Arc<ConnectionContext>,
+    ) -> Result<(), GroupError> {
+        let connection = Arc::downgrade(connection);
+        let mut sessions = self.sessions.lock();
+        let old = sessions.remove(&session.key());
+        let max = self.groups.settings.fixed.group_share_max_share_sessions;
+        if sessions.len() >= max {
+            let message = format!(
+                "The broker has reached its maximum of {max} share sessions (group.share.max.share.sessions)."
+            );
+            return Err(GroupError::new(ErrorCode::ShareSessionLimitReached, message));
+        }
+        let state = SessionState {
+            session: session.clone(),
+            next_epoch: INITIAL_EPOCH,
+            partitions: BTreeSet::new(),
+            connection: connection.clone(),
+        };
+        sessions.by_member.insert(session.key(), state);
+        if !std::mem::replace(&mut sessions.has_sweeper, true) {
+            self.groups.runtime.spawn(self.clone().sweep());
+        }
+        drop(sessions);
+        if let Some(old) = old.filter(|old| !old.connection.ptr_eq(&connection)) {
+            self.release(&old);
+        }
+        Ok(())
+    }
+
+    /// Checks and advances a session's epoch, and applies the changes of its partitions. Replaces `session` with the
+    /// stored one, and returns its partitions, each with whether it is new.
+    pub(crate) fn resume_session(
+        &self,
+        session: &mut ShareSession,
+        epoch: i32,
+        added: &[PartitionKey],
+        forgotten: &[PartitionKey],
+    ) -> Result<Vec<(PartitionKey, bool)>, GroupError> {
+        let sessions = &mut *self.sessions.lock();
+        let state = sessions.by_member.get_mut(&session.key()).ok_or(ErrorCode::ShareSessionNotFound)?;
+        *session = state.session.clone();
+        if epoch == FINAL_EPOCH {
+            return Ok(Vec::new());
+        }
+        if epoch != state.next_epoch {
+            let message =
+                format!("The share session expects epoch {}, but the request has {epoch}.", state.next_epoch);
+            return Err(GroupError::new(ErrorCode::InvalidShareSessionEpoch, message));
+        }
+        let new: BTreeSet<PartitionKey> =
+            added.iter().copied().filter(|key| !state.partitions.contains(key)).collect();
+        if sessions.partition_count + new.len() > PARTITIONS_MAX {
+            let message = format!(
+                "The broker's share sessions have reached their maximum of {PARTITIONS_MAX} partitions."
+            );
+            return Err(GroupError::new(ErrorCode::ShareSessionLimitReached, message));
+        }
+        state.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        sessions.partition_count -= state.partitions.len();
+        state.partitions.extend(&new);
+        for key in forgotten {
+            state.partitions.remove(key);
+        }
+        sessions.partition_count += state.partitions.len();
+        Ok(state.partitions.iter().map(|key| (*key, new.contains(key))).collect())
+    }
+
+    /// Closes a session, and releases its records.
+    pub(crate) fn close_session(&self, session: &ShareSession) {
+        let state = self.sessions.lock().remove(&session.key());
+        state.iter().for_each(|state| self.release(state));
+    }
+
+    fn release(&self, state: &SessionState) {
+        let ShareSession { group, member, .. } = &state.session;
+        for led in state.partitions.iter().filter_map(|key| self.loaded(group, *key)) {
+            led.change(|loaded| loaded.machine.release_all(member));
+        }
+    }
+
+    /// Closes the sessions of closed connections. Runs while there are sessions.
+    async fn sweep(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let (closed, has_sessions) = {
+                let mut sessions = self.sessions.lock();
+                let closed =
+                    sessions.by_member.iter().filter(|(_, state)| state.connection.strong_count() == 0);
+                let keys: Vec<_> = closed.map(|(key, _)| key.clone()).collect();
+                let closed: Vec<_> = keys.iter().filter_map(|key| sessions.remove(key)).collect();
+                sessions.has_sweeper = sessions.len() > 0;
+                (closed, sessions.has_sweeper)
+            };
+            closed.iter().for_each(|state| self.release(state));
+            if !has_sessions {
+                return;
+            }
+        }
+    }
+}
