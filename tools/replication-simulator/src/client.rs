@@ -335,6 +335,7 @@ fn offsets_request(number: usize, committing: i64, fetching: bool) -> group::Gro
                 partitions: vec![0],
             }]),
             require_stable: false,
+            member: None,
         });
     }
     let offset =

@@ -38,6 +38,7 @@ pub(super) fn fetch() -> Request {
         group_id: group_id(),
         topics: Some(vec![topic]),
         require_stable: true,
+        member: None,
     }))
 }
 
