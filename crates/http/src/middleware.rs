@@ -189,7 +189,8 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
     }
     // A disconnect drops this future.
     let presence = Arc::new(());
-    request.extensions_mut().insert(CallerPresence(Arc::downgrade(&presence)));
+    let connection = request.extensions().get().cloned();
+    request.extensions_mut().insert(CallerPresence { waiting: Arc::downgrade(&presence), connection });
     if !operation.writes {
         return run_handler(&rule, request, next).await;
     }

@@ -17,6 +17,7 @@ use crate::error::ApiError;
 use crate::limiter::ReadQuota;
 use crate::middleware::failed;
 use crate::slots::{NoSlot, Slot};
+use crate::streaming::StreamingConnection;
 
 /// The permissions of a principal. Kafka requests made through this trait are sent as that principal.
 pub trait Rights: KafkaApi + ReadQuota {
@@ -104,12 +105,20 @@ impl<S: Send + Sync> FromRequestParts<S> for Requester {
 /// Shows whether the client still waits for the response. The handler of a state-changing operation continues after the
 /// client has disconnected.
 #[derive(Clone)]
-pub struct CallerPresence(pub(crate) Weak<()>);
+pub struct CallerPresence {
+    pub(crate) waiting: Weak<()>,
+    pub(crate) connection: Option<Arc<dyn StreamingConnection>>,
+}
 
 impl CallerPresence {
     /// Returns whether the client has disconnected.
     pub fn has_left(&self) -> bool {
-        self.0.strong_count() == 0
+        self.waiting.strong_count() == 0
+    }
+
+    /// Returns whether a long poll should end: the client has disconnected, or the node is shutting down.
+    pub fn ends_wait(&self) -> bool {
+        self.has_left() || self.connection.as_ref().is_some_and(|connection| connection.is_draining())
     }
 }
 

@@ -205,7 +205,7 @@ async fn receive(
         };
         // Records may follow offsets that had none, such as transaction markers.
         let grace = if has_acquired { GAP_GRACE } else { Duration::ZERO };
-        let is_last = caller.has_left() || Instant::now() >= deadline + grace;
+        let is_last = caller.ends_wait() || Instant::now() >= deadline + grace;
         match records {
             Ok(records) if is_last || !records.is_empty() => {
                 return Ok(Json(ReceivedRecords { records, lock_timeout_ms }));

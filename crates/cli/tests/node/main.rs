@@ -14,6 +14,7 @@ mod console;
 mod damage;
 mod encryption;
 mod fleet;
+mod group_types;
 mod http_authentication;
 mod identity;
 mod isolation;

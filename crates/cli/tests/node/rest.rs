@@ -2,6 +2,7 @@
 
 mod consumers;
 mod limits;
+mod queues;
 mod streaming;
 
 use std::io::{BufRead, BufReader, Write};

@@ -99,6 +99,23 @@ fn consumer_instances_are_authorized_and_limited_per_principal() {
 }
 
 #[test]
+fn a_queue_needs_read_on_the_group_and_the_topic() {
+    let secured = Secured::start(&["--ephemeral"]);
+    secured.admin(&["topic", "create", "jobs"]);
+    let codes = || {
+        let post = |action| {
+            secured.post("alice", &format!("/v1/queues/workers/jobs/{action}"), &json!({ "receipts": [] }))
+        };
+        ["receive", "acknowledge"].map(|action| post(action).json()["code"].take())
+    };
+    assert_eq!(codes(), ["group_authorization_failed"; 2]);
+    secured.allow("read", "--group", "workers");
+    assert_eq!(codes(), ["topic_authorization_failed"; 2]);
+    secured.allow("read", "--topic", "jobs");
+    assert_eq!(secured.post("alice", "/v1/queues/workers/jobs/receive", &Value::Null).status, 200);
+}
+
+#[test]
 fn event_streams_are_authorized_and_count_as_requests_in_progress() {
     let secured = Secured::start(&["--ephemeral", "--http-max-requests-per-principal", "2"]);
     secured.admin(&["topic", "create", "news"]);
