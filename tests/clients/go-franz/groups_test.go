@@ -111,10 +111,13 @@ func commit(t *testing.T, members ...*member) {
 }
 
 func TestGroupOfThree(t *testing.T) {
-	for name, balancer := range map[string]kgo.GroupBalancer{
-		"range": kgo.RangeBalancer(), "cooperative-sticky": kgo.CooperativeStickyBalancer(),
+	for name, options := range map[string][]kgo.Opt{
+		"range":              {kgo.Balancers(kgo.RangeBalancer())},
+		"cooperative-sticky": {kgo.Balancers(kgo.CooperativeStickyBalancer())},
+		"consumer-protocol":  {kgo.ServerSideBalancer()},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			topic := create(t, 6)
 			read := &values{}
 			producer := newClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -126,12 +129,12 @@ func TestGroupOfThree(t *testing.T) {
 				produce(t, producer, sent...)
 				chronik.Until(t, fmt.Sprintf("%d records in all", last), func() bool { return read.count() >= last })
 			}
-			one := join(t, topic, topic, read, kgo.Balancers(balancer))
-			two := join(t, topic, topic, read, kgo.Balancers(balancer))
+			one := join(t, topic, topic, read, options...)
+			two := join(t, topic, topic, read, options...)
 			waitForShares(t, []int{3, 3}, one, two)
 			produceAndRead(0, 60)
 			commit(t, one, two)
-			three := join(t, topic, topic, read, kgo.Balancers(balancer))
+			three := join(t, topic, topic, read, options...)
 			waitForShares(t, []int{2, 2, 2}, one, two, three)
 			produceAndRead(60, 120)
 			commit(t, one, two, three)
@@ -192,5 +195,24 @@ func TestStaticMembership(t *testing.T) {
 	waitForShares(t, []int{1, 1}, one, two)
 	if !maps.Equal(before, two.partitions()) {
 		t.Fatalf("had %v, has %v", before, two.partitions())
+	}
+}
+
+// The client falls back to the classic protocol silently, so this test checks which one the broker sees.
+func TestConsumerProtocol(t *testing.T) {
+	t.Parallel()
+	topic := create(t, 2)
+	options := []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()), kgo.InstanceID("one")}
+	waitForShares(t, []int{2}, join(t, topic, topic, &values{}, options...))
+	groups, err := newAdmin(t).DescribeConsumerGroups(within(t), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	group := groups[topic]
+	if group.Err != nil || group.AssignorName != "range" || len(group.Members) != 1 {
+		t.Fatalf("described %+v", group)
+	}
+	if member := group.Members[0]; member.InstanceID == nil || *member.InstanceID != "one" || len(member.Assignment[topic]) != 2 {
+		t.Fatalf("described %+v", member)
 	}
 }

@@ -42,13 +42,15 @@ class Client:
 
     def consumer(self, group="unused", **config):
         config = {key.replace("_", "."): value for key, value in config.items()}
+        # With the consumer protocol, the broker chooses the timeouts.
+        session = {} if config.get("group.protocol") == "consumer" else SESSION
         consumer = Consumer(
             {
                 "bootstrap.servers": self.bootstrap,
                 "group.id": group,
                 "enable.auto.commit": False,
                 "auto.offset.reset": "earliest",
-                **SESSION,
+                **session,
                 **config,
             }
         )

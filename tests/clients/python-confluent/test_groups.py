@@ -2,7 +2,7 @@
 
 import pytest
 from chronik_pytest import until
-from confluent_kafka import ConsumerGroupState, TopicPartition
+from confluent_kafka import ConsumerGroupState, ConsumerGroupType, TopicPartition
 
 
 class Group:
@@ -46,10 +46,17 @@ class Group:
                 member.commit(offsets=positions, asynchronous=False)
 
 
-@pytest.mark.parametrize("strategy", ["range,roundrobin", "cooperative-sticky"])
-def test_group_of_three(client, name, strategy):
+@pytest.mark.parametrize(
+    "config",
+    [
+        pytest.param({"partition_assignment_strategy": "range,roundrobin"}, id="range,roundrobin"),
+        pytest.param({"partition_assignment_strategy": "cooperative-sticky"}, id="cooperative-sticky"),
+        pytest.param({"group_protocol": "consumer"}, id="consumer-protocol"),
+    ],
+)
+def test_group_of_three(client, name, config):
     topic = client.create(name, partitions=6)
-    group = Group(client, name, topic, partition_assignment_strategy=strategy)
+    group = Group(client, name, topic, **config)
     producer = client.producer()
 
     def produce(first, last):
@@ -122,3 +129,26 @@ def test_group_states(client, name):
     assert [p.topic for p in described.members[0].assignment.topic_partitions] == [topic]
     group.leave(member)
     until("an empty group", lambda: describe(client, name).state == ConsumerGroupState.EMPTY)
+
+
+def test_consumer_protocol_with_a_regex(client, name):
+    topic = client.create(f"{name}-1", partitions=2)
+    client.create(f"{name}-other")
+    group = Group(client, name, f"^{name}-[0-9]+", group_protocol="consumer", group_remote_assignor="range")
+    group.join()
+    group.wait_for_shares([2])
+    described = describe(client, name)
+    assert (described.type, described.partition_assignor) == (ConsumerGroupType.CONSUMER, "range")
+    assert [p.topic for p in described.members[0].target_assignment.topic_partitions] == [topic, topic]
+
+
+def test_online_migration(client, name):
+    group = Group(client, name, client.create(name, partitions=2))
+    group.join()
+    group.wait_for_shares([2])
+    upgraded = group.join(group_protocol="consumer")
+    group.wait_for_shares([1, 1])
+    assert describe(client, name).type == ConsumerGroupType.CONSUMER
+    group.leave(upgraded)
+    group.wait_for_shares([2])
+    assert describe(client, name).type == ConsumerGroupType.CLASSIC

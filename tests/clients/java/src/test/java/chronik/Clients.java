@@ -12,12 +12,20 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
+import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.GroupListing;
+import org.apache.kafka.clients.admin.ListGroupsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -26,8 +34,11 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.GroupState;
+import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.junit.jupiter.api.AfterEach;
@@ -83,10 +94,25 @@ abstract class Clients {
     }
   }
 
+  /** Repeats a query until it returns the expected value. */
+  protected static <T> void eventually(T expected, Callable<T> query) throws Exception {
+    var deadline = System.nanoTime() + Duration.ofSeconds(30).toNanos();
+    var actual = query.call();
+    while (!expected.equals(actual) && System.nanoTime() < deadline) {
+      Thread.sleep(200);
+      actual = query.call();
+    }
+    assertEquals(expected, actual, "after 30 s");
+  }
+
+  protected String create(String topic, int partitions, Map<String, String> config) throws Exception {
+    get(admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1).configs(config))).all());
+    until("the topic has leaders", () -> partitionCount(topic) == partitions);
+    return topic;
+  }
+
   protected String create(int partitions, Map<String, String> config) throws Exception {
-    get(admin.createTopics(List.of(new NewTopic(name, partitions, (short) 1).configs(config))).all());
-    until("the topic has leaders", () -> partitionCount(name) == partitions);
-    return name;
+    return create(name, partitions, config);
   }
 
   protected String create(int partitions) throws Exception {
@@ -100,6 +126,31 @@ abstract class Clients {
     } catch (Exception error) {
       return 0;
     }
+  }
+
+  /** Sets configs of the resource with this test's name, and waits until the broker reports them. */
+  protected void configure(ConfigResource.Type type, Map<String, String> config) throws Exception {
+    var resource = new ConfigResource(type, name);
+    var changes = new ArrayList<AlterConfigOp>();
+    config.forEach(
+        (key, value) -> changes.add(new AlterConfigOp(new ConfigEntry(key, value), AlterConfigOp.OpType.SET)));
+    get(admin.incrementalAlterConfigs(Map.of(resource, changes)).all());
+    eventually(
+        config,
+        () -> {
+          var described = get(admin.describeConfigs(List.of(resource)).all()).get(resource);
+          return config.keySet().stream().collect(Collectors.toMap(key -> key, key -> "" + described.get(key).value()));
+        });
+  }
+
+  /** This test's group, if the broker lists it with this type. */
+  protected Optional<GroupListing> listed(GroupType type) throws Exception {
+    var groups = get(admin.listGroups(new ListGroupsOptions().withTypes(Set.of(type))).all());
+    return groups.stream().filter(group -> group.groupId().equals(name)).findAny();
+  }
+
+  protected void waitForGroup(GroupType type, GroupState state) throws Exception {
+    eventually(Optional.of(state), () -> listed(type).flatMap(GroupListing::groupState));
   }
 
   protected Producer<byte[], byte[]> producer(Map<String, Object> config) {
@@ -138,8 +189,11 @@ abstract class Clients {
     all.put("bootstrap.servers", SharedBroker.bootstrap());
     all.put("enable.auto.commit", false);
     all.put("auto.offset.reset", "earliest");
-    all.put("session.timeout.ms", 6000);
-    all.put("heartbeat.interval.ms", 200);
+    // With the consumer protocol, the broker chooses these two.
+    if (!"consumer".equals(config.get("group.protocol"))) {
+      all.put("session.timeout.ms", 6000);
+      all.put("heartbeat.interval.ms", 200);
+    }
     all.put("default.api.timeout.ms", 30000);
     all.putAll(config);
     return closing(new KafkaConsumer<>(all, new ByteArrayDeserializer(), new ByteArrayDeserializer()));

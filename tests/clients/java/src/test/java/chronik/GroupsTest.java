@@ -3,11 +3,7 @@ package chronik;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -15,64 +11,15 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
-import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.parallel.Isolated;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Consumer groups: members join and leave, and nothing is lost or read twice. */
-class GroupsTest extends Clients {
-  private final List<Consumer<byte[], byte[]>> members = new ArrayList<>();
-  private final List<Integer> values = new ArrayList<>();
-
-  private Consumer<byte[], byte[]> join(String topic, Map<String, Object> config) {
-    var all = new HashMap<>(config);
-    all.put("group.id", name);
-    var member = consumer(all);
-    member.subscribe(List.of(topic));
-    members.add(member);
-    return member;
-  }
-
-  private void leave(Consumer<byte[], byte[]> member) throws Exception {
-    members.remove(member);
-    close(member);
-  }
-
-  private void pollAll() {
-    for (var member : members) {
-      for (var record : member.poll(Duration.ofMillis(20))) {
-        values.add(Integer.parseInt(new String(record.value(), StandardCharsets.UTF_8)));
-      }
-    }
-  }
-
-  private void waitForShares(Integer... sizes) {
-    until(
-        "shares of " + List.of(sizes),
-        () -> {
-          pollAll();
-          var shares = members.stream().map(Consumer::assignment).toList();
-          var found = shares.stream().map(Set::size).sorted().toList();
-          var all = new HashSet<TopicPartition>();
-          shares.forEach(all::addAll);
-          return found.equals(List.of(sizes)) && all.size() == found.stream().mapToInt(Integer::intValue).sum();
-        });
-  }
-
-  private void produceAndRead(String topic, int first, int last) throws Exception {
-    var records = new ArrayList<ProducerRecord<byte[], byte[]>>();
-    for (var i = first; i < last; i++) records.add(new ProducerRecord<>(topic, i % 6, null, bytes(i)));
-    produce(producer(Map.of()), records);
-    until(
-        last + " records in all",
-        () -> {
-          pollAll();
-          return values.size() >= last;
-        });
-  }
-
+/** Classic groups: members join and leave, and nothing is lost or read twice. */
+@Isolated("one test measures a latency")
+class GroupsTest extends GroupMembers {
   @ParameterizedTest
   @ValueSource(strings = {"RangeAssignor", "CooperativeStickyAssignor"})
   void groupOfThree(String assignor) throws Exception {
