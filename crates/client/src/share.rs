@@ -42,6 +42,8 @@ pub struct ShareReader {
     membership: Option<ShareMembership>,
     /// Rotates the order of leaders and partitions, so that none starves.
     turn: usize,
+    /// The leader and the partitions of the last fetch that found records.
+    source: Option<(NodeId, Vec<i32>)>,
     /// Whether the last fetch found nothing.
     is_idle: bool,
     lock_timeout_ms: i32,
@@ -89,6 +91,7 @@ impl ShareReader {
             member_id: Str::from(Uuid(random.to_le_bytes()).to_string()),
             membership: None,
             turn: usize::from(random as u16),
+            source: None,
             is_idle: false,
             lock_timeout_ms: 0,
         })
@@ -164,10 +167,10 @@ impl ShareReader {
             Duration::ZERO
         };
         for (leader, partitions) in leaders {
-            match self.fetch_from(leader, partitions, limit, each, &mut failure).await {
+            match self.fetch_from(leader, partitions.clone(), limit, each, &mut failure).await {
                 Ok(acquired) if acquired.is_empty() => {}
                 Ok(acquired) => {
-                    self.is_idle = false;
+                    (self.is_idle, self.source) = (false, Some((leader, partitions)));
                     return Ok(acquired);
                 }
                 Err(error) => failure = Some(error),
@@ -182,6 +185,13 @@ impl ShareReader {
             self.client.forget_topic(&self.topic);
             Err(error)
         })
+    }
+
+    /// Acquires up to `limit` more records from the leader that last had some, without waiting. Errors are left to the
+    /// next [`ShareReader::fetch`].
+    pub async fn fetch_more(&mut self, limit: i32) -> Vec<AcquiredPartition> {
+        let Some((leader, partitions)) = self.source.clone() else { return Vec::new() };
+        self.fetch_from(leader, partitions, limit, Duration::ZERO, &mut None).await.unwrap_or_default()
     }
 
     /// Returns the reader's partitions by leader, in the order of this turn. Offline partitions set `failure`.
@@ -214,6 +224,9 @@ impl ShareReader {
     }
 
     fn check(&self, partition: i32, code: i16, message: Option<&str>) -> Result<(), ClientError> {
+        let is_other_type = code == ErrorCode::GroupIdNotFound.code();
+        let message =
+            message.or(is_other_type.then_some("the group is not a share group; choose another id"));
         ClientError::check(code, message, || {
             format!("{}-{partition} in share group {}", self.topic, self.group)
         })

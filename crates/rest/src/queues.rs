@@ -19,10 +19,18 @@ use tokio::time::Instant;
 
 use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of, refusal};
-use crate::tail::{HELD_BYTES, TailBuffer, TailDecoder, TailRecord};
+use crate::tail::{TailBuffer, TailDecoder, TailRecord};
 
 /// The maximum records per receive, and receipts per request. They fit the default `http.request.max.bytes`.
 const RECORDS_MAX: u16 = 500;
+
+/// A receive acquires this many records first, and from their size estimates how many more fit into [`TARGET_BYTES`].
+/// Releasing a surplus would use up delivery attempts, and a fetch limits only the compressed size.
+const SAMPLE_RECORDS: usize = 8;
+const TARGET_BYTES: usize = 4 << 20;
+
+/// Records beyond this size of a response are released.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum wait of a receive.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -194,70 +202,92 @@ async fn receive(
     let wait_max = WAIT_MAX.min(requester.rights.read_time_limit() * 2 / 3);
     let deadline = Instant::now() + Duration::from_millis(query.timeout.into()).min(wait_max);
     let mut reader = open(&requester, &group, &topic).await?;
+    let decoder = TailDecoder::new(&shared.registry, &requester, &topic);
+    let mut delivery = QueueDelivery { decoder, caller: &caller, records: Vec::new(), bytes: 0 };
+    let (limit, sample) = (usize::from(limit), usize::from(limit).min(SAMPLE_RECORDS));
     loop {
-        let fetched = reader.fetch(limit.into(), deadline.saturating_duration_since(Instant::now())).await;
+        let fetched = reader.fetch(sample as i32, deadline.saturating_duration_since(Instant::now())).await;
         let lock_timeout_ms = reader.lock_timeout_ms();
-        let mut decoder = TailDecoder::new(&shared.registry, &requester, &topic);
+        // Records may follow offsets that had none, such as transaction markers.
         let has_acquired = fetched.as_ref().is_ok_and(|acquired| !acquired.is_empty());
-        let records = match fetched {
-            Ok(acquired) => deliver(&mut reader, &acquired, limit.into(), &mut decoder, &caller).await,
+        let grace = if has_acquired { GAP_GRACE } else { Duration::ZERO };
+        let outcome = match fetched {
+            Ok(acquired) => delivery.add(&mut reader, &acquired, limit).await,
             Err(error) => Err(error),
         };
-        // Records may follow offsets that had none, such as transaction markers.
-        let grace = if has_acquired { GAP_GRACE } else { Duration::ZERO };
-        let is_last = caller.ends_wait() || Instant::now() >= deadline + grace;
-        match records {
-            Ok(records) if is_last || !records.is_empty() => {
-                return Ok(Json(ReceivedRecords { records, lock_timeout_ms }));
+        let count = delivery.records.len();
+        if count > 0 {
+            let fitting = TARGET_BYTES / delivery.bytes.div_ceil(count).max(1);
+            let more = limit.min(fitting).saturating_sub(count);
+            if more > 0 && outcome.is_ok() {
+                let acquired = reader.fetch_more(more as i32).await;
+                // The next receive reports an unreadable batch.
+                let _ = delivery.add(&mut reader, &acquired, limit).await;
             }
-            Err(error) if is_last || !ShareReader::may_retry(&error) => return Err(refusal(error)),
-            Ok(_) | Err(_) => {}
+        }
+        let is_last = caller.ends_wait() || Instant::now() >= deadline + grace;
+        match outcome {
+            Err(error) if count == 0 && (is_last || !ShareReader::may_retry(&error)) => {
+                return Err(refusal(error));
+            }
+            _ if count > 0 || is_last => {
+                return Ok(Json(ReceivedRecords { records: delivery.records, lock_timeout_ms }));
+            }
+            _ => {}
         }
     }
 }
 
-/// Renders the acquired records that fit into a response. Releases the others, and acknowledges gaps.
-async fn deliver(
-    reader: &mut ShareReader,
-    acquired: &[AcquiredPartition],
-    limit: usize,
-    decoder: &mut TailDecoder<'_>,
-    caller: &CallerPresence,
-) -> Result<Vec<Box<RawValue>>, ClientError> {
-    let (mut held, mut delivery_counts, mut has_room) = (TailBuffer::default(), Vec::new(), true);
-    let (mut outcomes, mut failure) = (Vec::new(), None);
-    for one in acquired {
-        let read = one.visit(&mut outcomes, &mut |record, delivery_count| {
-            if !has_room {
-                return false;
+/// The records of a receive's response.
+struct QueueDelivery<'a> {
+    decoder: TailDecoder<'a>,
+    caller: &'a CallerPresence,
+    records: Vec<Box<RawValue>>,
+    bytes: usize,
+}
+
+impl QueueDelivery<'_> {
+    /// Renders the acquired records, up to `limit` in all. Releases those that do not fit, and acknowledges gaps.
+    async fn add(
+        &mut self,
+        reader: &mut ShareReader,
+        acquired: &[AcquiredPartition],
+        limit: usize,
+    ) -> Result<(), ClientError> {
+        let (mut held, mut delivery_counts) = (TailBuffer::default(), Vec::new());
+        let (mut outcomes, mut read) = (Vec::new(), Ok(()));
+        for one in acquired {
+            read = read.and(one.visit(&mut outcomes, &mut |record, delivery_count| {
+                let has_room = self.bytes + held.bytes < RESPONSE_BYTES_MAX
+                    && self.records.len() + held.lines.len() < limit;
+                if has_room {
+                    delivery_counts.push(delivery_count);
+                    held.add(one.partition, record);
+                }
+                has_room
+            }));
+        }
+        // The caller decides about the records that it gets.
+        outcomes.retain(|outcome| outcome.r#type != AcknowledgeType::Accept);
+        for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
+            let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
+            let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
+            let mut record = None;
+            // A few encoded bytes may decode to a long value.
+            if self.bytes < RESPONSE_BYTES_MAX && !self.caller.has_left() {
+                let json = self.decoder.decode(&mut line).await.unwrap_or(line.json);
+                self.bytes += json.len();
+                record = receipt.attach(delivery_count, &json);
             }
-            delivery_counts.push(delivery_count);
-            has_room = held.add(one.partition, record) && delivery_counts.len() < limit;
-            true
-        });
-        failure = failure.or(read.err());
-    }
-    // The caller decides about the records that it gets.
-    outcomes.retain(|outcome| outcome.r#type != AcknowledgeType::Accept);
-    let (mut records, mut bytes) = (Vec::new(), 0);
-    for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
-        let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
-        let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
-        let mut record = None;
-        // A few encoded bytes may decode to a long value.
-        if bytes < HELD_BYTES && !caller.has_left() {
-            let json = decoder.decode(&mut line).await.unwrap_or(line.json);
-            bytes += json.len();
-            record = receipt.attach(delivery_count, &json);
+            match record {
+                Some(record) => self.records.push(record),
+                None => outcomes.push(receipt.with(AcknowledgeType::Release)),
+            }
         }
-        match record {
-            Some(record) => records.push(record),
-            None => outcomes.push(receipt.with(AcknowledgeType::Release)),
-        }
+        // If this fails, the locks expire.
+        reader.acknowledge(&outcomes).await;
+        read
     }
-    // If this fails, the locks expire.
-    reader.acknowledge(&outcomes).await;
-    failure.filter(|_| records.is_empty()).map_or(Ok(records), Err)
 }
 
 async fn acknowledge(

@@ -35,7 +35,7 @@ pub const ENDED: &str =
     "the password, token or session of this request is no longer valid: authenticate again";
 
 /// The maximum buffered event bytes per reader. One record may exceed it.
-pub(crate) const HELD_BYTES: usize = 4 << 20;
+const HELD_BYTES: usize = 4 << 20;
 
 /// Bytes of one fetch, and of one partition in it. A reader that stalls keeps this much in memory.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -75,7 +75,7 @@ pub(crate) struct PendingEvent {
 #[derive(Default)]
 pub(crate) struct TailBuffer {
     pub(crate) lines: Vec<PendingEvent>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl TailBuffer {

@@ -232,7 +232,7 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     let mut problems = group.members.iter().filter_map(|member| member.problem.as_ref());
     if let Some(problem) = problems.next().filter(|_| !has_partitions && !group.state.ends_with("Rebalance"))
     {
-        causes.push(format!("No member has a partition. For the first one, the reason is: {problem}."));
+        causes.push(format!("No member has a partition, for example because {problem}."));
     }
     causes
 }

@@ -72,6 +72,17 @@ fn records_are_received_acknowledged_released_rejected_and_extended() {
 }
 
 #[test]
+fn large_compressed_records_do_not_use_up_delivery_attempts() {
+    let node = Node::start(&["--ephemeral"]);
+    let lines = ("x".repeat(300_000) + "\n").repeat(70);
+    assert!(node.admin_with_input(&["produce", "jobs", "--compression", "zstd"], lines).status.success());
+    start_at_earliest(&node);
+    let received = [receive(&node, "limit=500"), receive(&node, "limit=500")].concat();
+    let expected: Value = (0..26).map(|offset| json!([offset, 1])).collect();
+    assert_eq!(deliveries(&received), expected);
+}
+
+#[test]
 fn any_node_serves_the_partitions_of_all_leaders() {
     let fleet = Fleet::running(1, 2);
     fleet.ok("topic create jobs --partitions 2 --replication-factor 1");
