@@ -4,7 +4,7 @@
 //! conformance suites are downloaded once, into the target directory.
 
 use crate::test_run::{self, Outcome};
-use crate::{client_suites, fallbacks, kafka_settings, maven, shell};
+use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, maven, shell};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::PathBuf;
@@ -45,6 +45,8 @@ pub enum Step {
     KafkaLauncher,
     /// `cargo xtask kafka-settings` (needs Java and Maven).
     KafkaSettings,
+    /// `cargo xtask assignor-compare` (needs Java and Maven).
+    AssignorCompare,
     /// The differential test against Apache Avro, with the jars in AVRO_JARS if it is set (needs Java and Maven).
     Avro,
     /// The JSON Schema Test Suite, from JSON_SCHEMA_SUITE if it is set (needs pip otherwise).
@@ -98,6 +100,7 @@ impl Step {
             Self::KafkaLauncher => {
                 test_run::follow(name, &mut ignored_tests(&["--package", "xtask", "apache_kafka::"])?)
             }
+            Self::AssignorCompare => test_run::follow(name, &mut assignor_compare::test_command()?),
             Self::KafkaSettings => test_run::follow(name, &mut kafka_settings::test_command(None)?),
             Self::Avro => test_run::follow(name, schema_tests("avro::")?.env("AVRO_JARS", avro_jars()?)),
             Self::JsonSchema => {

@@ -5,6 +5,7 @@
 
 mod acl_compare;
 mod apache_kafka;
+mod assignor_compare;
 mod bench;
 mod chaos;
 mod client_suites;
@@ -73,6 +74,8 @@ enum Command {
     Guard(guard::Args),
     /// Compares the topic and broker settings with those of Apache Kafka.
     KafkaSettings(kafka_settings::Args),
+    /// Compare the consumer group assignors with Apache Kafka's on 1,000 seeded rebalances.
+    AssignorCompare,
     /// Runs the fuzz targets of fuzz/ (needs a C++ compiler).
     Fuzz(commands::FuzzArgs),
     /// Builds the documentation of the broker's crates, with warnings as errors.
@@ -94,6 +97,7 @@ fn main() -> ExitCode {
         Command::Chaos(args) => chaos::run(&args),
         Command::Coverage(args) => coverage::run(&args),
         Command::Guard(args) => guard::run(&args),
+        Command::AssignorCompare => assignor_compare::run(),
         Command::KafkaSettings(args) => kafka_settings::run(&args),
         Command::Fuzz(args) => commands::fuzz(&args),
         Command::Docs => commands::docs(),

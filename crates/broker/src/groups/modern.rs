@@ -51,9 +51,7 @@ impl Groups {
         };
         let protocols = &self.settings.fixed.group_coordinator_rebalance_protocols;
         let remedy = if self.metadata.image().feature(feature) == 0 {
-            format!(
-                "the feature {feature} is 0. Upgrade every node, or raise it with `chronik cluster features`"
-            )
+            format!("the feature {feature} is 0. Upgrade every node, or raise it with kafka-features.sh")
         } else if group_type == GroupType::Share || protocols.iter().any(|name| name == group_type.name()) {
             return Ok(());
         } else {

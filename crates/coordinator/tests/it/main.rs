@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod admin;
+mod assignors;
 mod departures;
 mod expiry;
 mod harness;
@@ -12,6 +13,7 @@ mod join;
 mod leave;
 mod limits;
 mod loading;
+mod modern;
 mod offsets;
 mod static_members;
 mod sync;

@@ -1,0 +1,34 @@
+//! `cargo xtask assignor-compare`: compares the balance and the moves of the consumer group assignors with those of
+//! Apache Kafka, on seeded rebalances.
+
+use crate::apache_kafka::{self, KafkaDistribution};
+use crate::shell;
+use anyhow::{Context, Result};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// The program that prints the cases with Kafka's assignments. Java runs it from source.
+const GENERATOR: &str = "xtask/src/assignor_compare/KafkaAssignments.java";
+const CASES: &str = "1000";
+
+/// Prints the totals, and fails on a case in which Kafka does better.
+pub fn run() -> Result<()> {
+    let mut test = test_command()?;
+    shell::step("comparing the assignments");
+    shell::run(test.arg("--nocapture"))
+}
+
+/// Writes the cases to a file, and returns the `cargo test` command that runs Chronik's assignors on them.
+pub fn test_command() -> Result<Command> {
+    let directory = std::env::var_os("CHRONIK_KAFKA").map(PathBuf::from);
+    let libs = KafkaDistribution::fetch(directory.as_deref())?.libs();
+    shell::step("running Kafka's assignors");
+    let mut java = apache_kafka::java_with_jars(&libs);
+    java.current_dir(shell::root()?).args([GENERATOR, CASES]);
+    let cases = shell::target_dir()?.join("kafka-assignments.txt");
+    std::fs::write(&cases, shell::output(&mut java)?).with_context(|| cases.display().to_string())?;
+    let mut test = shell::cargo()?;
+    test.args(["test", "--package", "chronik-coordinator", "--test", "it", "assignors::", "--", "--ignored"]);
+    test.env("KAFKA_ASSIGNMENTS", &cases);
+    Ok(test)
+}
