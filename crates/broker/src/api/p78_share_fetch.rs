@@ -35,6 +35,8 @@ use crate::shares::{FINAL_EPOCH, INITIAL_EPOCH, ShareFetch, ShareFetchLimits, Sh
 
 /// The `share_acquire_mode` in which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;
+/// The maximum record bytes in a response, apart from its first batch: 4 MiB. They are read into memory.
+const RESPONSE_BYTES_MAX: i32 = 4 << 20;
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -89,7 +91,8 @@ pub(crate) fn handle(
     let first = turn.checked_rem(partitions.len() as u64).unwrap_or(0);
     partitions.rotate_left(first as usize);
     let has_errors = results.values().any(|result| result.error_code != 0);
-    let max_bytes = request.max_bytes.min(shares.groups.settings.fixed.fetch_max_bytes);
+    let max_bytes =
+        request.max_bytes.min(shares.groups.settings.fixed.fetch_max_bytes).min(RESPONSE_BYTES_MAX);
     let limits = ShareFetchLimits {
         max_wait: Duration::from_millis(
             u64::try_from(request.max_wait_ms)

@@ -48,6 +48,7 @@ impl GroupsView {
             || has_other_replicas
             || !Arc::ptr_eq(&self.settings, &settings)
             || before.resource_configs_differ(after, ConfigResourceKind::Group)
+            || before.feature("share.version") != after.feature("share.version")
             || racks(before) != racks(after);
         let topics_version = self.topics_version + i64::from(has_other_topics);
         matters.then(|| Self { image: after.clone(), settings, topics_version })

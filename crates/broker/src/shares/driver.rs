@@ -56,7 +56,7 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
     if state.end_offset < 0 {
         groups.metadata.is_up_to_date(|| groups.node.now_ms()).await;
     }
-    let mut view = groups.view();
+    let view = groups.view();
     let config = view.config(&led.group);
     let end = match state.end_offset {
         ..0 => initial_offset(shares, led, config.share_auto_offset_reset).await?,
@@ -64,20 +64,15 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
         end => end.min(led.partition.log.log_end_offset()),
     };
     let machine = SharePartition::new(shares.rules(&config), end, &state.pending);
-    *led.loaded.lock() = Some(LoadedShareState { machine, config, used_ms: groups.node.now_ms() });
+    *led.loaded.lock() = Some(LoadedShareState { machine, config, view, used_ms: groups.node.now_ms() });
     led.wake_fetches();
 
     let mut dead_letters: Option<JoinHandle<()>> = None;
     loop {
         check_leadership(led)?;
-        let current = groups.view();
-        let config = (!Arc::ptr_eq(&view, &current)).then(|| current.config(&led.group));
-        view = current;
         let (now_ms, stored) = (groups.node.now_ms(), led.progress.borrow().stored);
         let step = led.change(|loaded| {
-            if let Some(config) = config {
-                (loaded.machine.rules, loaded.config) = (shares.rules(&config), config);
-            }
+            shares.refresh_config(led, loaded);
             let machine = &mut loaded.machine;
             machine.expire_locks(now_ms);
             let snapshot = (machine.revision() > stored).then(|| machine.snapshot());
@@ -139,6 +134,16 @@ async fn initial_offset(
 }
 
 impl ShareGroups {
+    /// Applies the group's current configs, if they may have changed.
+    pub(super) fn refresh_config(&self, led: &LedSharePartition, loaded: &mut LoadedShareState) {
+        let view = self.groups.view();
+        if !Arc::ptr_eq(&loaded.view, &view) {
+            loaded.config = view.config(&led.group);
+            loaded.machine.rules = self.rules(&loaded.config);
+            loaded.view = view;
+        }
+    }
+
     fn rules(&self, config: &GroupConfig) -> DeliveryRules {
         DeliveryRules {
             lock_duration_ms: config.share_record_lock_duration_ms.unsigned_abs().into(),

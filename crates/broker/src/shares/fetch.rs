@@ -128,6 +128,7 @@ impl ShareFetch {
                 RecordAcquisition::new(self.session.member.clone(), wanted, is_strict, now_ms);
             let changed = led.change(|loaded| {
                 loaded.used_ms = now_ms;
+                self.shares.refresh_config(led, loaded);
                 if one.needs_check {
                     loaded.machine.touch();
                 }

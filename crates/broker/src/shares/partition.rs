@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::{ShareGroups, ShareSession};
+use crate::groups::GroupsView;
 use crate::replicas::{Partition, Wakers, Watchers};
 
 /// How long a response waits for the group coordinator to store the state.
@@ -38,6 +39,8 @@ pub(crate) struct LedSharePartition {
 pub(super) struct LoadedShareState {
     pub(super) machine: SharePartition,
     pub(super) config: GroupConfig,
+    /// The view that `config` is from.
+    pub(super) view: Arc<GroupsView>,
     /// When a fetch last looked at the partition, on the monotonic clock.
     pub(super) used_ms: u64,
 }
@@ -152,6 +155,7 @@ impl ShareGroups {
             self.loaded(&session.group, key).filter(|led| led.leader_epoch == epoch).ok_or_else(unknown)?;
         let now_ms = self.groups.node.now_ms();
         let changed = led.change(|loaded| {
+            self.refresh_config(&led, loaded);
             let renews = acknowledgements.iter().any(|one| one.action == AcknowledgeType::Renew);
             if renews && !loaded.config.share_renew_acknowledge_enable {
                 return Err(not_held(

@@ -18,6 +18,7 @@ mod groups;
 mod leader_epochs;
 mod limits;
 mod min_isr;
+mod modern_groups;
 mod near_replicas;
 mod quotas;
 mod repeats;

@@ -7,12 +7,18 @@ use chronik_base::{ErrorCode, TopicId};
 use chronik_broker::ConnectionContext;
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
-use chronik_protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use chronik_protocol::messages::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use chronik_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
+use chronik_protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use chronik_protocol::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
+use chronik_protocol::messages::share_fetch::{
+    AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest,
+};
 use chronik_protocol::messages::share_group_describe::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use chronik_protocol::messages::update_features::{FeatureUpdate, UpdateFeaturesRequest};
@@ -24,8 +30,10 @@ const ONE_PARTITION: (&str, &str) = ("offsets.topic.num.partitions", "1");
 const NO_INTERVAL: (&str, &str) = ("group.consumer.assignment.interval.ms", "0");
 
 async fn create(broker: &TestBroker, name: &str) -> TopicId {
-    let topic = CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    broker.send(7, &CreateTopicsRequest { topics: vec![topic], ..Default::default() }).await.topics[0].topic_id
+    let topic =
+        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    broker.send(7, &CreateTopicsRequest { topics: vec![topic], ..Default::default() }).await.topics[0]
+        .topic_id
 }
 
 fn join(group: &str) -> ConsumerGroupHeartbeatRequest {
@@ -40,18 +48,29 @@ fn join(group: &str) -> ConsumerGroupHeartbeatRequest {
 }
 
 fn share_join() -> ShareGroupHeartbeatRequest {
-    ShareGroupHeartbeatRequest { group_id: "queue".into(), member_id: "m".into(), subscribed_topic_names: Some(vec!["secret".into()]), ..Default::default() }
+    ShareGroupHeartbeatRequest {
+        group_id: "queue".into(),
+        member_id: "m".into(),
+        subscribed_topic_names: Some(vec!["secret".into()]),
+        ..Default::default()
+    }
 }
 
 fn topics_of(response: &ConsumerGroupHeartbeatResponse) -> Vec<TopicId> {
-    response.assignment.iter().flat_map(|assignment| &assignment.topic_partitions).map(|topic| topic.topic_id).collect()
+    response
+        .assignment
+        .iter()
+        .flat_map(|assignment| &assignment.topic_partitions)
+        .map(|topic| topic.topic_id)
+        .collect()
 }
 
 /// Pull request 18989 of apache/kafka.
 #[tokio::test]
 async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
     let directory = tempfile::tempdir().unwrap();
-    let acls = [("authorizer.class.name", "acl"), ("super.users", "User:ANONYMOUS"), ONE_PARTITION, NO_INTERVAL];
+    let acls =
+        [("authorizer.class.name", "acl"), ("super.users", "User:ANONYMOUS"), ONE_PARTITION, NO_INTERVAL];
     let (broker, alice) = (TestBroker::start(directory.path(), &acls).await, connection("alice"));
     let (secret, open) = (create(&broker, "secret").await, create(&broker, "open").await);
     let allow_read = async |resource_type, name: &str| {
@@ -64,7 +83,10 @@ async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
             operation: 3,
             permission_type: 3,
         };
-        assert_eq!(broker.send(3, &CreateAclsRequest { creations: vec![creation] }).await.results[0].error_code, 0);
+        assert_eq!(
+            broker.send(3, &CreateAclsRequest { creations: vec![creation] }).await.results[0].error_code,
+            0
+        );
     };
     allow_read(3, "*").await;
     allow_read(2, "open").await;
@@ -81,11 +103,20 @@ async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
     let described = &broker.send_on(&alice, 1, &request).await.groups[0];
     assert_eq!((described.error_code, described.members.len()), (denied, 0));
 
-    let all = ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some(".*".into()), ..join("regex") };
+    let all = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: None,
+        subscribed_topic_regex: Some(".*".into()),
+        ..join("regex")
+    };
     let joined = broker.send_on(&alice, 1, &all).await;
     assert_eq!(topics_of(&joined), [open]);
     allow_read(2, "secret").await;
-    let next = ConsumerGroupHeartbeatRequest { group_id: "regex".into(), member_id: "m".into(), member_epoch: joined.member_epoch, ..Default::default() };
+    let next = ConsumerGroupHeartbeatRequest {
+        group_id: "regex".into(),
+        member_id: "m".into(),
+        member_epoch: joined.member_epoch,
+        ..Default::default()
+    };
     assert!(topics_of(&broker.send_on(&alice, 1, &next).await).contains(&secret));
     broker.stop().await;
 }
@@ -97,8 +128,19 @@ async fn a_group_type_is_served_only_while_its_feature_is_on() {
     let rejected = broker.send(1, &join("g")).await;
     assert_eq!(rejected.error_code, ErrorCode::UnsupportedVersion.code());
     assert!(rejected.error_message.unwrap().contains("group.version"));
-    let update = FeatureUpdate { feature: "group.version".into(), max_version_level: 1, upgrade_type: 1, ..Default::default() };
-    assert_eq!(broker.send(2, &UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }).await.error_code, 0);
+    let update = FeatureUpdate {
+        feature: "group.version".into(),
+        max_version_level: 1,
+        upgrade_type: 1,
+        ..Default::default()
+    };
+    assert_eq!(
+        broker
+            .send(2, &UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() })
+            .await
+            .error_code,
+        0
+    );
     assert_eq!(broker.send(1, &join("g")).await.error_code, 0);
     assert_eq!(broker.send(1, &share_join()).await.error_code, ErrorCode::UnsupportedVersion.code());
     broker.stop().await;
@@ -106,8 +148,11 @@ async fn a_group_type_is_served_only_while_its_feature_is_on() {
 
 async fn configure(broker: &TestBroker, name: &str, value: &str) {
     let config = AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) };
-    let resource = AlterConfigsResource { resource_type: 32, resource_name: "queue".into(), configs: vec![config] };
-    let response = broker.send(1, &IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }).await;
+    let resource =
+        AlterConfigsResource { resource_type: 32, resource_name: "queue".into(), configs: vec![config] };
+    let response = broker
+        .send(1, &IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })
+        .await;
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
@@ -125,8 +170,17 @@ impl Worker {
     }
 
     /// Acknowledges offsets with a type, and fetches. Returns the first and last offsets and the delivery counts.
-    async fn fetch(&mut self, broker: &TestBroker, acknowledged: &[(i64, i64, i8)], max_records: i32) -> Vec<(i64, i64, i16)> {
-        let batches = acknowledged.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] });
+    async fn fetch(
+        &mut self,
+        broker: &TestBroker,
+        acknowledged: &[(i64, i64, i8)],
+        max_records: i32,
+    ) -> Vec<(i64, i64, i16)> {
+        let batches = acknowledged.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: vec![kind],
+        });
         let partition = FetchPartition { partition_index: 0, acknowledgement_batches: batches.collect() };
         let request = ShareFetchRequest {
             group_id: Some("queue".into()),
@@ -139,10 +193,17 @@ impl Worker {
             ..Default::default()
         };
         self.epoch += 1;
-        let response = tokio::time::timeout(Duration::from_secs(20), broker.send_on(&self.connection, 2, &request)).await.unwrap();
+        let response =
+            tokio::time::timeout(Duration::from_secs(20), broker.send_on(&self.connection, 2, &request))
+                .await
+                .unwrap();
         let result = &response.responses[0].partitions[0];
         assert_eq!((result.error_code, result.acknowledge_error_code), (0, 0), "{result:?}");
-        result.acquired_records.iter().map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
+        result
+            .acquired_records
+            .iter()
+            .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
+            .collect()
     }
 }
 
@@ -154,7 +215,8 @@ async fn a_queue_survives_closed_connections_config_changes_and_a_restart() {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     (0..10).for_each(|_| batch.append(1, None, Some(b"job"), &[]).unwrap());
     let data = PartitionProduceData { index: 0, records: Some(batch.finish().unwrap()) };
-    let topic_data = vec![TopicProduceData { name: "jobs".into(), partition_data: vec![data], ..Default::default() }];
+    let topic_data =
+        vec![TopicProduceData { name: "jobs".into(), partition_data: vec![data], ..Default::default() }];
     broker.send(9, &ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data, ..Default::default() }).await;
     configure(&broker, "share.auto.offset.reset", "earliest").await;
 
@@ -163,7 +225,11 @@ async fn a_queue_survives_closed_connections_config_changes_and_a_restart() {
     assert_eq!(second.fetch(&broker, &[], 6).await, [(6, 9, 1)]);
     assert_eq!(first.fetch(&broker, &[(0, 2, 1)], 0).await, []);
     drop(first);
-    assert_eq!(second.fetch(&broker, &[(8, 9, 1)], 6).await, [(3, 5, 2)], "the closed connection released them");
+    assert_eq!(
+        second.fetch(&broker, &[(8, 9, 1)], 6).await,
+        [(3, 5, 2)],
+        "the closed connection released them"
+    );
     // The new limit applies at once, so the released record is archived.
     configure(&broker, "share.delivery.count.limit", "2").await;
     assert_eq!(second.fetch(&broker, &[(3, 3, 2)], 0).await, []);

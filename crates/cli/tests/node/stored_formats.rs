@@ -132,9 +132,27 @@ fn every_data_format_opens_completely() {
             let lists = stdout(&node.admin(&["acl", "list"]));
             assert!(lists.contains("User:alice  Read       Topic:pl*"), "{lists}");
         }
+        if stored.parent().is_some_and(|format| format >= fixtures().join("format-5")) {
+            assert_groups_of_all_types(&node);
+        }
         let log = node.log_lines().join("\n");
         assert!(!log.contains("ERROR"), "{log}");
     }
+}
+
+fn assert_groups_of_all_types(node: &Node) {
+    let output = node.admin(&["group", "describe", "members", "app", "workers", "--json"]);
+    let groups: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();
+    let found = groups
+        .iter()
+        .map(|group| (group["type"].as_str().unwrap(), group["members"].as_array().unwrap().len()));
+    assert_eq!(found.collect::<BTreeSet<_>>(), [("consumer", 1), ("share", 0), ("streams", 1)].into());
+    // Of the 17 records in `plain`, the share group has completed 3.
+    let remaining = stdout(&node.admin(&["consume", "plain", "--share-group", "workers", "--count", "14"]));
+    assert_eq!(remaining.lines().count(), 14);
+    let described = stdout(&node.admin(&["group", "describe", "workers", "--json"]));
+    let workers: Value = serde_json::from_str(&described).unwrap();
+    assert!(workers[0]["lag"] == 0 && described.contains("earliest"), "{described}");
 }
 
 /// Small files that are read at startup. None of them holds records or topics.

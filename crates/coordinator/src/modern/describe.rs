@@ -1,5 +1,6 @@
 //! ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::TopicId;
@@ -38,6 +39,7 @@ impl ModernGroup {
             |topic_id, topic_name, partitions| consumer::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
             let profile = member.profile();
+            let held: BTreeSet<_> = member.assigned.keys().chain(member.revoking.keys()).collect();
             consumer::Member {
                 member_id: text(&member.id),
                 instance_id: profile.instance_id.as_ref().map(text),
@@ -47,9 +49,7 @@ impl ModernGroup {
                 client_host: text(&profile.client_host),
                 subscribed_topic_names: profile.topics.iter().map(text).collect(),
                 subscribed_topic_regex: Some(profile.regex.as_ref().map(text).unwrap_or_default()),
-                assignment: consumer::Assignment {
-                    topic_partitions: named_partitions(ctx, member.assigned.keys(), topic),
-                },
+                assignment: consumer::Assignment { topic_partitions: named_partitions(ctx, held, topic) },
                 target_assignment: consumer::Assignment {
                     topic_partitions: named_partitions(ctx, &member.target, topic),
                 },

@@ -70,6 +70,7 @@ fn every_reason_has_a_kind() {
         DepartureReason::NotRejoined(1),
         DepartureReason::NotSynced(1),
         DepartureReason::GroupFull(1),
+        DepartureReason::NotRevoked(1),
     ];
     let kinds: Vec<_> = all.iter().map(|reason| DepartureReason::KINDS[reason.kind()]).collect();
     assert_eq!(kinds, DepartureReason::KINDS);
