@@ -287,7 +287,9 @@ impl SharePartition {
     /// Reverts an acquisition whose records were not delivered.
     pub fn revert(&mut self, member: &str, acquired: &[DeliveryRange]) {
         for range in acquired {
-            for mut held in self.select(range.first, range.last, |state| is_held_by(state, member)) {
+            let held = self.select(range.first, range.last, |state| is_held_by(state, member));
+            // With another count, the record was released, and a later fetch of the same member has acquired it.
+            for mut held in held.into_iter().filter(|held| held.deliveries == range.deliveries) {
                 held.deliveries -= 1;
                 self.set(held, Some(RecordState::Available));
             }

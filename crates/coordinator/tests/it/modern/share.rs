@@ -81,6 +81,19 @@ fn the_last_delivery_is_made_alone_and_then_the_record_is_a_dead_letter() {
 }
 
 #[test]
+fn a_late_revert_keeps_the_records_of_the_members_next_fetch() {
+    let mut partition = SharePartition::new(RULES, 0, &[]);
+    assert_eq!(acquire(&mut partition, "a", 5, true), [(0, 4, 1)]);
+    // The member opens a new session while its first fetch waits for the coordinator.
+    partition.release_all("a");
+    assert_eq!(acquire(&mut partition, "a", 5, true), [(0, 4, 2)]);
+    partition.revert("a", &[DeliveryRange { first: 0, last: 4, deliveries: 1 }]);
+    assert_eq!(acquire(&mut partition, "b", 5, true), [(5, 9, 1)]);
+    partition.revert("a", &[DeliveryRange { first: 0, last: 4, deliveries: 2 }]);
+    assert_eq!(acquire(&mut partition, "b", 5, true), [(0, 4, 2)]);
+}
+
+#[test]
 fn offsets_that_compaction_removed_are_complete() {
     let mut partition = SharePartition::new(RULES, 0, &[]);
     acquire(&mut partition, "a", 20, true);
