@@ -53,7 +53,12 @@ pub struct Context<'a> {
 
 impl Departure {
     fn all() -> impl Iterator<Item = &'static Self> {
-        table::DEPARTURES.iter().chain(groups::DEPARTURES).chain([&ASSIGNOR_CHOICE])
+        table::DEPARTURES.iter().chain(groups::DEPARTURES).chain(groups::DIVERGING).chain([&ASSIGNOR_CHOICE])
+    }
+
+    /// Returns whether the servers' states differ after this departure.
+    pub fn diverges(&self) -> bool {
+        groups::DIVERGING.iter().any(|departure| departure.what == self.what)
     }
 
     /// Returns the departure that explains a difference, if any.

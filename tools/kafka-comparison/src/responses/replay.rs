@@ -10,7 +10,7 @@ use crate::departures::{ASSIGNOR_CHOICE, Context, Departure};
 use crate::differences::{Difference, differences};
 
 use crate::lines::has_error;
-use crate::requests::STREAMS_TOPIC;
+use crate::requests::{MISSING_INTERNAL_TOPICS, STREAMS_TOPIC};
 use crate::server::Server;
 use crate::template::{Exchange, RequestTemplate};
 
@@ -19,8 +19,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 /// How long Kafka gets to release the records of a closed share session. No API shows when it has.
 const RELEASE_DELAY: Duration = Duration::from_millis(150);
-/// The status of a Streams group whose internal topics are being created.
-const MISSING_INTERNAL_TOPICS: &str = "3";
 
 pub struct Replayer {
     kafka: Server,
@@ -93,7 +91,8 @@ impl Replayer {
             let mut diverged = false;
             kinds.retain(|kind| {
                 let departure = Departure::of(kind, &context);
-                diverged |= departure.is_some() && kind.only_one_succeeded();
+                diverged |=
+                    departure.is_some_and(|departure| departure.diverges() || kind.only_one_succeeded());
                 replayed.on_purpose.extend(departure);
                 departure.is_none()
             });

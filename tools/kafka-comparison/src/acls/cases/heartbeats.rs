@@ -279,8 +279,13 @@ async fn create_internal_topic(client: &Client) -> Result<Outcome, ClientError> 
     };
     let wait = BackgroundWait::new(may_create);
     let mut outcome = Outcome::default();
+    let (mut code, mut is_requested) = (0, false);
     loop {
-        let code = client.send(To::Any, &join).await?.error_code;
+        // Kafka backs off after a creation has failed, as a repeated one may.
+        if !is_requested {
+            let response = client.send(To::Any, &join).await?;
+            (code, is_requested) = (response.error_code, response.status.is_some_and(|all| !all.is_empty()));
+        }
         let is_created = client.metadata(Some(&[NEW]), false).await?.topics.iter().all(|t| t.error_code == 0);
         if code != 0 || is_created || !wait.pause().await {
             outcome.code("all", code);

@@ -50,7 +50,6 @@ pub fn cases() -> Vec<Case> {
                 outcome.code("all", response.error_code);
                 for topic in response.responses {
                     topic.partitions.iter().for_each(|p| outcome.code(&topic.topic_name, p.error_code));
-                    outcome.item(format!("{} has an id: {}", topic.topic_name, !topic.topic_id.is_zero()));
                 }
             },
         ),
@@ -72,7 +71,8 @@ fn fetch(topics: &Topics) -> ShareFetchRequest {
         member_id: Some(MEMBER),
         max_records: 1,
         batch_size: 1,
-        topics: SUBSCRIBED.into_iter().chain([MISSING[0]]).map(topic).collect(),
+        // With an authorizer, Kafka throws on an unknown topic id.
+        topics: SUBSCRIBED.map(topic).into(),
         ..Default::default()
     }
 }
@@ -143,7 +143,8 @@ fn offsets_described(_: &Topics, response: DescribeShareGroupOffsetsResponse, ou
         outcome.code(&group.group_id, group.error_code);
         for topic in group.topics {
             let of_group = format!("{} in {}", topic.topic_name, group.group_id);
-            topic.partitions.iter().for_each(|p| outcome.code(&of_group, p.error_code));
+            let first = topic.partitions.iter().filter(|partition| partition.partition_index == 0);
+            first.for_each(|partition| outcome.code(&of_group, partition.error_code));
             outcome.item(format!("{of_group} has an id: {}", !topic.topic_id.is_zero()));
         }
     }

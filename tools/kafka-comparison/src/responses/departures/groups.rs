@@ -1,8 +1,11 @@
-//! The departures of consumer, share and Streams groups. Each is a row of docs/reference/compatibility.md.
+//! The departures of consumer, share and Streams groups and of client metrics. Each is a row of docs/reference/compatibility.md.
 
 use chronik_protocol::ApiKey;
 
-use super::{Departure, Rule};
+use super::{ANY_ERROR, ANYTHING, Context, Departure, Rule};
+use crate::lines::Line;
+use crate::requests::MISSING_INTERNAL_TOPICS;
+use crate::template::Exchange;
 
 /// Has no rules: [`crate::assignments`] detects it, and the history ends.
 pub static ASSIGNOR_CHOICE: Departure = Departure {
@@ -14,19 +17,276 @@ pub static ASSIGNOR_CHOICE: Departure = Departure {
 const HEARTBEATS: &[ApiKey] =
     &[ApiKey::ConsumerGroupHeartbeat, ApiKey::ShareGroupHeartbeat, ApiKey::StreamsGroupHeartbeat];
 
-pub(super) static DEPARTURES: &[Departure] = &[Departure {
-    what: "Member that waits for partitions or tasks",
-    why: "Kafka returns the full interval, so each step of a rebalance takes that long",
-    rules: &[Rule {
-        apis: HEARTBEATS,
-        paths: &[""],
-        kafka: &["heartbeat_interval_ms: a number"],
-        chronik: &["heartbeat_interval_ms: a number"],
-        when: |context| {
-            let intervals =
-                context.chronik.response.iter().filter(|line| line.field == "heartbeat_interval_ms");
-            let mut tenfold = intervals.map(|line| format!("{}0", line.value));
-            tenfold.any(|interval| context.kafka.returns("heartbeat_interval_ms", &interval))
-        },
-    }],
-}];
+impl Context<'_> {
+    /// Returns the earlier exchanges of the member that sent this request.
+    fn earlier_of_member(&self) -> impl Iterator<Item = &Exchange> {
+        let is_member = |line: &Line| line.field == "member_id" && self.requests(&line.field, &line.value);
+        self.earlier.iter().filter(move |exchange| exchange.request.iter().any(is_member))
+    }
+
+    /// Returns whether Chronik's response has the higher number in this field.
+    fn has_higher(&self, field: &str) -> bool {
+        number(&self.chronik.response, field) > number(&self.kafka.response, field)
+    }
+
+    /// Returns whether an earlier request has created, expanded or deleted a topic of a group that existed.
+    fn topics_have_changed(&self) -> bool {
+        let mut since_join = self.earlier.iter().skip_while(|exchange| exchange.count("member_epoch") == 0);
+        since_join.any(|exchange| {
+            let changes_topics = exchange.request.iter().any(|line| line.field == "timeout_ms");
+            exchange.returns("status_code", MISSING_INTERNAL_TOPICS)
+                || changes_topics && exchange.returns("error_code", "NONE")
+        })
+    }
+}
+
+/// Returns the number in the first line with this field.
+fn number(lines: &[Line], field: &str) -> Option<i64> {
+    lines.iter().find(|line| line.field == field)?.value.parse().ok()
+}
+
+/// The departures after which the servers' groups differ, so that the history ends.
+pub(super) static DIVERGING: &[Departure] = &[
+    Departure {
+        what: "Member changes its rack or assignor",
+        why: "Assignors use racks. Kafka rebalances only if the assignor of the majority changes",
+        rules: &[Rule {
+            apis: &[ApiKey::ConsumerGroupHeartbeat],
+            paths: &[""],
+            kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            when: |context| {
+                !context.requests("server_assignor", "None") && context.has_higher("member_epoch")
+            },
+        }],
+    },
+    Departure {
+        what: "Member that joins without topics",
+        why: "Kafka keeps the epoch",
+        rules: &[Rule {
+            apis: &[ApiKey::ConsumerGroupHeartbeat],
+            paths: &[""],
+            kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            when: |context| {
+                context.requests("member_epoch", "0")
+                    && context.requested("subscribed_topic_names").next().is_none()
+            },
+        }],
+    },
+    Departure {
+        what: "A group's topic is created, expanded or deleted",
+        why: "Kafka raises it with the next heartbeat",
+        rules: &[
+            Rule {
+                apis: &[ApiKey::StreamsGroupDescribe],
+                paths: &["groups.topology.subtopologies.*"],
+                kafka: &["partitions: a number"],
+                chronik: &["partitions: a number"],
+                when: |context| context.topics_have_changed(),
+            },
+            Rule {
+                apis: HEARTBEATS,
+                paths: &[""],
+                kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+                chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+                when: |context| context.topics_have_changed() && context.has_higher("member_epoch"),
+            },
+            Rule {
+                apis: &[ApiKey::ConsumerGroupDescribe, ApiKey::StreamsGroupDescribe],
+                paths: &["groups*"],
+                kafka: &[ANYTHING],
+                chronik: &[ANYTHING],
+                when: |context| context.topics_have_changed() && context.has_higher("group_epoch"),
+            },
+        ],
+    },
+    Departure {
+        what: "Rejected heartbeat with the instance id of another Streams member",
+        why: "Kafka takes that member's tasks away",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &["*"],
+            kafka: &[ANYTHING],
+            chronik: &[ANYTHING],
+            when: |context| {
+                context.earlier.iter().any(|exchange| {
+                    exchange.returns("error_code", "UNRELEASED_INSTANCE_ID")
+                        || exchange.returns("error_code", "FENCED_INSTANCE_ID")
+                })
+            },
+        }],
+    },
+];
+
+pub(super) static DEPARTURES: &[Departure] = &[
+    Departure {
+        what: "Member that waits for partitions or tasks",
+        why: "Kafka returns the full interval, so each step of a rebalance takes that long",
+        rules: &[Rule {
+            apis: HEARTBEATS,
+            paths: &[""],
+            kafka: &["heartbeat_interval_ms: a number"],
+            chronik: &["heartbeat_interval_ms: a number"],
+            when: |context| {
+                let intervals =
+                    context.chronik.response.iter().filter(|line| line.field == "heartbeat_interval_ms");
+                let mut tenfold = intervals.map(|line| format!("{}0", line.value));
+                tenfold.any(|interval| context.kafka.returns("heartbeat_interval_ms", &interval))
+            },
+        }],
+    },
+    Departure {
+        what: "[Client metrics](../guides/client-metrics.md)",
+        why: "Kafka needs a plugin, and requests deltas",
+        rules: &[
+            Rule {
+                apis: &[ApiKey::GetTelemetrySubscriptions],
+                paths: &[""],
+                kafka: &["delta_temporality: true"],
+                chronik: &["delta_temporality: false"],
+                when: |_| true,
+            },
+            Rule {
+                apis: &[ApiKey::GetTelemetrySubscriptions],
+                paths: &[""],
+                kafka: &["THROTTLING_QUOTA_EXCEEDED"],
+                chronik: &["NONE"],
+                when: |_| true,
+            },
+        ],
+    },
+    Departure {
+        what: "PushTelemetry after a rejected push",
+        why: "Kafka counts it as the interval's push, or as the terminating one",
+        rules: &[Rule {
+            apis: &[ApiKey::PushTelemetry],
+            paths: &[""],
+            kafka: &["THROTTLING_QUOTA_EXCEEDED", "INVALID_REQUEST"],
+            chronik: &[ANY_ERROR, "NONE"],
+            when: |context| {
+                context.earlier.iter().any(|exchange| {
+                    let is_same_client = |line: &Line| {
+                        line.field == "client_instance_id" && context.requests(&line.field, &line.value)
+                    };
+                    let is_push = exchange.request.iter().any(|line| line.field == "terminating");
+                    is_push
+                        && exchange.request.iter().any(is_same_client)
+                        && !exchange.returns("error_code", "NONE")
+                })
+            },
+        }],
+    },
+    Departure {
+        what: "Start offset in DescribeShareGroupOffsets",
+        why: "Kafka returns the last persisted one, which may be lower or -1",
+        rules: &[Rule {
+            apis: &[ApiKey::DescribeShareGroupOffsets],
+            paths: &["groups.topics.partitions"],
+            kafka: &["start_offset: a number", "start_offset: -1", "lag: -1"],
+            chronik: &["start_offset: a number", "lag: a number"],
+            when: |context| {
+                let offsets = |exchange: &Exchange| -> Vec<Option<i64>> {
+                    let lines = exchange.response.iter().filter(|line| line.field == "start_offset");
+                    lines.map(|line| line.value.parse().ok()).collect()
+                };
+                offsets(context.kafka)
+                    .into_iter()
+                    .zip(offsets(context.chronik))
+                    .all(|(kafka, chronik)| kafka <= chronik)
+            },
+        }],
+    },
+    Departure {
+        what: "Streams member with an endpoint while topics are missing",
+        why: "Kafka throws, and returns `UNKNOWN_SERVER_ERROR`",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["UNKNOWN_SERVER_ERROR"],
+            chronik: &["NONE"],
+            when: |context| context.chronik.count("status_code") > 0,
+        }],
+    },
+    Departure {
+        what: "Static member joins again with its own member id",
+        why: "Kafka returns `UNRELEASED_INSTANCE_ID`",
+        rules: &[Rule {
+            apis: HEARTBEATS,
+            paths: &[""],
+            kafka: &["UNRELEASED_INSTANCE_ID"],
+            chronik: &["NONE"],
+            when: |context| {
+                context.earlier_of_member().any(|exchange| {
+                    let is_instance = |line: &Line| {
+                        line.field == "instance_id" && context.requests(&line.field, &line.value)
+                    };
+                    exchange.request.iter().any(is_instance) && exchange.returns("error_code", "NONE")
+                })
+            },
+        }],
+    },
+    Departure {
+        what: "Heartbeat with the previous epoch, after one with the current epoch",
+        why: "Kafka may have forgotten the previous epoch, and fences the member",
+        rules: &[Rule {
+            apis: HEARTBEATS,
+            paths: &[""],
+            kafka: &["FENCED_MEMBER_EPOCH"],
+            chronik: &["NONE"],
+            when: |context| {
+                let current = number(&context.chronik.response, "member_epoch");
+                context
+                    .earlier_of_member()
+                    .any(|exchange| number(&exchange.request, "member_epoch") == current)
+            },
+        }],
+    },
+    Departure {
+        what: "Invalid Streams topology in an otherwise invalid heartbeat",
+        why: "Kafka reports the other error first",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["UNRELEASED_INSTANCE_ID", "INVALID_REQUEST"],
+            chronik: &["STREAMS_INVALID_TOPOLOGY"],
+            when: |_| true,
+        }],
+    },
+    Departure {
+        what: "Renewal of a completed record",
+        why: "Kafka ignores it, although the member has no lock",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["NONE"],
+            chronik: &["INVALID_RECORD_STATE"],
+            when: |context| context.requested("acknowledge_types").any(|types| types.contains('4')),
+        }],
+    },
+    Departure {
+        what: "Acknowledgement of offsets that were never acquired",
+        why: "Kafka may return the other of the two",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["INVALID_REQUEST", "INVALID_RECORD_STATE"],
+            chronik: &["INVALID_REQUEST", "INVALID_RECORD_STATE"],
+            when: |_| true,
+        }],
+    },
+    Departure {
+        what: "State filter `NotReady` in ListGroups",
+        why: "Kafka matches only `not_ready`",
+        rules: &[Rule {
+            apis: &[ApiKey::ListGroups],
+            paths: &["groups"],
+            kafka: &["no entry"],
+            chronik: &["an entry"],
+            when: |context| {
+                context.chronik.returns("group_state", "\"NotReady\"")
+                    && context.requested("states_filter").any(|states| states.contains("NotReady"))
+            },
+        }],
+    },
+];

@@ -23,16 +23,18 @@ const REGEX_FROM: i16 = 1;
 /// The first version with a member id and epoch.
 const OFFSETS_BY_MEMBER_FROM: i16 = 9;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
-const SUBSCRIPTIONS: [&[&str]; 9] =
-    [&["a"], &["a"], &["a"], &["b"], &["a", "b"], &["c"], &["a", "a"], &["nothere"], &[]];
+const SUBSCRIPTIONS: [&[&str]; 8] =
+    [&["a"], &["a"], &["a"], &["b"], &["a", "b"], &["c"], &["a", "a"], &["nothere"]];
 
 pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     let sender = Sender::random(random);
     // A client sends every field when it joins and after an error, and otherwise only what has changed.
     let is_full = random.u8(..4) == 0;
-    let (omitted, topics) = (random.u8(..30), pick(random, &SUBSCRIPTIONS));
+    let (omitted, topics) =
+        (random.u8(..30), rarely(random, 30, &[&[][..]]).unwrap_or_else(|| pick(random, &SUBSCRIPTIONS)));
     let (resubscribes, reports) = (random.u8(..6) == 0, random.u8(..3) > 0);
-    let rack_id = rarely(random, 12, &["rack", "rack", ""]).map(Str::from_static);
+    // The rack never changes, because only Chronik would rebalance.
+    let rack = rarely(random, 30, &[""]).unwrap_or("rack");
     let server_assignor = rarely(random, 12, &["uniform", "range", "range", "none"]).map(Str::from_static);
     let make = move |namespace: &Namespace| {
         let member_epoch = sender.epoch(namespace);
@@ -43,7 +45,7 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
             member_id: sender.id(namespace),
             member_epoch,
             instance_id: sender.instance_id(),
-            rack_id: rack_id.clone(),
+            rack_id: (is_full || member_epoch == 0).then_some(Str::from_static(rack)),
             rebalance_timeout_ms: if has(0) { REBALANCE_TIMEOUT_MS } else { -1 },
             subscribed_topic_names: (has(1) || resubscribes).then(|| namespace.names(topics)),
             subscribed_topic_regex: None,
@@ -146,7 +148,8 @@ pub fn commit(random: &mut Rng) -> RequestTemplate {
 pub fn offsets(random: &mut Rng) -> RequestTemplate {
     let epoch = pick(random, &[Epoch::Current(0), Epoch::Current(0), Epoch::Current(-1), Epoch::Fixed(-1)]);
     let sender = Sender { epoch, ..Sender::random(random) };
-    let has_id = random.u8(..6) > 0;
+    // Kafka throws on an epoch without a member id.
+    let has_id = matches!(epoch, Epoch::Current(_)) || random.bool();
     let make = move |namespace: &Namespace| OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: namespace.name(sender.group),

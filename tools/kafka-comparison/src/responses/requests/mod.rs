@@ -23,6 +23,8 @@ pub const TOPICS: [&str; 3] = ["a", "b", "c"];
 pub const TRANSACTIONS: [&str; 2] = ["t", "u"];
 /// The internal topic of Streams topologies, which the servers create.
 pub const STREAMS_TOPIC: &str = "log";
+/// The status of a Streams group whose internal topics are being created.
+pub const MISSING_INTERNAL_TOPICS: &str = "3";
 pub const GROUPS: [&str; 2] = ["g", "h"];
 /// Unknown or invalid names.
 const ODD: [&str; 5] = ["nothere", "", ".", "bad/name", "Über"];

@@ -20,7 +20,7 @@ use chronik_protocol::messages::share_acknowledge::{
     self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
 };
 use chronik_protocol::messages::share_fetch::{
-    AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest,
+    AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, ShareFetchRequest,
 };
 use chronik_protocol::messages::share_group_describe::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
@@ -155,7 +155,10 @@ impl Acknowledgements {
     }
 
     fn batches(&self, sender: Sender, namespace: &Namespace) -> Vec<AcknowledgementBatch> {
-        let ranges = self.ranges.map_or_else(|| sender.state(namespace).acquired, <[_]>::to_vec);
+        let mut ranges = self.ranges.map_or_else(|| sender.state(namespace).acquired, <[_]>::to_vec);
+        if ranges.is_empty() {
+            ranges.push((0, 0));
+        }
         let batch = |(first_offset, last_offset): (i64, i64)| {
             let count = if self.types.len() == 1 { 1 } else { (first_offset..=last_offset).count() };
             let acknowledge_types = self.types.iter().copied().cycle().take(count).collect();
@@ -191,7 +194,10 @@ fn advance_session(sender: Sender, namespace: &mut Namespace, error_code: i16) {
 
 pub fn fetch(random: &mut Rng) -> RequestTemplate {
     let sender = session(random);
-    let acknowledgements = random.bool().then(|| Acknowledgements::random(random));
+    // Kafka fetches while it releases, so timing would decide whether released records are returned.
+    let acknowledgements = Some(Acknowledgements::random(random))
+        .filter(|all| random.u8(..3) > 0 && !all.types.contains(&RELEASE));
+    let has_acknowledgements = acknowledgements.is_some();
     let acknowledges_on_opening = random.u8(..10) == 0;
     let renews = acknowledgements.as_ref().is_some_and(Acknowledgements::renews);
     let (max_records, batch_size) = (pick(random, &[1, 2, 3, 500]), pick(random, &[1, 2, 500, 500]));
@@ -233,12 +239,25 @@ pub fn fetch(random: &mut Rng) -> RequestTemplate {
         advance_session(sender, namespace, response.error_code);
         for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
             partition.records = partition.records.take().map(|records| describe_batches(&records, namespace));
+            // Only Kafka splits ranges by `batch_size`.
+            partition.acquired_records.dedup_by(|next, range| {
+                let is_adjacent =
+                    (next.first_offset, next.delivery_count) == (range.last_offset + 1, range.delivery_count);
+                if is_adjacent {
+                    range.last_offset = next.last_offset;
+                }
+                is_adjacent
+            });
             if !partition.acquired_records.is_empty() {
                 let ranges =
                     partition.acquired_records.iter().map(|range| (range.first_offset, range.last_offset));
                 sender.state_mut(namespace).acquired = ranges.collect();
             }
         }
+        // A partition without records, an error or acknowledgements may be omitted.
+        let is_idle =
+            |partition: &PartitionData| partition.error_code == 0 && partition.acquired_records.is_empty();
+        response.responses.retain(|topic| has_acknowledgements || !topic.partitions.iter().all(is_idle));
     })
 }
 
@@ -274,12 +293,13 @@ fn partition(random: &mut Rng) -> (&'static str, i32) {
 }
 
 pub fn offsets(random: &mut Rng) -> RequestTemplate {
-    let (group, topic) = (group(random), random.bool().then(|| partition(random)));
+    // Kafka never responds if a partition of an existing topic does not exist.
+    let (group, topic) = (group(random), random.bool().then(|| name(random, &TOPICS)));
     let make = move |namespace: &Namespace| {
-        let topics = topic.map(|(name, index)| {
+        let topics = topic.map(|name| {
             vec![DescribeShareGroupOffsetsRequestTopic {
                 topic_name: namespace.name(name),
-                partitions: vec![index],
+                partitions: vec![0],
             }]
         });
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: namespace.name(group), topics }];

@@ -8,7 +8,7 @@ use chronik_protocol::messages::streams_group_heartbeat::{
 };
 use fastrand::Rng;
 
-use super::members::{Sender, rarely};
+use super::members::{Epoch, Sender, rarely};
 use super::{GROUPS, STREAMS_TOPIC, name, several};
 use crate::assignments::renumber;
 use crate::namespace::Namespace;
@@ -101,13 +101,15 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     let flipped = random.u8(..50);
     let (reports, shutdown_application) = (random.u8(..3) > 0, random.u8(..25) == 0);
     let unknown_task = rarely(random, 30, &[("none", 0), ("0", 9)]);
-    let port = rarely(random, 6, &[8080, 8081]);
     let make = move |namespace: &Namespace| {
         let member_epoch = sender.epoch(namespace);
         let joins = member_epoch == 0;
         // Members usually have the topology with which the group began.
         let shape = namespace.topology.filter(|_| !has_own_shape).unwrap_or(shape);
         let topology = Topology { epoch, subtopologies: subtopologies(SHAPES[shape], namespace) };
+        // Kafka throws if a member has an endpoint while topics are missing.
+        let is_ready = matches!(SHAPES[shape], TopologyShape::OneSource | TopologyShape::TwoSubtopologies);
+        let has_endpoint = is_ready && sender.member == "m1";
         let mut active = if joins { Vec::new() } else { sender.state(namespace).tasks };
         active.extend(
             unknown_task.map(|(id, index)| TaskIds { subtopology_id: id.into(), partitions: vec![index] }),
@@ -124,8 +126,12 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
             standby_tasks: (has_tasks != (flipped == 2)).then(Vec::new),
             warmup_tasks: has_tasks.then(Vec::new),
             process_id: joins.then(|| sender.id(namespace)),
-            user_endpoint: port.map(|port| Endpoint { host: Str::from_static("localhost"), port }),
-            shutdown_application,
+            user_endpoint: (joins && has_endpoint)
+                .then_some(Endpoint { host: Str::from_static("localhost"), port: 80 }),
+            // Kafka forgets this if the request creates the group, and obeys it even from an unknown member.
+            shutdown_application: shutdown_application && matches!(sender.epoch, Epoch::Current(0)) && !joins,
+            // No group has this epoch, so every response lists the endpoints.
+            endpoint_information_epoch: -1,
             ..Default::default()
         }
     };
@@ -133,6 +139,8 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
         if response.error_code == 0 {
             namespace.topology.get_or_insert(shape);
         }
+        // The epoch is opaque, and Kafka needs a plugin to store descriptions.
+        (response.endpoint_information_epoch, response.topology_description_required) = (0, false);
         let state = sender.learn(namespace, response.error_code, response.member_epoch);
         if let Some(tasks) = &mut response.active_tasks {
             state.tasks.clone_from(tasks);
