@@ -8,6 +8,7 @@ use chronik_protocol::messages::api_versions::ApiVersionsRequest;
 use chronik_protocol::{ApiKey, Writer};
 
 use crate::connection::{Connection, frame};
+use crate::groups::{group_of, join, open_session};
 use crate::judge::{Judge, elements};
 use crate::schema::{self, Field, Role, Schema, Struct, Type};
 use crate::target::{ALLOWED, Cost, DENIED, LIST_SETTING, Target, USER, batch};
@@ -51,6 +52,8 @@ struct Builder<'a> {
     topic_id: Uuid,
     /// Differs for each request, so that it does not meet what an earlier one has created.
     serial: usize,
+    /// The epoch of the member or share session that sends the request, or 0 if the request creates one.
+    epoch: i32,
     /// The names from the request down to the field under test; empty outside of that path.
     path: &'a [&'a str],
     shape: Shape,
@@ -142,15 +145,16 @@ impl Builder<'_> {
             Type::Bytes => w.bytes(self.is_flexible(), &Bytes::from_static(&[1; 32])),
             Type::Records if self.shape == Shape::Flood => w.bytes(self.is_flexible(), &Bytes::new()),
             Type::Records => w.bytes(self.is_flexible(), &batch(1)),
+            // Only a joining member sends its topology.
+            Type::Struct(_) if field.name == "topology" && self.epoch > 0 => w.i8(-1),
             Type::Struct(name) => {
                 if field.null.is_some() && field.kind == *kind {
                     w.i8(1);
                 }
                 self.write_struct(w, self.schema.find(name).unwrap());
             }
-            // Manual assignments exclude the other ways to create partitions.
             Type::Array(_)
-                if self.path.is_empty() && (self.shape == Shape::Flood || self.is_manual(field)) =>
+                if self.path.is_empty() && (self.shape == Shape::Flood || self.is_usually_empty(field)) =>
             {
                 w.length(self.is_flexible(), Some(0));
             }
@@ -163,8 +167,18 @@ impl Builder<'_> {
         }
     }
 
-    fn is_manual(&self, field: &Field) -> bool {
-        field.name == "assignments" && self.key != ApiKey::SyncGroup
+    fn is_usually_empty(&self, field: &Field) -> bool {
+        match (self.key, &*field.name) {
+            // Manual assignments exclude the other ways to create partitions.
+            (_, "assignments") => self.key != ApiKey::SyncGroup,
+            (ApiKey::StreamsGroupHeartbeat, name)
+                if name.contains("repartition") || name.contains("regex") =>
+            {
+                true
+            }
+            (ApiKey::StreamsGroupHeartbeat, "state_changelog_topics" | "topic_configs") => true,
+            (key, name) => self.epoch == 0 && needs_epoch(key, name),
+        }
     }
 
     fn write_string(&self, w: &mut Writer, text: &str) {
@@ -183,6 +197,12 @@ impl Builder<'_> {
                 self.element.unwrap_or(0) as i64
             }
             "broker_ids" | "replicas" | "producer_id_filters" => 1 + self.element.unwrap_or(0) as i64,
+            "first_offset" | "last_offset" if group_of(self.key).is_some() => {
+                self.element.unwrap_or(0) as i64
+            }
+            "member_epoch" | "share_session_epoch" if group_of(self.key).is_some() => self.epoch.into(),
+            "rebalance_timeout_ms" if group_of(self.key).is_some() => 60_000,
+            "max_records" | "batch_size" | "acknowledge_types" => 1,
             // A topic, a read, and `PREFIXED` or `MATCH`.
             "resource_type" | "resource_type_filter" | "resource_types" | "pattern_type_filter" => 2,
             "operation" | "permission_type" => 3,
@@ -215,6 +235,12 @@ impl Builder<'_> {
             _ if self.shape == Shape::Flood => String::new(),
             // A static member of a new group joins at once.
             (ApiKey::JoinGroup, "group_id" | "group_instance_id") => format!("{ALLOWED}{}", self.serial),
+            // What one case leaves in a group must not add to the cost of the next.
+            (key, "group_id") if self.epoch == 0 && creates_group(key) => format!("{ALLOWED}{}", self.serial),
+            (key, "group_id" | "group_ids") if self.element.is_none() => {
+                group_of(key).unwrap_or(ALLOWED).to_owned()
+            }
+            (_, "instance_id" | "server_assignor" | "subscribed_topic_regex") => return None,
             (ApiKey::Produce, "transactional_id") | (_, "cluster_id" | "group_instance_id") => return None,
             (ApiKey::JoinGroup | ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit, "member_id") => {
                 String::new()
@@ -242,6 +268,16 @@ impl Builder<'_> {
         let config = self.schema.find("CreatableTopicConfig").unwrap();
         config.fields.iter().any(|own| std::ptr::eq(own, field))
     }
+}
+
+fn creates_group(key: ApiKey) -> bool {
+    group_of(key).is_some() && (key.name().ends_with("Heartbeat") || key == ApiKey::AlterShareGroupOffsets)
+}
+
+/// Returns whether a field must be empty in the request that joins a group or opens a share session.
+fn needs_epoch(key: ApiKey, field: &str) -> bool {
+    let names = ["topic_partitions", "acknowledgement_batches", "forgotten_topics_data"];
+    group_of(key).is_some() && (names.contains(&field) || field.ends_with("_tasks"))
 }
 
 fn fields(body: &Struct, version: i16) -> impl Iterator<Item = &Field> {
@@ -306,9 +342,21 @@ fn schemas() -> BTreeMap<i16, Schema> {
     schemas.filter_map(|schema| Some((schema.api.as_ref()?.0, schema))).collect()
 }
 
-fn send(target: &mut Target, builder: Builder<'_>, request: &Struct) -> Cost {
-    let frame = frame(builder.key, builder.version, |w| builder.write_struct(w, request));
+fn send(target: &mut Target, mut builder: Builder<'_>, request: &Struct) -> Cost {
     let mut connection = Connection::open(target.address(), USER);
+    let (key, member_epoch) = (builder.key, join(&mut connection, builder.key));
+    if key == ApiKey::ShareAcknowledge || builder.path.iter().any(|field| needs_epoch(key, field)) {
+        builder.epoch =
+            if creates_group(key) { member_epoch } else { open_session(&mut connection, target.topic_id) };
+    }
+    if key == ApiKey::ShareFetch {
+        // Gives the request a record to acquire, without which it would wait.
+        if builder.epoch == 0 {
+            open_session(&mut connection, target.topic_id);
+        }
+        target.produce(ALLOWED);
+    }
+    let frame = frame(key, builder.version, |w| builder.write_struct(w, request));
     target.measure(frame.len(), || {
         connection.send(&frame);
         move || connection.receive().map(|response| response.len())
@@ -333,8 +381,18 @@ fn test_apis(part: i16) {
                 let mut send = |scale| {
                     serial += 1;
                     let (path, topic_id) = (&path[..], target.topic_id);
-                    let builder =
-                        Builder { schema, key, version, topic_id, serial, path, shape, scale, element: None };
+                    let builder = Builder {
+                        schema,
+                        key,
+                        version,
+                        topic_id,
+                        serial,
+                        epoch: 0,
+                        path,
+                        shape,
+                        scale,
+                        element: None,
+                    };
                     let cost = send(&mut target, builder, &request.body);
                     // Otherwise the request is malformed, and the case proves nothing.
                     let is_accepted = cost.response_bytes.is_some();

@@ -17,6 +17,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "the helpers are tests too")]
 
 mod connection;
+mod groups;
 mod http;
 mod judge;
 mod kafka;

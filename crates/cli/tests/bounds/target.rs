@@ -167,7 +167,7 @@ impl Target {
         self.node.wait_until("an offset is committed", is_committed).unwrap();
     }
 
-    fn produce(&mut self, topic: &str) {
+    pub fn produce(&mut self, topic: &str) {
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch(10)) }];
         let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
         let request = ProduceRequest { acks: 1, timeout_ms: 170_000, topic_data, ..Default::default() };
