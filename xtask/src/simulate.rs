@@ -11,6 +11,8 @@ const SEEDS: u64 = 5_000;
 /// Each mutant must be detected within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 
+const GROUP_SEEDS: u64 = 1_000;
+
 const QUORUM_SEEDS: u64 = 2_000;
 /// The test suite runs this many of the quorum seeds with tiny capacities, which trigger snapshots and log purges.
 const TINY_QUORUM_SEEDS: u64 = 700;
@@ -20,14 +22,17 @@ pub struct Args {
     /// Simulates the real metadata quorum, with operator actions as faults, instead of replication.
     #[arg(long)]
     quorum: bool,
-    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: 5,000, or 2,000
-    /// with --mutants or --quorum).
+    /// Simulates consumer, share and Streams groups instead of replication.
+    #[arg(long, conflicts_with = "quorum")]
+    groups: bool,
+    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: 5,000; 2,000
+    /// with --mutants or --quorum; 1,000 with --groups).
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Runs only this seed. If it fails, shrinks its faults to a minimal failing set.
+    /// Runs only this seed. If it fails, shrinks its faults to a minimal failing set, except with --groups.
     #[arg(long, conflicts_with_all = ["seeds", "mutants"])]
     seed: Option<u64>,
     /// Prints the seed's full history.
@@ -41,7 +46,7 @@ pub struct Args {
     mutant: Option<String>,
 }
 
-/// Runs both simulations for `cargo xtask test`, at the lowest CPU priority. The seeds are fixed, and each mutant must
+/// Runs all simulations for `cargo xtask test`, at the lowest CPU priority. The seeds are fixed, and each mutant must
 /// be detected within 2,000 of them.
 pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     let (replication, quorum) = (binaries.join("chronik-replication-simulator"), build_quorum()?);
@@ -49,11 +54,14 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
         vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
     };
     let mutants = [vec!["--mutants".to_owned()], seeds(1, MUTANT_SEEDS)].concat();
+    let groups = |args: Vec<String>| [vec!["--groups".to_owned()], args].concat();
     let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
     let mut outcomes = Vec::new();
     for (name, binary, args, is_tiny) in [
         ("simulation", &replication, seeds(1, SEEDS), false),
         ("simulation mutants", &replication, mutants.clone(), false),
+        ("group simulation", &replication, groups(seeds(1, GROUP_SEEDS)), false),
+        ("group mutants", &replication, groups(mutants.clone()), false),
         ("quorum simulation", &quorum, seeds(1, usual), false),
         ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
         ("quorum mutants", &quorum, mutants, false),
@@ -141,12 +149,17 @@ pub fn run(args: &Args) -> Result<()> {
     } else {
         let seeds = args.seeds.unwrap_or(if args.mutants {
             MUTANT_SEEDS
+        } else if args.groups {
+            GROUP_SEEDS
         } else if args.quorum {
             QUORUM_SEEDS
         } else {
             SEEDS
         });
         command.args(["--from", &args.from.to_string(), "--seeds", &seeds.to_string()]);
+    }
+    if args.groups {
+        command.arg("--groups");
     }
     if args.mutants {
         command.arg("--mutants");

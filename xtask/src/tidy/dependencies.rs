@@ -42,6 +42,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-meta",
             "chronik-replica",
             "chronik-coordinator",
+            "chronik-protocol",
         ],
     ),
     (

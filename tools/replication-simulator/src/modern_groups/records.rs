@@ -1,0 +1,105 @@
+//! The history of each shared record, and its invariants. It is kept independently of the share-partitions' state.
+
+use chronik_coordinator::share_partition::{AcknowledgeType, DeliveryRules};
+
+/// One acquisition of a record.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordLock {
+    /// Identifies the acquisition. Later acquisitions and confirmations have higher numbers.
+    pub(super) number: u64,
+    /// Identifies the loaded state of a leader. Locks do not survive a reload.
+    pub(super) load: u64,
+    pub(super) member: usize,
+    pub(super) until_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RecordHistory {
+    /// The offset belongs to a transaction marker.
+    pub(super) is_gap: bool,
+    pub(super) is_dead_letter: bool,
+    locks: Vec<RecordLock>,
+    /// The acquisitions that were not reverted.
+    attempts: i16,
+    /// The delivery count and the load of each delivery.
+    deliveries: Vec<(i16, u64)>,
+    was_accepted: bool,
+    was_rejected: bool,
+    /// The number of the first confirmation that the record was accepted or rejected.
+    confirmed: Option<u64>,
+}
+
+impl RecordHistory {
+    pub(super) fn new(is_gap: bool) -> Self {
+        Self { is_gap, ..Self::default() }
+    }
+
+    pub(super) fn holder(&self, load: u64, now: u64) -> Option<usize> {
+        self.locks.iter().find(|lock| lock.load == load && lock.until_ms > now).map(|lock| lock.member)
+    }
+
+    pub(super) fn on_acquired(&mut self, lock: RecordLock, now: u64) -> Result<(), String> {
+        if let Some(holder) = self.holder(lock.load, now) {
+            return Err(format!("is acquired by m{} while m{holder} holds it", lock.member));
+        }
+        self.locks.push(lock);
+        self.attempts += 1;
+        Ok(())
+    }
+
+    /// Returns false if the lock has ended in the meantime. The acquisition then counts as a failed delivery.
+    pub(super) fn on_reverted(&mut self, lock: RecordLock, now: u64) -> bool {
+        self.locks.extract_if(.., |held| held.number == lock.number && held.until_ms > now).count() > 0
+    }
+
+    /// Until then, the next leader cannot distinguish the acquisition from a failed delivery.
+    pub(super) fn on_revert_stored(&mut self) {
+        self.attempts -= 1;
+    }
+
+    pub(super) fn on_released(&mut self, load: u64, member: usize) {
+        self.locks.retain(|lock| (lock.load, lock.member) != (load, member));
+    }
+
+    /// Records an acknowledgement that a leader applied. `renewed` identifies its sender.
+    pub(super) fn on_acknowledged(&mut self, action: AcknowledgeType, renewed: RecordLock) {
+        self.was_accepted |= action == AcknowledgeType::Accept;
+        self.was_rejected |= action == AcknowledgeType::Reject;
+        if action != AcknowledgeType::Renew {
+            self.on_released(renewed.load, renewed.member);
+        } else if let Some(lock) =
+            self.locks.iter_mut().rfind(|lock| (lock.load, lock.member) == (renewed.load, renewed.member))
+        {
+            lock.until_ms = renewed.until_ms;
+        }
+    }
+
+    pub(super) fn on_confirmed(&mut self, number: u64) {
+        self.confirmed.get_or_insert(number);
+    }
+
+    /// A delivery that was acquired before the confirmation may arrive after it, like any delayed response.
+    pub(super) fn on_delivered(&mut self, lock: RecordLock, count: i16, limit: i16) -> Result<(), String> {
+        // A reload grants one more delivery to a record whose last one had no outcome.
+        let repeats =
+            |(earlier, load): &(i16, u64)| *earlier == count && (count < limit || *load == lock.load);
+        if self.is_gap {
+            Err("is delivered, but is a marker".to_owned())
+        } else if self.confirmed.is_some_and(|confirmed| confirmed < lock.number) {
+            Err("is delivered after its acknowledgement was confirmed".to_owned())
+        } else if !(1..=limit).contains(&count) {
+            Err(format!("has delivery count {count}, but the limit is {limit}"))
+        } else if self.deliveries.iter().any(repeats) {
+            Err(format!("is delivered twice with delivery count {count}"))
+        } else {
+            self.deliveries.push((count, lock.load));
+            Ok(())
+        }
+    }
+
+    /// Returns whether the group may have completed the record.
+    pub(super) fn is_accounted_for(&self, rules: &DeliveryRules) -> bool {
+        let has_failed = self.was_rejected || self.attempts >= rules.delivery_limit;
+        self.is_gap || self.was_accepted || (has_failed && self.is_dead_letter == rules.has_dead_letters)
+    }
+}

@@ -1,0 +1,303 @@
+//! The clock, the network and the faults.
+
+use std::collections::BTreeMap;
+
+use chronik_base::ErrorCode;
+use chronik_coordinator::{GroupRequest, GroupResponse, GroupSettings, GroupType, WriteToken};
+
+use super::coordinator::{CoordinatorProcess, OffsetsLog};
+use super::member::MemberProcess;
+use super::metadata::{GroupPartition, HEARTBEAT_MS, SESSION_MS, SimulatedMetadata};
+use super::mutant::GroupMutant;
+use super::shares::{ShareCall, ShareReply, SharedTopics};
+use crate::rng::Rng;
+use crate::trace::Trace;
+
+const FAULTS_END_MS: u64 = 8_000;
+/// How long the group may take to settle after that.
+const SETTLE_MS: u64 = 15_000;
+/// The group must be found settled this many times in a row, one heartbeat interval apart.
+const SETTLED_CHECKS: u32 = 3;
+
+/// The sender of a request, and the request's number, which is unique in the history.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum GroupCaller {
+    /// An index into [`GroupWorld::members`].
+    Member(usize, u64),
+    /// An index into [`SharedTopics::leaders`].
+    Leader(usize, u64),
+}
+
+#[derive(Debug)]
+pub(super) enum GroupWorldEvent {
+    Fault,
+    CheckSettled,
+    /// A request reaches the coordinator with this epoch.
+    Request(usize, GroupCaller, GroupRequest),
+    Response(GroupCaller, GroupResponse),
+    /// The sender gives up on a request, unless it has its response.
+    Timeout(GroupCaller),
+    /// The log of the coordinator with this epoch is committed up to this length.
+    Committed(usize, usize),
+    Written(usize, WriteToken, Result<(), ErrorCode>),
+    Load(usize),
+    Resign(usize),
+    MetadataArrives,
+    /// An application instance starts, as a new member process.
+    Start(usize),
+    Poll(usize),
+    /// A member's request reaches a partition leader.
+    ShareRequest(usize, GroupCaller, ShareCall),
+    ShareResponse(GroupCaller, Result<ShareReply, ErrorCode>),
+    DriveLeaders,
+}
+
+pub(super) struct GroupWorld {
+    pub(super) now: u64,
+    pub(super) rng: Rng,
+    pub(super) trace: Trace,
+    pub(super) group_type: GroupType,
+    /// Of 1,000 starting members, how many use the classic protocol.
+    pub(super) classic_share: u64,
+    pub(super) metadata: SimulatedMetadata,
+    pub(super) log: OffsetsLog,
+    /// Indexed by coordinator epoch.
+    pub(super) coordinators: Vec<CoordinatorProcess>,
+    /// Every process that ever ran.
+    pub(super) members: Vec<MemberProcess>,
+    pub(super) shares: SharedTopics,
+    /// The highest offsets whose commit was acknowledged.
+    pub(super) offsets: BTreeMap<GroupPartition, i64>,
+    pub(super) violation: Option<String>,
+    pub(super) acknowledged: u64,
+    pub(super) reads: u64,
+    pub(super) failovers: u64,
+    mutant: Option<GroupMutant>,
+    events: BTreeMap<(u64, u64), GroupWorldEvent>,
+    numbers: u64,
+    /// Of 1,000 messages, how many are lost, and how many are delayed.
+    loss: u64,
+    fault_interval_ms: u64,
+    settled_checks: u32,
+}
+
+impl GroupWorld {
+    pub(super) fn new(seed: u64, mutant: Option<GroupMutant>, trace: bool) -> Self {
+        let mut rng = Rng::new(seed, 0);
+        let types = [GroupType::Consumer, GroupType::Consumer, GroupType::Share, GroupType::Streams];
+        let group_type = mutant.map_or(types[(seed % 4) as usize], GroupMutant::group_type);
+        let is_migrating = group_type == GroupType::Consumer && seed % 4 == 1;
+        let settings = GroupSettings {
+            session_timeout_ms: SESSION_MS,
+            heartbeat_interval_ms: HEARTBEAT_MS as i32,
+            assignment_interval_ms: rng.below(3) * 100,
+            initial_delay_ms: rng.below(2) * 50,
+            standby_replicas: rng.below(3) as usize,
+            ..GroupSettings::default()
+        };
+        let second = if group_type == GroupType::Streams { 0 } else { rng.below(3) as i32 };
+        let most = if group_type == GroupType::Share { 2 } else { 6 };
+        Self {
+            now: 0,
+            trace: Trace::new(trace),
+            group_type,
+            classic_share: if is_migrating { rng.between(400, 850) } else { 0 },
+            metadata: SimulatedMetadata { partitions: [rng.between(1, most) as i32, second, 0], settings },
+            log: OffsetsLog::default(),
+            coordinators: Vec::new(),
+            members: Vec::new(),
+            shares: SharedTopics::new(&mut rng),
+            offsets: BTreeMap::new(),
+            violation: None,
+            acknowledged: 0,
+            reads: 0,
+            failovers: 0,
+            mutant,
+            events: BTreeMap::new(),
+            numbers: 0,
+            loss: rng.below(4) * 20,
+            fault_interval_ms: rng.between(150, 700),
+            settled_checks: 0,
+            rng,
+        }
+    }
+
+    pub(super) fn run(&mut self) {
+        self.replace_coordinator();
+        for instance in 0..self.rng.between(2, 5) as usize {
+            self.within(1_000, GroupWorldEvent::Start(instance));
+        }
+        if self.group_type == GroupType::Share {
+            self.after(0, GroupWorldEvent::DriveLeaders);
+        }
+        self.within(1_000, GroupWorldEvent::Fault);
+        self.after(FAULTS_END_MS, GroupWorldEvent::CheckSettled);
+        while self.violation.is_none() && self.settled_checks < SETTLED_CHECKS {
+            let Some(((at, _), event)) = self.events.pop_first() else { return };
+            self.now = at;
+            self.tick_coordinators();
+            self.handle(event);
+        }
+    }
+
+    fn handle(&mut self, event: GroupWorldEvent) {
+        use GroupWorldEvent as E;
+        if let E::Poll(member)
+        | E::Response(GroupCaller::Member(member, _), _)
+        | E::ShareResponse(GroupCaller::Member(member, _), _)
+        | E::Timeout(GroupCaller::Member(member, _)) = event
+        {
+            let process = &self.members[member];
+            if !process.is_running {
+                return;
+            } else if process.paused_until > self.now {
+                return self.after(process.paused_until - self.now, event);
+            }
+        }
+        match event {
+            E::Fault => self.inject_fault(),
+            E::CheckSettled => self.check_settled(),
+            E::Request(epoch, caller, request) => self.on_request(epoch, caller, request),
+            E::Response(GroupCaller::Member(member, number), response) => {
+                if self.members[member].complete(number) {
+                    self.on_member_response(member, response);
+                }
+            }
+            E::Timeout(GroupCaller::Member(member, number)) => {
+                if self.members[member].complete(number) {
+                    self.on_member_error(member, ErrorCode::RequestTimedOut);
+                }
+            }
+            E::ShareResponse(GroupCaller::Member(member, number), reply) => {
+                if self.members[member].complete(number) {
+                    self.on_share_response(member, reply);
+                }
+            }
+            E::Response(GroupCaller::Leader(leader, number), GroupResponse::Modern(result)) => {
+                self.on_state_response(leader, number, result.map_err(|error| error.code));
+            }
+            E::Timeout(GroupCaller::Leader(leader, number)) => {
+                self.on_state_response(leader, number, Err(ErrorCode::RequestTimedOut));
+            }
+            E::Response(..) | E::ShareResponse(..) => self.fail(format!("misdirected {event:?}")),
+            E::Committed(epoch, length) => self.on_committed(epoch, length),
+            E::Written(epoch, token, result) => self.on_written(epoch, token, result),
+            E::Load(epoch) => self.load(epoch),
+            E::Resign(epoch) => self.resign(epoch),
+            E::MetadataArrives => self.send_metadata(),
+            E::Start(instance) => self.start_member(instance),
+            E::Poll(member) => self.poll(member),
+            E::ShareRequest(leader, caller, call) => self.on_share_request(leader, caller, call),
+            E::DriveLeaders => self.drive_leaders(),
+        }
+    }
+
+    pub(super) fn has(&self, mutant: GroupMutant) -> bool {
+        self.mutant == Some(mutant)
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        self.now < FAULTS_END_MS
+    }
+
+    /// Returns true in `of_1000` of 1,000 cases, and never after the faults have ended.
+    pub(super) fn misfortune(&mut self, of_1000: u64) -> bool {
+        self.has_faults() && self.rng.chance(of_1000)
+    }
+
+    pub(super) fn fail(&mut self, text: String) {
+        self.trace.line(self.now * 1000, || format!("VIOLATION {text}"));
+        self.violation.get_or_insert(text);
+    }
+
+    pub(super) fn note(&mut self, line: impl FnOnce() -> String) {
+        self.trace.line(self.now * 1000, line);
+    }
+
+    /// Returns a number that is higher than all earlier ones.
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    pub(super) fn after(&mut self, ms: u64, event: GroupWorldEvent) {
+        let key = (self.now + ms, self.next_number());
+        self.events.insert(key, event);
+    }
+
+    pub(super) fn within(&mut self, ms: u64, event: GroupWorldEvent) {
+        let ms = self.rng.below(ms);
+        self.after(ms, event);
+    }
+
+    /// Sends a message, which may be lost or delayed.
+    pub(super) fn transmit(&mut self, message: GroupWorldEvent) {
+        if !self.misfortune(self.loss) {
+            let most = if self.misfortune(self.loss) { 1_500 } else { 8 };
+            self.within(most, message);
+        }
+    }
+
+    /// Returns false if a later request of the same member has arrived. A member's connection preserves order, and it
+    /// is closed before the next one is used.
+    pub(super) fn arrives_in_order(&mut self, caller: GroupCaller) -> bool {
+        let GroupCaller::Member(member, number) = caller else { return true };
+        let last = &mut self.members[member].last_arrived;
+        *last = number.max(*last);
+        *last == number
+    }
+
+    pub(super) fn running_members(&self) -> impl Iterator<Item = (usize, &MemberProcess)> {
+        self.members.iter().enumerate().filter(|(_, process)| process.is_running)
+    }
+
+    fn inject_fault(&mut self) {
+        if !self.has_faults() {
+            return;
+        }
+        self.within(2 * self.fault_interval_ms, GroupWorldEvent::Fault);
+        let running: Vec<usize> = self.running_members().map(|(member, _)| member).collect();
+        let (member, ms) = (self.rng.pick(&running).copied(), self.rng.below(2 * SESSION_MS));
+        match (self.rng.below(13), member) {
+            (0 | 1, _) => self.replace_coordinator(),
+            (2, _) => {
+                self.note(|| format!("FAULT replication stalls for {} ms", ms / 2));
+                self.log.stalled_until = self.now + ms / 2;
+            }
+            (3, _) => {
+                self.note(|| format!("FAULT appends fail for {} ms", ms / 3));
+                self.log.failing_until = self.now + ms / 3;
+            }
+            (4, _) => {
+                let topic =
+                    if self.group_type == GroupType::Streams { 0 } else { self.rng.below(2) as usize };
+                self.note(|| format!("FAULT topic {topic} gets a partition"));
+                self.metadata.partitions[topic] += 1;
+                self.within(300, GroupWorldEvent::MetadataArrives);
+            }
+            (5..=7, _) if self.group_type == GroupType::Share => self.replace_leader(),
+            (5 | 8, Some(member)) => {
+                self.note(|| format!("FAULT m{member} pauses for {ms} ms"));
+                self.members[member].paused_until = self.now + ms;
+            }
+            (9, Some(member)) => {
+                self.note(|| format!("FAULT m{member} crashes"));
+                self.stop_member(member);
+            }
+            (10, Some(member)) => self.resubscribe(member),
+            (_, Some(member)) => self.close_member(member),
+            (_, None) => {}
+        }
+    }
+
+    fn check_settled(&mut self) {
+        match self.unsettled() {
+            None => self.settled_checks += 1,
+            Some(why) if self.now > FAULTS_END_MS + SETTLE_MS => {
+                self.fail(format!("the group has not settled: {why}"));
+            }
+            Some(_) => self.settled_checks = 0,
+        }
+        self.after(HEARTBEAT_MS, GroupWorldEvent::CheckSettled);
+    }
+}
