@@ -85,13 +85,17 @@ impl JournalReader {
             let window = &self.window;
             // Only try positions with enough bytes after them to validate an entry, except at the end of the file.
             let positions = if whole { window.len() - LOOK + 1 } else { window.len() };
-            let found = (0..positions).find(|at| {
+            // Most of a journal file is preallocated zeros, and the last byte of a header, its kind, is never zero.
+            const ZEROS: [u8; 512] = [0; 512];
+            let blank =
+                window.chunks_exact(ZEROS.len()).take_while(|chunk| *chunk == ZEROS).count() * ZEROS.len();
+            let found = (blank.saturating_sub(ENTRY_HEADER)..positions).find(|at| {
                 let bytes = window.get(*at..).unwrap_or_default();
                 let bytes = bytes.get(..LOOK).unwrap_or(bytes);
                 matches!(decode_header(number, bytes), DecodedEntry::Entry(_) | DecodedEntry::Newer(_))
             });
             let skipped = self.skip(found.unwrap_or(positions));
-            zeros &= skipped.iter().all(|b| *b == 0);
+            zeros &= skipped.iter().skip(blank).all(|b| *b == 0);
             if found.is_some() {
                 return Ok((true, zeros));
             }
