@@ -7,7 +7,7 @@
 //!   The response always has whole batches, and `acquired_records` says which records the member holds.
 //! - From version 2, a request can renew locks instead of fetching (KIP-1222).
 //! - Transaction markers are never returned. With `share.isolation.level=read_committed`, neither are aborted records.
-//! - `min_bytes` and `batch_size` have no effect.
+//! - With `min_bytes` 0 there is no wait. Its other values are alike, and `batch_size` has no effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +97,7 @@ pub(crate) fn handle(
         max_wait: Duration::from_millis(
             u64::try_from(request.max_wait_ms)
                 .ok()
-                .filter(|_| !has_errors && !partitions.is_empty())
+                .filter(|_| request.min_bytes > 0 && !has_errors && !partitions.is_empty())
                 .unwrap_or(0),
         ),
         max_bytes: usize::try_from(max_bytes).unwrap_or(0).min(quotas.fetch_bytes_max(call)),

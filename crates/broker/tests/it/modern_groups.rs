@@ -187,6 +187,7 @@ impl Worker {
             member_id: Some(self.id.clone()),
             share_session_epoch: self.epoch,
             max_wait_ms: 30_000,
+            min_bytes: 1,
             max_records,
             share_acquire_mode: 1,
             topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![partition] }],

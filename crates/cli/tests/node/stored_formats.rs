@@ -148,7 +148,7 @@ fn assert_groups_of_all_types(node: &Node) {
         .map(|group| (group["type"].as_str().unwrap(), group["members"].as_array().unwrap().len()));
     assert_eq!(found.collect::<BTreeSet<_>>(), [("consumer", 1), ("share", 0), ("streams", 1)].into());
     // Of the 17 records in `plain`, the share group has completed 3.
-    let remaining = stdout(&node.admin(&["consume", "plain", "--share-group", "workers", "--count", "14"]));
+    let remaining = stdout(&node.admin(&["consume", "plain", "--share-group", "workers", "--max", "14"]));
     assert_eq!(remaining.lines().count(), 14);
     let described = stdout(&node.admin(&["group", "describe", "workers", "--json"]));
     let workers: Value = serde_json::from_str(&described).unwrap();
