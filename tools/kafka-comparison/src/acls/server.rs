@@ -12,6 +12,7 @@ use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use chronik_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
@@ -21,7 +22,7 @@ use chronik_protocol::{ApiKey, Str};
 use crate::acl_set::{self, AclSet};
 use crate::case::{Case, Outcome};
 use crate::cases::{
-    EXISTING, NEW, REQUESTED, SUBSCRIBED, VICTIM, alter_share_offsets, commit, consumer_join,
+    EXISTING, NEW, REQUESTED, STATEFUL_GROUP, SUBSCRIBED, VICTIM, alter_share_offsets, commit, consumer_join,
     init_producer_id, share_join, streams_join,
 };
 
@@ -263,7 +264,11 @@ impl Server {
                 self.create_topics(Some(self.topics.id(VICTIM))).await?;
             }
             ApiKey::Metadata if says(&format!("{NEW}: not denied")) => self.delete_new().await?,
-            ApiKey::StreamsGroupHeartbeat if says(&format!("{NEW}: created")) => self.delete_new().await?,
+            ApiKey::StreamsGroupHeartbeat if says(&format!("{NEW}: created")) => {
+                // Kafka's empty group would not notice that the topic is gone.
+                self.admin.send(To::Any, &DeleteGroupsRequest { groups_names: vec![STATEFUL_GROUP] }).await?;
+                self.delete_new().await?;
+            }
             _ => {}
         }
         Ok(outcome)

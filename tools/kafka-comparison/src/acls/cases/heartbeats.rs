@@ -21,7 +21,7 @@ use crate::case::{Case, Outcome};
 
 /// The groups that cases join and leave.
 const REGEX_GROUP: Str = Str::from_static("ab-regex");
-const STATEFUL_GROUP: Str = Str::from_static("ab-stateful");
+pub const STATEFUL_GROUP: Str = Str::from_static("ab-stateful");
 /// No member has this id, so an authorized heartbeat has no effect.
 const UNKNOWN_MEMBER: Str = Str::from_static("unknown");
 const LEAVE_EPOCH: i32 = -1;

@@ -18,7 +18,7 @@ use crate::case::Case;
 
 pub use cluster::init_producer_id;
 pub use groups::commit;
-pub use heartbeats::{consumer_join, share_join, streams_join};
+pub use heartbeats::{STATEFUL_GROUP, consumer_join, share_join, streams_join};
 pub use shares::alter_share_offsets;
 
 /// Existing topics, and groups of the same names that have committed offsets for them.

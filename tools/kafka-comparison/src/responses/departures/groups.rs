@@ -48,6 +48,41 @@ fn number(lines: &[Line], field: &str) -> Option<i64> {
 /// The departures after which the servers' groups differ, so that the history ends.
 pub(super) static DIVERGING: &[Departure] = &[
     Departure {
+        what: "Streams member that must give up further tasks after a revocation",
+        why: "Kafka raises its epoch by one",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            when: |context| {
+                let sent = number(&context.kafka.request, "member_epoch");
+                let is_revoking = context.kafka.response.iter().any(|line| line.list == "active_tasks");
+                is_revoking
+                    && number(&context.chronik.response, "member_epoch") == sent
+                    && number(&context.kafka.response, "member_epoch") == sent.map(|epoch| epoch + 1)
+            },
+        }],
+    },
+    Departure {
+        what: "Share session that outlives its group or offsets",
+        why: "Kafka goes on delivering from memory",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["NONE", ANY_ERROR],
+            chronik: &["NOT_LEADER_OR_FOLLOWER"],
+            when: |context| {
+                context.earlier.iter().any(|exchange| {
+                    let deletes = |line: &Line| {
+                        line.field == "groups_names" || line.list == "topics" && line.field == "topic_name"
+                    };
+                    exchange.request.iter().any(deletes) && exchange.returns("error_code", "NONE")
+                })
+            },
+        }],
+    },
+    Departure {
         what: "Member changes its rack or assignor",
         why: "Assignors use racks. Kafka rebalances only if the assignor of the majority changes",
         rules: &[Rule {
@@ -235,10 +270,16 @@ pub(super) static DEPARTURES: &[Departure] = &[
             kafka: &["FENCED_MEMBER_EPOCH"],
             chronik: &["NONE"],
             when: |context| {
-                let current = number(&context.chronik.response, "member_epoch");
-                context
-                    .earlier_of_member()
-                    .any(|exchange| number(&exchange.request, "member_epoch") == current)
+                let sent = number(&context.kafka.request, "member_epoch");
+                let epochs = context.earlier_of_member().map(|exchange| {
+                    (number(&exchange.request, "member_epoch"), number(&exchange.response, "member_epoch"))
+                });
+                let later: Vec<_> = epochs.filter(|(_, returned)| *returned > sent).collect();
+                // The member has had only one later epoch, and has used it.
+                later.last().is_some_and(|(_, current)| {
+                    later.iter().all(|(_, returned)| returned == current)
+                        && later.contains(&(*current, *current))
+                })
             },
         }],
     },
@@ -266,11 +307,11 @@ pub(super) static DEPARTURES: &[Departure] = &[
     },
     Departure {
         what: "Acknowledgement of offsets that were never acquired",
-        why: "Kafka may return the other of the two",
+        why: "Kafka may return the other, or `UNKNOWN_TOPIC_OR_PARTITION` before the first fetch",
         rules: &[Rule {
             apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
             paths: &["responses.partitions"],
-            kafka: &["INVALID_REQUEST", "INVALID_RECORD_STATE"],
+            kafka: &["INVALID_REQUEST", "INVALID_RECORD_STATE", "UNKNOWN_TOPIC_OR_PARTITION"],
             chronik: &["INVALID_REQUEST", "INVALID_RECORD_STATE"],
             when: |_| true,
         }],
@@ -286,6 +327,40 @@ pub(super) static DEPARTURES: &[Departure] = &[
             when: |context| {
                 context.chronik.returns("group_state", "\"NotReady\"")
                     && context.requested("states_filter").any(|states| states.contains("NotReady"))
+            },
+        }],
+    },
+    Departure {
+        what: "Empty group id in DescribeShareGroupOffsets, negative partition in AlterShareGroupOffsets",
+        why: "Kafka throws, and returns `UNKNOWN_SERVER_ERROR`",
+        rules: &[Rule {
+            apis: &[ApiKey::DescribeShareGroupOffsets, ApiKey::AlterShareGroupOffsets],
+            paths: &["", "groups"],
+            kafka: &["UNKNOWN_SERVER_ERROR"],
+            chronik: &["NONE"],
+            when: |context| context.requests("group_id", "\"\"") || context.requests("partition_index", "-1"),
+        }],
+    },
+    Departure {
+        what: "PushTelemetry from a client that no subscription applies to",
+        why: "Kafka tracks every client",
+        rules: &[Rule {
+            apis: &[ApiKey::PushTelemetry],
+            paths: &[""],
+            kafka: &["THROTTLING_QUOTA_EXCEEDED", "INVALID_REQUEST"],
+            chronik: &[
+                "NONE",
+                "UNSUPPORTED_COMPRESSION_TYPE",
+                "TELEMETRY_TOO_LARGE",
+                "UNKNOWN_SUBSCRIPTION_ID",
+            ],
+            when: |context| {
+                let is_same_client = |line: &Line| {
+                    line.field == "client_instance_id" && context.requests(&line.field, &line.value)
+                };
+                let mut subscriptions =
+                    context.earlier.iter().filter(|exchange| exchange.response.iter().any(is_same_client));
+                subscriptions.next_back().is_some_and(|exchange| exchange.count("requested_metrics") == 0)
             },
         }],
     },

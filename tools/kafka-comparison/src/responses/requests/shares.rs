@@ -80,10 +80,12 @@ pub fn join(_: &mut Rng) -> RequestTemplate {
 /// Members subscribe to different topics, which leaves the assignor no choice.
 pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     let mut sender = Sender::random(random);
-    // The servers' epochs differ, so the one before the current may be valid on only one.
-    if let Epoch::Current(-1) = sender.epoch {
-        sender.epoch = Epoch::Fixed(-1);
-    }
+    // The servers' epochs differ, so an offset to the current one may be valid on only one.
+    sender.epoch = match sender.epoch {
+        Epoch::Current(-1) => Epoch::Fixed(-1),
+        Epoch::Current(1..) => Epoch::Fixed(1_000),
+        other => other,
+    };
     let topics: &[Option<&[&str]>] = match sender.member {
         "m0" => &[Some(&[QUEUE]), Some(&[QUEUE]), Some(&[QUEUE, "nothere"]), None],
         "m1" => &[Some(&["b"]), Some(&["b"]), Some(&["a", "b"]), None],
