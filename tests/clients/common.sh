@@ -136,7 +136,8 @@ go_tests() {
   export GOFLAGS="-buildvcs=false -modcacherw -mod=readonly"
   cd "$repo/tests/clients"
   echo "$suite: compiling"
-  go test -c -o "$work/$suite.test" "./$suite" || die "go test -c failed"
+  # Debug information and garbage collection are a sixth of the compile time. Stack traces keep their lines.
+  GOGC=400 go test -c -gcflags=all=-dwarf=false -o "$work/$suite.test" "./$suite" || die "go test -c failed"
   counted '^ *--- PASS: ' '^ *--- FAIL: ' "$work/$suite.test" -test.v -test.timeout 580s "$@"
 }
 

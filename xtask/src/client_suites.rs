@@ -112,6 +112,7 @@ impl ClientSuite {
         let started = Instant::now();
         let (mut counts, mut printed) = (None, Vec::new());
         let mut command = Command::new(&self.script);
+        shell::remove_package_variables(&mut command);
         command.env("CHRONIK_BIN", broker).env("CHRONIK_CLIENTS_DIR", &installs);
         command.env("XTASK", shell::target_dir()?.join("debug/xtask")).envs(self.variables.iter().cloned());
         let status = shell::lines(&mut command, |line| {

@@ -27,8 +27,13 @@ pub fn target_dir() -> Result<PathBuf> {
 pub fn cargo() -> Result<Command> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()?);
-    // Cargo sets these variables for xtask, and ring's build script also reads them. Inheriting them would rebuild ring
-    // and half of the workspace.
+    remove_package_variables(&mut command);
+    Ok(command)
+}
+
+/// Removes the variables that cargo sets for xtask. ring's build script also reads them, so a cargo that inherits them
+/// rebuilds ring and half of the workspace.
+pub fn remove_package_variables(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"]
             .iter()
@@ -37,7 +42,6 @@ pub fn cargo() -> Result<Command> {
             command.env_remove(name);
         }
     }
-    Ok(command)
 }
 
 /// Returns the host's target triple.

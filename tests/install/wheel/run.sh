@@ -20,5 +20,7 @@ fi
 build_twice wheel
 # The clients and tools come from the suite's own environment, which is installed only once.
 echo "$work"/venv/lib/python*/site-packages >"$(echo "$project"/venv/lib/python*/site-packages)/tools.pth"
+# The prefix hides the standard library's bytecode: unless it is written again, every interpreter compiles its imports.
+unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$work/bytecode MYPY_CACHE_DIR=$work/mypy RUFF_NO_CACHE=true
 counted ' PASSED +\[' ' (FAILED|ERROR) +\[' python -m pytest -v --tb=short --color=no -p no:cacheprovider "$here" "$@"
