@@ -128,19 +128,17 @@ async fn a_group_type_is_served_only_while_its_feature_is_on() {
     let rejected = broker.send(1, &join("g")).await;
     assert_eq!(rejected.error_code, ErrorCode::UnsupportedVersion.code());
     assert!(rejected.error_message.unwrap().contains("group.version"));
-    let update = FeatureUpdate {
-        feature: "group.version".into(),
-        max_version_level: 1,
-        upgrade_type: 1,
-        ..Default::default()
-    };
-    assert_eq!(
-        broker
-            .send(2, &UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() })
-            .await
-            .error_code,
-        0
-    );
+    for (feature, max_version_level) in [("chronik.metadata.level", 5), ("group.version", 1)] {
+        let update = FeatureUpdate {
+            feature: feature.into(),
+            max_version_level,
+            upgrade_type: 1,
+            ..Default::default()
+        };
+        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let response = broker.send(2, &request).await;
+        assert_eq!(response.error_code, 0, "{response:?}");
+    }
     assert_eq!(broker.send(1, &join("g")).await.error_code, 0);
     assert_eq!(broker.send(1, &share_join()).await.error_code, ErrorCode::UnsupportedVersion.code());
     broker.stop().await;
