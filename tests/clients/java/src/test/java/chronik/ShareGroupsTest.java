@@ -19,6 +19,8 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.stream.IntStream;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.SharePartitionOffsetInfo;
@@ -259,14 +261,23 @@ class ShareGroupsTest extends Clients {
     assertEquals(List.of("8"), values(receive(member, 1)));
   }
 
+  private void alterCleanerBackoff(AlterConfigOp.OpType operation) throws Exception {
+    var change = new AlterConfigOp(new ConfigEntry("log.cleaner.backoff.ms", "500"), operation);
+    var cluster = new ConfigResource(ConfigResource.Type.BROKER, "");
+    get(admin.incrementalAlterConfigs(Map.of(cluster, List.of(change))).all());
+  }
+
   @Test
   void gapsOfACompactedTopic() throws Exception {
-    create(1, Map.of("cleanup.policy", "compact", "segment.ms", "1", "min.cleanable.dirty.ratio", "0"));
+    create(1, Map.of("cleanup.policy", "compact", "segment.ms", "1", "max.compaction.lag.ms", "1"));
     configureGroup(Map.of());
     // Compaction removes the first batch, and the start of the third. The last batch rolls the segment.
     for (var keys : List.of("ab", "c", "dabad", "e")) {
       produceBatch(keys.chars().mapToObj(key -> record(name, bytes((char) key), bytes(key))).toList());
     }
+    // Compaction can take two rounds of the log cleaner, which are 15 s apart by default.
+    alterCleanerBackoff(AlterConfigOp.OpType.SET);
+    closing(() -> alterCleanerBackoff(AlterConfigOp.OpType.DELETE));
     var reader = assigned(name, 1, Map.of());
     eventually(
         List.of(2L, 5L, 6L, 7L, 8L),
