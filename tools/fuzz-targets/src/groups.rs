@@ -287,6 +287,7 @@ impl World {
             12 => GroupRequest::OffsetFetch(OffsetFetchRequest {
                 topics: input.flag().then(|| topics(input)),
                 require_stable: input.flag(),
+                member: None,
                 group_id,
             }),
             13 => GroupRequest::OffsetDelete(OffsetDeleteRequest { topics: topics(input), group_id }),
