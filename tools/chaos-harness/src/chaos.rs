@@ -162,7 +162,7 @@ struct Run<'a> {
     load: Load,
     compacted: Compacted,
     transactions: Option<Transactions>,
-    readers: Readers,
+    readers: Vec<Readers>,
     java: Option<Java>,
     secured: Option<(Encrypted, CredentialRotation)>,
     watch: Watch,
@@ -211,7 +211,8 @@ impl<'a> Run<'a> {
         let transactions = (!args.without_transactions)
             .then(|| Transactions::start(&clients, place.as_ref(), (count.min(3) as i32, min_isr), seed))
             .transpose()?;
-        let readers = Readers::start(&clients)?;
+        let readers =
+            reader::GROUPS.into_iter().map(|group| Readers::start(&clients, group)).collect::<Result<_>>()?;
         let secured = console.secured.as_ref().map(|secured| {
             let encrypted = Encrypted::start(&console, secured, producers, seed, &acknowledgements);
             (encrypted, CredentialRotation::start(&console, secured, count))
@@ -263,6 +264,7 @@ impl<'a> Run<'a> {
         }
         let possible = |kind: &FaultKind| skipped.iter().all(|(out, _)| out != kind);
         let kinds: Vec<FaultKind> = FaultKind::ALL.into_iter().filter(wanted).filter(possible).collect();
+        self.readers.iter().try_for_each(|readers| readers.wait_for_commit(SETTLE_WITHIN))?;
         std::thread::sleep(Duration::from_secs(2));
         let until = Instant::now() + Duration::from_secs_f64(self.args.minutes * 60.0);
         while Instant::now() < until {
@@ -383,15 +385,15 @@ impl<'a> Run<'a> {
 
     /// Lets the groups consume to the end, then compares their records and the search results with the log.
     fn groups(&mut self, summary: &mut Summary) -> Result<()> {
-        let mut groups = vec![self.readers.seen().clone()];
-        groups.extend(self.java.as_ref().map(|java| java.seen().clone()));
+        let mut groups: Vec<_> = self.readers.iter().map(|readers| readers.seen().clone()).collect();
+        groups.extend(self.java.iter().flat_map(Java::seen));
         groups.extend(self.secured.as_ref().map(|(encrypted, _)| encrypted.seen().clone()));
         let log = Log::look(&self.cluster.clients())?;
         log.wait_given(&groups, SETTLE_WITHIN);
         if let Some((encrypted, _)) = &mut self.secured {
             encrypted.stop().into_iter().for_each(|failure| summary.finding(failure));
         }
-        self.readers.stop();
+        self.readers.iter_mut().for_each(Readers::stop);
         if let Some(java) = &mut self.java {
             java.stop()?;
             java.failures().into_iter().for_each(|failure| summary.finding(failure));

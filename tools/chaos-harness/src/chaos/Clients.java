@@ -11,14 +11,19 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.stream.Collectors;
 import java.util.zip.CRC32C;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.consumer.CommitFailedException;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
@@ -26,13 +31,14 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * The Java side of the chaos test's load: an idempotent producer that sends the records from standard input, and a
- * consumer group that reports what it reads. Arguments: bootstrap servers, topic, group, members of the group, and a file
- * of client properties if there is one.
+ * consumer group and a share group that report what they read. Arguments: bootstrap servers, topic, consumer group, share
+ * group, members of each group, and a file of client properties if there is one.
  *
  * <p>Standard input: for each record its partition (4 bytes), its sequence number (8), its length (4) and its bytes, big
  * endian; the program exits at end of input. Standard output, a line for each event: `ready`; `a PARTITION SEQUENCE OFFSET`
  * acknowledged; `f PARTITION SEQUENCE REASON` failed; `r MEMBER PARTITION OFFSET CRC-32C` read; `x MEMBER PARTITION…`
- * revoked; `c MEMBER PARTITION=OFFSET…` committed; `e REASON` a client failed unexpectedly.
+ * revoked; `c MEMBER PARTITION=OFFSET…` committed; `s PARTITION OFFSET CRC-32C` read by the share group;
+ * `k PARTITION OFFSET…` accepted by the share group, and confirmed; `e REASON` a client failed unexpectedly.
  */
 public class Clients {
     private static final long COMMIT_EVERY_MS = 250;
@@ -44,15 +50,19 @@ public class Clients {
         String bootstrap = arguments[0];
         String topic = arguments[1];
         String group = arguments[2];
-        if (arguments.length > 4) {
-            try (FileInputStream file = new FileInputStream(arguments[4])) {
+        String shareGroup = arguments[3];
+        if (arguments.length > 5) {
+            try (FileInputStream file = new FileInputStream(arguments[5])) {
                 SECURITY.load(file);
             }
         }
-        Thread[] members = new Thread[Integer.parseInt(arguments[3])];
+        startAtEarliest(bootstrap, shareGroup);
+        Thread[] members = new Thread[2 * Integer.parseInt(arguments[4])];
         for (int number = 0; number < members.length; number++) {
             int member = number;
-            members[number] = new Thread(() -> consume(bootstrap, topic, group, member));
+            members[number] = new Thread(number % 2 == 0
+                    ? () -> consume(bootstrap, topic, group, member)
+                    : () -> share(bootstrap, topic, shareGroup));
             members[number].start();
         }
         try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(
@@ -108,9 +118,7 @@ public class Clients {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(50))) {
                     positions.put(
                             new TopicPartition(topic, record.partition()), new OffsetAndMetadata(record.offset() + 1));
-                    CRC32C checksum = new CRC32C();
-                    checksum.update(record.value());
-                    say("r " + member + " " + record.partition() + " " + record.offset() + " " + checksum.getValue());
+                    say("r " + member + " " + describe(record));
                 }
                 if (System.nanoTime() - committed >= COMMIT_EVERY_MS * 1_000_000) {
                     commit(consumer, positions, member);
@@ -121,6 +129,48 @@ public class Clients {
         } catch (Exception failure) {
             say("e member " + member + " of the group: " + failure);
         }
+    }
+
+    private static void startAtEarliest(String bootstrap, String group) throws Exception {
+        ConfigEntry reset = new ConfigEntry("share.auto.offset.reset", "earliest");
+        try (Admin admin = Admin.create(commonSettings(bootstrap))) {
+            admin.incrementalAlterConfigs(Map.of(
+                    new ConfigResource(ConfigResource.Type.GROUP, group),
+                    List.of(new AlterConfigOp(reset, AlterConfigOp.OpType.SET)))).all().get();
+        }
+    }
+
+    /** Accepts every record. An acknowledgement that fails during a fault guarantees nothing. */
+    private static void share(String bootstrap, String topic, String group) {
+        Properties settings = commonSettings(bootstrap);
+        settings.put("group.id", group);
+        try (KafkaShareConsumer<byte[], byte[]> consumer =
+                new KafkaShareConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            while (!stopped) {
+                Map<Integer, String> offsets = new HashMap<>();
+                for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(50))) {
+                    say("s " + describe(record));
+                    offsets.merge(record.partition(), " " + record.offset(), String::concat);
+                }
+                if (offsets.isEmpty()) {
+                    continue;
+                }
+                consumer.commitSync(Duration.ofSeconds(5)).forEach((partition, failure) -> {
+                    if (failure.isEmpty() && offsets.containsKey(partition.partition())) {
+                        say("k " + partition.partition() + offsets.get(partition.partition()));
+                    }
+                });
+            }
+        } catch (Exception failure) {
+            say("e member of the share group: " + failure);
+        }
+    }
+
+    private static String describe(ConsumerRecord<byte[], byte[]> record) {
+        CRC32C checksum = new CRC32C();
+        checksum.update(record.value());
+        return record.partition() + " " + record.offset() + " " + checksum.getValue();
     }
 
     /** A commit that fails during a fault or rebalance guarantees nothing. The next commit supersedes it. */

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, Message};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,8 @@ pub struct GroupHistory {
     records: Vec<Vec<Option<u32>>>,
     /// By partition, the highest offset whose commit was acknowledged.
     committed: Vec<i64>,
+    /// The partitions and offsets whose acceptance was confirmed. `None` unless this is a share group.
+    accepted: Option<BTreeSet<(i32, i64)>>,
     pub commits: u64,
     pub read: u64,
     pub wrong: u64,
@@ -39,11 +41,19 @@ impl GroupHistory {
             group,
             records: vec![Vec::new(); PARTITIONS],
             committed: vec![0; PARTITIONS],
+            accepted: None,
             commits: 0,
             read: 0,
             wrong: 0,
             details: Vec::new(),
         }))
+    }
+
+    /// Creates the empty history of a share group.
+    pub fn of_share_group(group: &'static str) -> Shared {
+        let history = Self::new(group);
+        history.lock().accepted = Some(BTreeSet::new());
+        history
     }
 
     pub fn wrong(&mut self, detail: String) {
@@ -83,8 +93,21 @@ impl GroupHistory {
         }
     }
 
+    /// Records acceptances that the broker confirmed. Members accept every record that they receive, so a record that is
+    /// delivered again after its confirmation is confirmed twice.
+    pub fn accepted(&mut self, partition: i32, offsets: impl IntoIterator<Item = i64>) {
+        self.commits += 1;
+        for offset in offsets {
+            if self.accepted.as_mut().is_some_and(|accepted| !accepted.insert((partition, offset))) {
+                self.wrong(format!(
+                    "an acknowledgement was lost: {TOPIC}-{partition} offset {offset} was accepted twice"
+                ));
+            }
+        }
+    }
+
     /// Stores a record's checksum. A second read must match it.
-    fn note(&mut self, partition: usize, offset: i64, checksum: u32) {
+    pub fn note(&mut self, partition: usize, offset: i64, checksum: u32) {
         let Some(records) = self.records.get_mut(partition) else { return };
         let at = offset as usize;
         if records.len() <= at {
@@ -148,7 +171,9 @@ impl Log {
             if left > 0 {
                 seen.wrong(format!("{left} records were not consumed in time"));
             }
-            self.compare_offsets(&mut seen)?;
+            if seen.accepted.is_none() {
+                self.compare_offsets(&mut seen)?;
+            }
         }
         self.read_again(groups)
     }

@@ -1,5 +1,5 @@
 //! The Java workload: a subprocess that uses Apache Kafka's client library. It receives the records to produce, and
-//! reports their outcomes and the records that its consumer group received.
+//! reports their outcomes and the records that its consumer group and its share group received.
 
 use super::cluster::Console;
 use super::gaps::Acknowledgements;
@@ -22,6 +22,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const GROUP: &str = "chaos-java";
+pub const SHARE_GROUP: &str = "chaos-share";
 const MEMBERS: &str = "2";
 /// The JVM compiles the program when it starts.
 const READY_WITHIN: Duration = Duration::from_secs(120);
@@ -43,6 +44,7 @@ struct State {
     ledger: Mutex<Ledger>,
     acknowledgements: Arc<Acknowledgements>,
     seen: Shared,
+    seen_by_share_group: Shared,
     /// Unexpected failures: failed records and clients that exited.
     failures: Mutex<Vec<String>>,
     paused: AtomicBool,
@@ -78,7 +80,7 @@ impl Java {
         command
             .args(["--class-path", class_path])
             .arg(&source)
-            .args([&console.bootstrap, TOPIC, GROUP, MEMBERS])
+            .args([&console.bootstrap, TOPIC, GROUP, SHARE_GROUP, MEMBERS])
             .args(console.secured.as_ref().map(|secured| secured.client_properties()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -89,6 +91,7 @@ impl Java {
             ledger: Mutex::new(Ledger::new(PARTITIONS)),
             acknowledgements: acknowledgements.clone(),
             seen: GroupHistory::new(GROUP),
+            seen_by_share_group: GroupHistory::of_share_group(SHARE_GROUP),
             failures: Mutex::default(),
             paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -156,9 +159,9 @@ impl Java {
         self.state.ledger()
     }
 
-    /// Returns the records that the group has consumed so far.
-    pub fn seen(&self) -> &Shared {
-        &self.state.seen
+    /// Returns the records that the groups have consumed so far.
+    pub fn seen(&self) -> [Shared; 2] {
+        [self.state.seen.clone(), self.state.seen_by_share_group.clone()]
     }
 }
 
@@ -242,6 +245,14 @@ impl State {
                 });
                 self.seen.lock().committed(offsets);
             }
+            "s" => {
+                let (partition, offset, checksum) = (next(&mut words)?, next(&mut words)?, next(&mut words)?);
+                self.seen_by_share_group.lock().note(partition, offset, checksum);
+            }
+            "k" => {
+                let partition = next(&mut words)?;
+                self.seen_by_share_group.lock().accepted(partition, std::iter::from_fn(|| next(&mut words)));
+            }
             "e" => self.failure(format!("a Java client failed: {line}")),
             _ => return None,
         }
@@ -313,6 +324,7 @@ mod tests {
             ledger: Mutex::new(Ledger::new(PARTITIONS)),
             acknowledgements: Arc::new(Acknowledgements::new(Instant::now(), PARTITIONS)),
             seen: GroupHistory::new(GROUP),
+            seen_by_share_group: GroupHistory::of_share_group(SHARE_GROUP),
             failures: Mutex::default(),
             paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -346,6 +358,12 @@ mod tests {
         // Resumed at 17 after 18 was committed.
         assert!(state.take("r 1 3 17 99", &mut members).is_some());
         assert_eq!(state.seen.lock().wrong, 1);
+        for (line, wrong) in
+            [("s 3 17 99", 0), ("s 3 17 99", 0), ("k 3 17 18", 0), ("k 4 17", 0), ("k 3 18", 1)]
+        {
+            assert!(state.take(line, &mut members).is_some(), "{line}");
+            assert_eq!(state.seen_by_share_group.lock().wrong, wrong, "{line}");
+        }
         assert!(state.take("warning: something", &mut members).is_none());
         assert!(state.take("a 3", &mut members).is_none());
     }

@@ -1,8 +1,8 @@
-//! The librdkafka consumer group: two members that consume and commit continuously, and record what they receive.
+//! A librdkafka consumer group: two members that consume and commit continuously, and record what they receive.
 
 use super::TOPIC;
 use super::group_history::{GroupHistory, Positions, Shared};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::KafkaError;
@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const GROUP: &str = "chaos-readers";
+/// The groups, each with its `group.protocol`.
+pub const GROUPS: [(&str, &str); 2] = [("chaos-readers", "classic"), ("chaos-consumer-protocol", "consumer")];
 const MEMBERS: usize = 2;
 const COMMIT_EVERY: Duration = Duration::from_millis(250);
 
@@ -33,21 +34,27 @@ impl ClientContext for Member {
 }
 
 impl ConsumerContext for Member {
-    fn pre_rebalance(&self, _consumer: &BaseConsumer<Self>, _rebalance: &Rebalance<'_>) {
-        // After a rebalance, consumption resumes at a committed offset.
-        self.0.lock().clear();
+    fn pre_rebalance(&self, _consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        // A partition that changes hands resumes at a committed offset.
+        match rebalance {
+            Rebalance::Assign(list) | Rebalance::Revoke(list) => {
+                self.0.lock().retain(|partition, _| list.find_partition(TOPIC, *partition).is_none());
+            }
+            Rebalance::Error(_) => self.0.lock().clear(),
+        }
     }
 }
 
 impl Readers {
-    pub fn start(clients: &ClientConfig) -> Result<Self> {
-        let seen = GroupHistory::new(GROUP);
+    pub fn start(clients: &ClientConfig, (group, protocol): (&'static str, &str)) -> Result<Self> {
+        let seen = GroupHistory::new(group);
         let stop = Arc::<AtomicBool>::default();
         let mut threads = Vec::new();
         for _ in 0..MEMBERS {
             let mut config = clients.clone();
             config
-                .set("group.id", GROUP)
+                .set("group.id", group)
+                .set("group.protocol", protocol)
                 .set("enable.auto.commit", "false")
                 .set("auto.offset.reset", "earliest")
                 .set("check.crcs", "true");
@@ -58,6 +65,16 @@ impl Readers {
             threads.push(std::thread::spawn(move || read(&consumer, &seen, &stop)));
         }
         Ok(Self { seen, stop, threads })
+    }
+
+    /// Waits for the group's first commit. librdkafka can hang if it loses its first OffsetFetch during a revocation.
+    pub fn wait_for_commit(&self, within: Duration) -> Result<()> {
+        let (group, started) = (self.seen.lock().group, Instant::now());
+        while self.seen.lock().commits == 0 {
+            ensure!(started.elapsed() < within, "{group} did not commit within {} s", within.as_secs());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(())
     }
 
     /// Returns the records that the group has consumed so far.

@@ -2,6 +2,7 @@
 
 use super::TOPIC;
 use super::cluster::Console;
+use super::java::SHARE_GROUP;
 use anyhow::{Context, Result};
 use chronik_node_launcher::{chronik, output};
 use rdkafka::ClientConfig;
@@ -119,6 +120,7 @@ impl Secured {
         let load = format!("User:{LOAD}");
         console.command(&["acl", "allow", &load, "read,write,create", "--topic", "chaos*"])?;
         console.command(&["acl", "allow", &load, "read", "--group", "*"])?;
+        console.command(&["acl", "allow", &load, "alter-configs", "--group", SHARE_GROUP])?;
         console.command(&["acl", "allow", &load, "write", "--transactional-id", "chaos*"])?;
         console.command(&["acl", "allow", &format!("User:{ENCRYPTED}"), "read,write", "--topic", TOPIC])?;
         Ok(())
