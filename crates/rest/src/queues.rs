@@ -203,7 +203,8 @@ async fn receive(
     let deadline = Instant::now() + Duration::from_millis(query.timeout.into()).min(wait_max);
     let mut reader = open(&requester, &group, &topic).await?;
     let decoder = TailDecoder::new(&shared.registry, &requester, &topic);
-    let mut delivery = QueueDelivery { decoder, caller: &caller, records: Vec::new(), bytes: 0 };
+    let mut delivery =
+        QueueDelivery { decoder, caller: &caller, records: Vec::new(), bytes: 0, has_redelivery: false };
     let (limit, sample) = (usize::from(limit), usize::from(limit).min(SAMPLE_RECORDS));
     loop {
         let fetched = reader.fetch(sample as i32, deadline.saturating_duration_since(Instant::now())).await;
@@ -219,7 +220,8 @@ async fn receive(
         if count > 0 {
             let fitting = TARGET_BYTES / delivery.bytes.div_ceil(count).max(1);
             let more = limit.min(fitting).saturating_sub(count);
-            if more > 0 && outcome.is_ok() {
+            // A second fetch could put a record's last delivery together with other records.
+            if more > 0 && outcome.is_ok() && !delivery.has_redelivery {
                 let acquired = reader.fetch_more(more as i32).await;
                 // The next receive reports an unreadable batch.
                 let _ = delivery.add(&mut reader, &acquired, limit).await;
@@ -244,6 +246,7 @@ struct QueueDelivery<'a> {
     caller: &'a CallerPresence,
     records: Vec<Box<RawValue>>,
     bytes: usize,
+    has_redelivery: bool,
 }
 
 impl QueueDelivery<'_> {
@@ -272,6 +275,7 @@ impl QueueDelivery<'_> {
         for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
             let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
             let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
+            self.has_redelivery |= delivery_count > 1;
             let mut record = None;
             // A few encoded bytes may decode to a long value.
             if self.bytes < RESPONSE_BYTES_MAX && !self.caller.has_left() {

@@ -16,6 +16,9 @@ use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
 use crate::util::text::arc;
 
+/// The maximum length of a share group's id, in bytes. The state of each of its partitions is stored with it.
+const SHARE_GROUP_ID_BYTES_MAX: usize = 1_024;
+
 /// Checks that the cluster serves groups of this type, and that the client may perform `operation` on the group.
 pub(super) fn admit(
     call: &Call<'_>,
@@ -25,11 +28,19 @@ pub(super) fn admit(
     group: &str,
 ) -> Result<(), GroupError> {
     groups.check_enabled(group_type)?;
-    if call.requester.may(operation, ResourceKind::Group, group) {
-        Ok(())
-    } else {
-        Err(ErrorCode::GroupAuthorizationFailed.into())
+    if !call.requester.may(operation, ResourceKind::Group, group) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
+    if (group_type, operation) == (GroupType::Share, Operation::Read)
+        && group.len() > SHARE_GROUP_ID_BYTES_MAX
+    {
+        let message = format!(
+            "The id of a share group can have {SHARE_GROUP_ID_BYTES_MAX} bytes, but this one has {}.",
+            group.len()
+        );
+        return Err(GroupError::new(ErrorCode::InvalidGroupId, message));
+    }
+    Ok(())
 }
 
 /// Checks that a member may describe the topics that it names. Its assignment would reveal them.

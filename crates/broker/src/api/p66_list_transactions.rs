@@ -21,25 +21,15 @@ use super::group_requests::respond;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
+use crate::util::text::pattern_bytes_max;
 use crate::util::text::text;
 
 /// Kafka transaction states that never occur here.
 const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-/// The longest pattern, in bytes. A Unicode class of 3 bytes takes tens of kilobytes to compile.
-const PATTERN_MAX: usize = 4096;
-/// The longest pattern with the flag `i`, in bytes. Folding the case of one large class takes milliseconds.
-const CASE_INSENSITIVE_PATTERN_MAX: usize = 128;
-
 /// Compiles the pattern. Returns `None` if it is invalid or too long.
 fn compile(pattern: &str) -> Option<Regex> {
-    // As in `(?i)` and `(?si:...)`.
-    let sets_flag = |rest: &str| {
-        let end = rest.find(|c| !"imsxRUu-".contains(c)).and_then(|at| rest.split_at_checked(at));
-        end.is_some_and(|(flags, rest)| flags.contains('i') && rest.starts_with([')', ':']))
-    };
-    let is_case_insensitive = pattern.split('?').skip(1).any(sets_flag);
-    if pattern.len() > if is_case_insensitive { CASE_INSENSITIVE_PATTERN_MAX } else { PATTERN_MAX } {
+    if pattern.len() > pattern_bytes_max(pattern) {
         return None;
     }
     Regex::new(&format!("^(?:{pattern})$")).ok()

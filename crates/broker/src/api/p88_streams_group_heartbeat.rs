@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Instant;
 
-use chronik_access::Operation;
+use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
 use chronik_meta::topic_name_problem;
@@ -25,7 +25,7 @@ use chronik_protocol::{ApiKey, Str};
 
 use super::modern_groups::{admit, failure, may_subscribe, sender, wire_error};
 use super::{p19_create_topics, recorded};
-use crate::access::OwnedRequestContext;
+use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::audit::Audit;
 use crate::call::{Call, Responder};
@@ -58,7 +58,9 @@ pub(crate) fn handle(
     let responses = match groups.submit(vec![modern_request(group, operation)]) {
         CoordinatorResponses::Later(responses) => Err(responses),
         CoordinatorResponses::Ready(mut responses) => match build_response(modern_result(responses.pop())) {
-            (response, missing) if missing.is_empty() => return call.ready(&response),
+            (response, missing) if missing.is_empty() => {
+                return call.ready(&visible(call.requester, response));
+            }
             built => Ok(built),
         },
     };
@@ -85,8 +87,21 @@ pub(crate) fn handle(
                 status.status_detail = Str::from(format!("{}; {problem}", status.status_detail));
             }
         }
-        response
+        visible(creator.requester.now(), response)
     })
+}
+
+/// Removes the topics that the member may not describe. Its own topology may differ from the group's.
+fn visible(
+    requester: RequestContext<'_>,
+    mut response: StreamsGroupHeartbeatResponse,
+) -> StreamsGroupHeartbeatResponse {
+    for endpoint in response.partitions_by_user_endpoint.iter_mut().flatten() {
+        for topics in [&mut endpoint.active_partitions, &mut endpoint.standby_partitions] {
+            topics.retain(|one| requester.sees(Operation::Describe, ResourceKind::Topic, &one.topic));
+        }
+    }
+    response
 }
 
 /// Checks the names of a topology's topics, and that the member may describe them.

@@ -7,9 +7,9 @@ use chronik_coordinator::{GroupError, MetadataView, ResolvedRegex};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::GroupsView;
+use crate::util::text::pattern_bytes_max;
 
-/// The maximum length of an expression, and the maximum size of its compiled form, in bytes.
-const LENGTH_MAX: usize = 4_096;
+/// The maximum size of a compiled expression, in bytes.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
 impl GroupsView {
@@ -33,10 +33,14 @@ impl GroupsView {
 }
 
 fn compile(regex: &str) -> Result<Regex, String> {
-    if regex.len() > LENGTH_MAX {
-        return Err(format!("it has {} bytes, and the limit is {LENGTH_MAX}.", regex.len()));
-    }
     let pattern = without_quotes(regex);
+    let max = pattern_bytes_max(&pattern);
+    if regex.len() > max {
+        return Err(format!(
+            "it has {} bytes, and the limit is {max}. The flag i lowers the limit.",
+            regex.len()
+        ));
+    }
     let build = |pattern: &str| {
         let build =
             |unicode| RegexBuilder::new(pattern).unicode(unicode).size_limit(COMPILED_BYTES_MAX).build();
@@ -102,6 +106,7 @@ mod tests {
             ("a\\", "incomplete escape"),
             ("(a{1000}){1000}", "compiles to more than 262144 bytes"),
             (&"a".repeat(4_097), "the limit is 4096"),
+            (&format!("(?\\Qi\\E){}", "\\p{Any}".repeat(20)), "the limit is 128"),
         ] {
             assert!(compile(regex).unwrap_err().contains(problem), "{:?}", compile(regex));
         }

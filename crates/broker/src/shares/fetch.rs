@@ -70,6 +70,18 @@ impl ShareFetch {
     /// Returns the outcome for each partition that has records or an error.
     pub(crate) async fn run(mut self) -> Vec<(PartitionKey, Result<ShareDelivery, ErrorCode>)> {
         let started = Instant::now();
+        self.wait_for_records(started).await;
+        let has_acquired = self.partitions.iter().any(|one| !one.delivery.acquired.is_empty());
+        let outcomes = self.deliver().await;
+        if !has_acquired || !outcomes.is_empty() {
+            return outcomes;
+        }
+        // The records were acquired from a state that an operator had reset.
+        self.wait_for_records(started).await;
+        self.deliver().await
+    }
+
+    async fn wait_for_records(&mut self, started: Instant) {
         let (wait, node) = (Arc::new(FetchWait::default()), self.shares.groups.node.clone());
         while !self.session.is_closed() {
             // Register the watcher before reading, so that no append or release in between is missed.
@@ -97,7 +109,6 @@ impl ShareFetch {
                 () = node.closing() => break,
             }
         }
-        self.deliver().await
     }
 
     /// Acquires what is available. Returns whether a partition may have more to offer right away.
@@ -165,21 +176,24 @@ impl ShareFetch {
         }
     }
 
-    async fn deliver(self) -> Vec<(PartitionKey, Result<ShareDelivery, ErrorCode>)> {
+    async fn deliver(&mut self) -> Vec<(PartitionKey, Result<ShareDelivery, ErrorCode>)> {
         let (since, mut outcomes) = (Instant::now(), Vec::new());
-        for FetchedShare { key, led, delivery, revision, .. } in self.partitions {
-            let led = match led {
+        for one in &mut self.partitions {
+            let (key, delivery) = (one.key, std::mem::take(&mut one.delivery));
+            let led = match &one.led {
                 Ok(_) if delivery.acquired.is_empty() => continue,
                 Ok(led) => led,
                 Err(error) => {
-                    outcomes.push((key, Err(error)));
+                    outcomes.push((key, Err(*error)));
                     continue;
                 }
             };
-            if led.stored(revision, since).await.is_err() {
+            if let Err(error) = led.stored(one.revision, since).await {
                 led.change(|loaded| loaded.machine.revert(&self.session.member, &delivery.acquired));
-                // Clients treat most other codes as fatal here.
-                outcomes.push((key, Err(ErrorCode::NotLeaderOrFollower)));
+                if error != ErrorCode::FencedStateEpoch {
+                    // Clients treat most other codes as fatal here.
+                    outcomes.push((key, Err(ErrorCode::NotLeaderOrFollower)));
+                }
                 continue;
             }
             let records = delivery.acquired.iter().map(|range| range.last.abs_diff(range.first) + 1);

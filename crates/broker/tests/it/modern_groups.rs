@@ -144,6 +144,17 @@ async fn a_group_type_is_served_only_while_its_feature_is_on() {
     broker.stop().await;
 }
 
+#[tokio::test]
+async fn the_id_of_a_share_group_has_a_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(directory.path(), &[ONE_PARTITION]).await;
+    for (bytes, error) in [(1_024, ErrorCode::None), (1_025, ErrorCode::InvalidGroupId)] {
+        let request = ShareGroupHeartbeatRequest { group_id: Str::from("g".repeat(bytes)), ..share_join() };
+        assert_eq!(broker.send(1, &request).await.error_code, error.code());
+    }
+    broker.stop().await;
+}
+
 async fn configure(broker: &TestBroker, name: &str, value: &str) {
     let config = AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) };
     let resource =

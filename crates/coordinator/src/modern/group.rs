@@ -39,6 +39,8 @@ pub(crate) struct ModernGroup {
     pub(crate) assignment_timestamp_ms: Timestamp,
     /// The earliest time of the next assignment, on the monotonic clock.
     pub(super) next_assignment_ms: u64,
+    /// Whether the last assignment failed, because it exceeded a limit of the node.
+    pub(super) is_over_limit: bool,
     /// A hash of the topics and configs that the target assignment is based on.
     pub(super) metadata_hash: i64,
     /// The [`GroupContext::metadata_number`] that `settings` and the hash were last checked against.
@@ -102,6 +104,7 @@ impl ModernGroup {
             assignment_epoch: 1,
             assignment_timestamp_ms: 0,
             next_assignment_ms: 0,
+            is_over_limit: false,
             metadata_hash: 0,
             metadata_number: 0,
             settings: GroupSettings::default(),
@@ -122,8 +125,9 @@ impl ModernGroup {
     pub(super) fn recharge(&mut self) {
         let regexes: usize = self.regexes.values().map(regex_bytes).sum();
         let streams = self.streams.as_ref().map_or(0, |streams| streams.bytes());
-        let ranges = self.range_count * size_of::<[i64; 3]>();
-        self.charge.set([self.share_states.len(), self.unit_count * UNIT_BYTES + regexes + streams + ranges]);
+        // The key of each share state has the group id.
+        let shares = self.range_count * size_of::<[i64; 3]>() + self.share_states.len() * self.id.len();
+        self.charge.set([self.share_states.len(), self.unit_count * UNIT_BYTES + regexes + streams + shares]);
     }
 
     pub(crate) fn state(&self) -> GroupState {

@@ -78,13 +78,16 @@ impl ModernGroup {
         ctx: &mut GroupContext,
         topic: &TopicView,
     ) -> Result<(), GroupError> {
-        let last = self.share_states.range((topic.id, 0)..=(topic.id, i32::MAX)).next_back();
-        let known = last.map_or(0, |((_, partition), _)| partition.saturating_add(1));
+        let known = self.share_state_count(topic.id);
         let missing = known..topic.partitions;
         if missing.is_empty() {
             return Ok(());
         }
-        ctx.admit(&self.id, &[(CoordinatorResource::Offsets, missing.len())])?;
+        let key_bytes = missing.len().saturating_mul(self.id.len());
+        ctx.admit(
+            &self.id,
+            &[(CoordinatorResource::Offsets, missing.len()), (CoordinatorResource::GroupBytes, key_bytes)],
+        )?;
         let end_offset = if known == 0 { UNINITIALIZED } else { 0 };
         for partition in missing {
             let state = ShareStateValue {
@@ -96,6 +99,12 @@ impl ModernGroup {
         }
         self.recharge();
         Ok(())
+    }
+
+    /// Returns how many of a topic's partitions have a state.
+    fn share_state_count(&self, topic: TopicId) -> i32 {
+        let last = self.share_states.range((topic, 0)..=(topic, i32::MAX)).next_back();
+        last.map_or(0, |((_, partition), _)| partition.saturating_add(1))
     }
 
     /// Replaces or removes a state. The caller recharges the group.
@@ -210,11 +219,22 @@ impl ModernGroup {
         }
     }
 
+    /// Includes the partitions that were added since the group last had members, and therefore have no state yet.
     pub(crate) fn share_progress<'a>(
         &'a self,
         metadata: &'a dyn MetadataView,
     ) -> impl Iterator<Item = ShareProgress> + 'a {
-        self.share_states.iter().filter_map(|((topic, partition), state)| {
+        let firsts = self.share_states.keys().filter(|(_, partition)| *partition == 0);
+        let added = firsts.filter_map(|(topic, _)| metadata.topic_by_id(*topic)).flat_map(|topic| {
+            (self.share_state_count(topic.id)..topic.partitions).map(move |partition| ShareProgress {
+                topic: topic.clone(),
+                partition,
+                leader_epoch: 0,
+                start_offset: 0,
+                completed: 0,
+            })
+        });
+        let stored = self.share_states.iter().filter_map(|((topic, partition), state)| {
             let start_offset = state.pending.first().map_or(state.end_offset, |range| range.first_offset);
             let incomplete: i64 =
                 state.pending.iter().map(|range| range.last_offset - range.first_offset + 1).sum();
@@ -225,6 +245,7 @@ impl ModernGroup {
                 start_offset,
                 completed: state.end_offset - start_offset - incomplete,
             })
-        })
+        });
+        stored.chain(added)
     }
 }

@@ -287,7 +287,11 @@ impl ModernGroup {
                 format!("The member's topology epoch {theirs} is behind the group's topology epoch {ours}.");
             statuses.push((StreamsStatus::StaleTopology, detail));
         }
-        if self.epoch > self.assignment_epoch && member.assigned.is_empty() {
+        if self.is_over_limit {
+            let detail =
+                "The assignment exceeds the coordinator's max.group.bytes.per.node: raise that setting.";
+            statuses.push((StreamsStatus::AssignmentDelayed, detail.to_owned()));
+        } else if self.epoch > self.assignment_epoch && member.assigned.is_empty() {
             statuses.push((
                 StreamsStatus::AssignmentDelayed,
                 "The assignment waits for more members.".to_owned(),

@@ -118,6 +118,7 @@ impl ModernGroup {
             return Ok(());
         }
         self.next_assignment_ms = ctx.after(self.settings.assignment_interval_ms.max(RETRY_MS));
+        self.is_over_limit = true;
         let targets = match &self.streams {
             Some(streams) => {
                 let count = if self.members.is_empty() { 0 } else { streams.task_count(&self.settings) };
@@ -126,6 +127,7 @@ impl ModernGroup {
             }
             None => self.assign_partitions(ctx)?,
         };
+        self.is_over_limit = false;
         self.unit_count = targets.iter().map(|(_, target)| target.len()).sum();
         for (id, target) in targets {
             if let Some(member) = self.members.get_mut(&id).filter(|member| member.target != target) {

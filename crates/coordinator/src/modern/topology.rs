@@ -12,6 +12,8 @@ use crate::view::MetadataView;
 /// The limits on a topology. Deriving the partition counts takes up to their product in steps.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const TOPICS_MAX: usize = 10_000;
+/// The maximum number of partitions that all subtopologies read. It bounds the tasks, and the responses that list them.
+const INPUT_PARTITIONS_MAX: i64 = 100_000;
 /// How many topics a status names.
 const NAMED_MAX: usize = 3;
 
@@ -193,6 +195,14 @@ fn try_configure(
     }
     count_repartition_topics(topology, &mut counts);
     copartition(topology, &mut counts)?;
+    let read = topology.subtopologies.iter().flat_map(inputs).filter_map(|name| counts.get(name));
+    let read: i64 = read.copied().map(i64::from).sum();
+    if read > INPUT_PARTITIONS_MAX {
+        let message = format!(
+            "The subtopologies read {read} partitions, but the limit is {INPUT_PARTITIONS_MAX}: split the application."
+        );
+        return Err((StreamsStatus::IncorrectlyPartitionedTopics, message));
+    }
     for one in &topology.subtopologies {
         let count = task_count(one, &counts).unwrap_or(0);
         for changelog in &one.state_changelog_topics {

@@ -97,3 +97,20 @@ fn any_node_serves_the_partitions_of_all_leaders() {
     assert_eq!(apply(other, "acknowledge", &received), (200, json!({ "applied": 4 })));
     assert_eq!(send(other, "GET", "/v1/groups/workers", "", &Value::Null).1["lag"], 0);
 }
+
+#[test]
+fn a_last_delivery_is_made_alone_and_a_reset_does_not_fail_the_next_receive() {
+    let node = Node::start(&["--ephemeral"]);
+    assert!(
+        node.admin_with_input(&["produce", "jobs", "--partition", "0"], "a\nb\n".to_owned()).status.success()
+    );
+    start_at_earliest(&node);
+    for count in 1..5 {
+        let received = receive(&node, "limit=10");
+        assert_eq!(deliveries(&received), json!([[0, count], [1, count]]));
+        assert_eq!(apply(&node, "release", &received).0, 200);
+    }
+    assert_eq!(deliveries(&receive(&node, "limit=10")), json!([[0, 5]]));
+    start_at_earliest(&node);
+    assert_eq!(deliveries(&receive(&node, "limit=10")), json!([[0, 1], [1, 1]]));
+}

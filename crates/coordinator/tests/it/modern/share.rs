@@ -170,6 +170,15 @@ fn added_partitions_start_at_their_first_record() {
     beat(&mut group, "a", 0);
     group.fail_over(true);
     group.set_topic("t", 2);
+    let Ok(ModernResponse::ShareOffsets(progress)) = group.execute(ModernOperation::DescribeShareOffsets)
+    else {
+        panic!()
+    };
+    assert_eq!(
+        Vec::from_iter(progress.iter().map(|one| one.start_offset)),
+        [-1, 0],
+        "its lag counts at once"
+    );
     let ends = [0, 1].map(|partition| open(&mut group, partition, 0).unwrap().end_offset);
     assert_eq!(ends, [-1, 0], "only the first partition follows share.auto.offset.reset");
 }

@@ -95,6 +95,19 @@ fn tasks_are_assigned_once_all_topics_exist() {
 }
 
 #[test]
+fn the_partitions_that_a_topology_reads_have_a_limit() {
+    for (repeats, statuses) in [(1_000, vec![]), (1_001, vec![2])] {
+        let one = Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec!["t".into(); repeats],
+            ..Default::default()
+        };
+        let mut member = StreamsMember::new("a", Topology { epoch: 0, subtopologies: vec![one] });
+        assert_eq!(member.beat(&mut LoggedGroup::new(100)), Ok((statuses, vec![])));
+    }
+}
+
+#[test]
 fn standby_tasks_run_in_another_process_and_take_over() {
     let mut group = LoggedGroup::new(3);
     group.cluster.settings.standby_replicas = 1;
