@@ -13,7 +13,9 @@ class Client:
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap
-        self.admin = AdminClient({"bootstrap.servers": bootstrap})
+        # At the info level, each client logs its telemetry id, which would split pytest's result lines.
+        self.config = {"bootstrap.servers": bootstrap, "log_level": 5}
+        self.admin = AdminClient(self.config)
         self.consumers = []
 
     def create(self, topic, partitions=1, **config):
@@ -23,7 +25,7 @@ class Client:
 
     def producer(self, **config):
         config = {key.replace("_", "."): value for key, value in config.items()}
-        return Producer({"bootstrap.servers": self.bootstrap, "linger.ms": 0, "message.timeout.ms": 20000, **config})
+        return Producer({**self.config, "linger.ms": 0, "message.timeout.ms": 20000, **config})
 
     def produce(self, topic, values, producer=None, **common):
         """Produces `values` and returns the delivered messages, in the order of delivery."""
@@ -46,7 +48,7 @@ class Client:
         session = {} if config.get("group.protocol") == "consumer" else SESSION
         consumer = Consumer(
             {
-                "bootstrap.servers": self.bootstrap,
+                **self.config,
                 "group.id": group,
                 "enable.auto.commit": False,
                 "auto.offset.reset": "earliest",

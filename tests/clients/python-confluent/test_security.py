@@ -18,6 +18,7 @@ def by_password(secured, mechanism="SCRAM-SHA-512", password="alice-secret"):
     bootstrap, folder = secured
     return {
         "bootstrap.servers": bootstrap,
+        "log_level": 5,
         "security.protocol": "SASL_SSL",
         "ssl.ca.location": f"{folder}/ca.pem",
         "sasl.mechanism": mechanism,
@@ -30,6 +31,7 @@ def by_certificate(secured):
     bootstrap, folder = secured
     return {
         "bootstrap.servers": bootstrap,
+        "log_level": 5,
         "security.protocol": "SSL",
         "ssl.ca.location": f"{folder}/ca.pem",
         "ssl.certificate.location": f"{folder}/client.pem",
@@ -67,6 +69,7 @@ def test_a_token_of_an_identity_provider_authenticates(secured, name):
 
     config = {
         "bootstrap.servers": bootstrap,
+        "log_level": 5,
         "security.protocol": "SASL_SSL",
         "ssl.ca.location": f"{folder}/ca.pem",
         "sasl.mechanism": "OAUTHBEARER",

@@ -15,7 +15,7 @@ def join(client, name):
     done(client.admin.incremental_alter_configs([ConfigResource(ResourceType.GROUP, name, incremental_configs=[reset])]))
 
     def join(mode):
-        member = ShareConsumer({"bootstrap.servers": client.bootstrap, "group.id": name, "share.acknowledgement.mode": mode})
+        member = ShareConsumer({**client.config, "group.id": name, "share.acknowledgement.mode": mode})
         client.consumers.append(member)
         member.subscribe([name])
         return member
