@@ -91,7 +91,10 @@ pub(super) static DIVERGING: &[Departure] = &[
             kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
             chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
             when: |context| {
-                !context.requests("server_assignor", "None") && context.has_higher("member_epoch")
+                let mut requests =
+                    context.earlier.iter().chain([context.kafka]).flat_map(|exchange| &exchange.request);
+                requests.any(|line| line.field == "server_assignor" && line.value != "None")
+                    && context.has_higher("member_epoch")
             },
         }],
     },
@@ -361,6 +364,45 @@ pub(super) static DEPARTURES: &[Departure] = &[
                 let mut subscriptions =
                     context.earlier.iter().filter(|exchange| exchange.response.iter().any(is_same_client));
                 subscriptions.next_back().is_some_and(|exchange| exchange.count("requested_metrics") == 0)
+            },
+        }],
+    },
+    Departure {
+        what: "Streams member that reports other tasks than it has",
+        why: "Kafka sends only changes",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["active_tasks: None", "standby_tasks: None", "warmup_tasks: None"],
+            chronik: &[NOTHING],
+            when: |context| context.kafka.request.iter().any(|line| line.list == "active_tasks"),
+        }],
+    },
+    Departure {
+        what: "Completed record acknowledged as a gap",
+        why: "Kafka returns `INVALID_RECORD_STATE`",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["INVALID_RECORD_STATE"],
+            chronik: &["NONE"],
+            when: |context| context.requests("acknowledge_types", "[0]"),
+        }],
+    },
+    Departure {
+        what: "Acknowledgement beyond the last acquired offset",
+        why: "Kafka ignores it while no record is in flight",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["NONE"],
+            chronik: &["INVALID_REQUEST"],
+            when: |context| {
+                let last =
+                    |line: &Line| line.value.parse::<i64>().ok().filter(|_| line.field == "last_offset");
+                let acquired =
+                    context.earlier.iter().flat_map(|exchange| &exchange.response).filter_map(last).max();
+                context.kafka.request.iter().filter_map(last).max() > acquired
             },
         }],
     },
