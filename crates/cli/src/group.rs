@@ -106,11 +106,7 @@ pub fn run(args: &GroupArgs) -> ExitCode {
                 group_describe::run(args.cluster.json, &client, groups).await
             }
             GroupCommand::Configs { group } => configs(args, &client, group).await,
-            GroupCommand::Alter { group, set, unset } => {
-                client.alter_configs(ConfigOwner::Group(group), set, unset, false).await?;
-                print_done(args, "altered", vec![group]);
-                Ok(ExitCode::SUCCESS)
-            }
+            GroupCommand::Alter { group, set, unset } => alter(args, &client, group, set, unset).await,
             GroupCommand::DeleteOffsets { group, topic } => delete_offsets(args, &client, group, topic).await,
             GroupCommand::ResetOffsets(reset) => group_reset::run(args.cluster.json, &client, reset).await,
             GroupCommand::Delete { groups } => delete(args, &client, groups).await,
@@ -155,16 +151,62 @@ pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
     })
 }
 
+/// Returns the cause and the remedy of an authorization failure. `operation` is spelled as in Kafka.
+fn missing_permission(operation: &str, group: &str) -> String {
+    format!(
+        "this needs the {operation} operation on the group; an administrator can grant it with `chronik acl allow \
+         User:NAME {operation} --group {group}`"
+    )
+}
+
+async fn alter(
+    args: &GroupArgs,
+    client: &Client,
+    group: &String,
+    set: &[(String, String)],
+    unset: &[String],
+) -> anyhow::Result<ExitCode> {
+    let mut altered = client.alter_configs(ConfigOwner::Group(group), set, unset, false).await;
+    if let Err(ClientError::Refused { code, message, .. }) = &mut altered
+        && *code == ErrorCode::GroupAuthorizationFailed.code()
+    {
+        *message = Some(missing_permission("AlterConfigs", group));
+    }
+    altered?;
+    print_done(args, "altered", vec![group]);
+    if let Some(warning) = client.dead_letter_warning(set).await {
+        output::warning(&warning);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 async fn delete(args: &GroupArgs, client: &Client, groups: &[String]) -> anyhow::Result<ExitCode> {
     let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
     for group in groups {
         let request = DeleteGroupsRequest { groups_names: vec![Str::from(group)] };
-        let response = client.send(To::Group(group), &request).await?;
-        for result in &response.results {
-            let hint = hint(client, result.error_code, group).await;
-            let message = hint.as_deref().or(result.error_message.as_deref());
-            if rejections.check(result.error_code, message, || named(group)) {
+        let results = match client.send(To::Group(group), &request).await {
+            Ok(response) => {
+                let results = response.results.iter();
+                results.map(|one| (one.error_code, one.error_message.as_deref().map(str::to_owned))).collect()
+            }
+            // FindCoordinator needs Describe, which Delete implies.
+            Err(ClientError::Refused { code, message, .. })
+                if code == ErrorCode::GroupAuthorizationFailed.code() =>
+            {
+                vec![(code, message)]
+            }
+            Err(error) => return Err(error.into()),
+        };
+        for (code, message) in results {
+            let hint = match ErrorCode::from_code(code) {
+                Some(ErrorCode::NonEmptyGroup) => Some(format!(
+                    "the group has members; stop them first. `chronik group describe {group}` lists them"
+                )),
+                Some(ErrorCode::GroupAuthorizationFailed) => Some(missing_permission("Delete", group)),
+                _ => hint(client, code, group).await,
+            };
+            if rejections.check(code, hint.or(message).as_deref(), || named(group)) {
                 deleted.push(group);
             }
         }

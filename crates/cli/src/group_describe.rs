@@ -1,5 +1,6 @@
 //! `chronik group describe`: the members of a group, its offsets, its lag and its config overrides.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use chronik_client::{Client, ClientError, GroupDescription, GroupType};
@@ -58,7 +59,16 @@ fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
     }
     let is_share = group.r#type == GroupType::Share;
     let number = |offset: Option<i64>| offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+    let mut owners: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for member in &group.members {
+        member.partitions.iter().for_each(|name| owners.entry(name).or_default().push(&member.id));
+    }
     let rows = group.offsets.iter().map(|offset| {
+        let owner = match owners.get(&*format!("{}-{}", offset.topic, offset.partition)).map(Vec::as_slice) {
+            None => "-".to_owned(),
+            Some([id]) => (*id).to_owned(),
+            Some(ids) => format!("({} members)", ids.len()),
+        };
         [
             offset.topic.clone(),
             offset.partition.to_string(),
@@ -66,16 +76,19 @@ fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
             number(offset.end),
             number(offset.lag),
             offset.client_id.clone().unwrap_or_else(|| "-".to_owned()),
+            owner,
         ]
     });
     let position = if is_share { "START" } else { "COMMITTED" };
-    output::table(["TOPIC", "PARTITION", position, "END", "LAG", "CLIENT"], rows);
+    output::table(["TOPIC", "PARTITION", position, "END", "LAG", "CLIENT", "MEMBER"], rows);
     if !group.members.is_empty() {
         let rows = group.members.iter().map(|member| {
             let instance = member.instance_id.clone().unwrap_or_else(|| "-".to_owned());
-            [member.id.clone(), instance, member.host.clone(), member.partitions.len().to_string()]
+            let names = &member.partitions;
+            let assignment = if names.is_empty() { "-".to_owned() } else { names.join(",") };
+            [member.id.clone(), instance, member.host.clone(), names.len().to_string(), assignment]
         });
-        output::table(["MEMBER", "INSTANCE", "HOST", "PARTITIONS"], rows);
+        output::table(["MEMBER", "INSTANCE", "HOST", "PARTITIONS", "ASSIGNMENT"], rows);
     }
     for member in &group.members {
         for (role, tasks) in [("active", &member.active_tasks), ("standby", &member.standby_tasks)] {
@@ -87,4 +100,5 @@ fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
             output::line(&format!("member {}: {problem}", member.id));
         }
     }
+    group.warnings.iter().for_each(|warning| output::line(&format!("warning: {warning}")));
 }

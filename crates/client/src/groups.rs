@@ -3,6 +3,7 @@
 mod members;
 mod offsets;
 mod problems;
+mod share_warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,6 +113,8 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// The partitions that have a committed offset or are assigned to a member.
     pub offsets: Vec<GroupOffset>,
+    /// What may delay or drop the records of a share group. Empty without DescribeConfigs on the group.
+    pub warnings: Vec<String>,
 }
 
 /// The topics of a Streams group's topology.
@@ -235,7 +238,7 @@ impl GroupDescription {
     }
 }
 
-/// Splits a name such as `orders-0`.
+/// Splits a name such as `orders-0`. Members list no negative partitions, so the last dash is the separator.
 fn partition_of(name: &str) -> Option<(&str, i32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     Some((topic, partition.parse().ok()?))
@@ -336,6 +339,9 @@ impl Client {
         let partitions: Vec<TopicPartition> = description.partitions().collect();
         let starts = self.offsets_at(&partitions, EARLIEST).await?;
         description.set_log_offsets(&starts, &self.offsets_at(&partitions, LATEST).await?);
+        if description.r#type == GroupType::Share {
+            description.warnings = self.share_warnings(&description).await?;
+        }
         Ok(description)
     }
 

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_client::{AcknowledgeType, Acknowledgement, AcquiredPartition, ClientError, ShareReader};
 use chronik_http::axum::extract::State;
+use chronik_http::axum::extract::rejection::BytesRejection;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, CallerPresence, Json, Operation, Path, Query, Requester, Routes};
@@ -18,7 +20,7 @@ use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::SharedRestState;
-use crate::client::{authorize_topic, client_of, refusal};
+use crate::client::{authorize_topic, client_of};
 use crate::tail::{TailBuffer, TailDecoder, TailRecord};
 
 /// The maximum records per receive, and receipts per request. They fit the default `http.request.max.bytes`.
@@ -175,6 +177,33 @@ pub(crate) fn add(mut routes: Routes<SharedRestState>) -> Routes<SharedRestState
     routes
 }
 
+/// Maps a failed request of a queue to an HTTP error.
+fn refusal(error: ClientError) -> ApiError {
+    // A group that does not exist is created.
+    let is_of_other_type = error.code() == Some(ErrorCode::GroupIdNotFound);
+    let error = crate::client::refusal(error);
+    if !is_of_other_type {
+        return error;
+    }
+    error.hint(
+        "a group of another type has this name: use another name, or delete that group with `chronik group delete` \
+         and create a share group with `chronik group reset-offsets --share`",
+    )
+}
+
+/// Rejects a receive whose body has content, which would be ignored.
+fn check_no_body(body: Result<Bytes, BytesRejection>) -> Result<(), ApiError> {
+    let is_empty = |body: Bytes| {
+        let content = || body.iter().filter(|byte| !byte.is_ascii_whitespace());
+        content().next().is_none() || content().eq(b"{}")
+    };
+    if body.is_ok_and(is_empty) {
+        return Ok(());
+    }
+    Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", "a receive has no request body")
+        .hint("use the query parameters `limit` and `timeout`, as in receive?limit=10&timeout=20000"))
+}
+
 async fn open(requester: &Requester, group: &str, topic: &str) -> Result<ShareReader, ApiError> {
     if !requester.rights.may(Right::Read, ResourceKind::Group, group) {
         let message =
@@ -192,7 +221,9 @@ async fn receive(
     caller: CallerPresence,
     Path((group, topic)): QueuePath,
     Query(query): Query<ReceiveQuery>,
+    body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<ReceivedRecords>, ApiError> {
+    check_no_body(body)?;
     let limit = query.limit.unwrap_or(1);
     if !(1..=RECORDS_MAX).contains(&limit) {
         let message = format!("limit is {limit}: expected 1 to {RECORDS_MAX}");
@@ -311,7 +342,8 @@ async fn acknowledge(
         else {
             let message = format!("receipt {at} is not a receipt of the topic {topic:?}");
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_receipt", message)
-                .hint("send the `receipt` of a received record unchanged, to the path that it came from"));
+                .hint("send the `receipt` of a received record unchanged, to the path that it came from; receipts from \
+                 before the topic was deleted and recreated are invalid"));
         };
         let of_member = by_member.entry(receipt.member_id).or_default();
         if !of_member.contains(&receipt.with(r#type)) {
@@ -349,7 +381,7 @@ fn not_applied(cause: ClientError, failed: &[String], total: usize) -> ApiError 
     if cause.code() == Some(ErrorCode::InvalidRecordState) {
         return ApiError::new(StatusCode::CONFLICT, "invalid_record_state", message).hint(
             "the receipt was already used, or the lock was lost and the record is delivered again; extend locks \
-             in time, or raise the group's share.record.lock.duration.ms",
+             in time, or raise the group's share.record.lock.duration.ms. An offset reset also invalidates locks",
         );
     }
     let error = refusal(cause);

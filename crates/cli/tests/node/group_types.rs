@@ -47,6 +47,22 @@ fn a_share_group_is_configured_consumed_reset_and_deleted() {
     let page = node.send("GET", "/console/groups/workers", "", "").body;
     assert!(page.contains("Start offset") && page.contains("share.auto.offset.reset"), "{page}");
     assert_eq!(run(&node, "consume jobs --share-group workers --max 1"), "b\n");
+
+    assert_eq!(describe(&node, "workers")["warnings"], json!([]));
+    let altered =
+        node.admin(&["group", "alter", "workers", "--set", "errors.deadletterqueue.topic.name=dlq.jobs"]);
+    assert!(altered.status.success() && stderr(&altered).contains("dlq.jobs does not exist"), "{altered:?}");
+    run(&node, "topic create dlq.jobs --partitions 1");
+    assert!(run(&node, "group describe workers").contains("warning: the dead-letter topic dlq.jobs lacks"));
+    run(&node, "topic alter dlq.jobs --set errors.deadletterqueue.group.enable=true");
+    run(
+        &node,
+        "group alter workers --set share.partition.max.record.locks=100 --set share.isolation.level=read_committed",
+    );
+    assert!(node.admin_with_input(&["produce", "jobs"], "x\n".repeat(100)).status.success());
+    let warnings = describe(&node, "workers")["warnings"].take();
+    assert!(warnings[0].to_string().contains("lag of jobs-0 exceeds") && warnings[1].is_null(), "{warnings}");
+
     run(&node, "group delete-offsets workers --topic jobs");
     assert_eq!(describe(&node, "workers")["offsets"], json!([]));
     run(&node, "group delete workers");
@@ -105,6 +121,13 @@ async fn members_without_records_are_explained() {
     }
     let page = node.send("GET", "/console/groups", "", "").body;
     assert!(page.contains("<td>streams</td>") && !page.contains("not measured"), "{page}");
+    assert!(stderr(&node.admin(&["group", "delete", "billing"])).contains("has members; stop them"));
+    run(&node, "topic create ordres --partitions 1");
+    let rejoin = ConsumerGroupHeartbeatRequest { group_id: Str::from("owners"), ..consumer };
+    assert_eq!(client.send(To::Group("owners"), &rejoin).await.unwrap().error_code, 0);
+    let described = run(&node, "group describe owners");
+    let has_row = |first, last| described.lines().any(|row| row.starts_with(first) && row.ends_with(last));
+    assert!(has_row("ordres ", " one") && has_row("one ", " ordres-0"), "{described}");
     assert_eq!(node.send("DELETE", "/v1/groups/old/offsets/orders", "", "").status, 200);
     assert!(client.committed_offsets("old").await.unwrap().is_empty());
 }

@@ -82,6 +82,13 @@ fn an_authenticated_user_is_authorized_by_acls() {
     assert_eq!(stdout(&secured.run_as("alice", &["topic", "create", "orders-1"])), "created orders-1\n");
     let rejected = secured.run_as("alice", &["topic", "create", "other"]);
     assert!(stderr(&rejected).contains("TOPIC_AUTHORIZATION_FAILED"), "{}", stderr(&rejected));
+    for (args, remedy) in [
+        (&["group", "delete", "g"][..], "acl allow User:NAME Delete --group g"),
+        (&["group", "alter", "g", "--unset", "share.isolation.level"], "User:NAME AlterConfigs --group g"),
+    ] {
+        let denied = secured.run_as("alice", args);
+        assert!(denied.status.code() == Some(1) && stderr(&denied).contains(remedy), "{denied:?}");
+    }
     let status = secured.run_as("alice", &["cluster", "status"]);
     assert!(stderr(&status).contains("chronik acl allow"), "{}", stderr(&status));
     assert!(secured.run_as("admin", &["cluster", "status"]).status.success());

@@ -112,9 +112,10 @@ fn texts(names: &[Str]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }
 
-/// Appends names such as `orders-0`, or `1_0` for tasks.
+/// Appends names such as `orders-0`, or `1_0` for tasks. Omits negative numbers: `t--1` is partition 1 of `t-`.
 fn add_numbered(names: &mut Vec<String>, prefix: &str, separator: char, numbers: &[i32]) {
     let mut numbers = numbers.to_vec();
+    numbers.retain(|number| *number >= 0);
     numbers.sort_unstable();
     names.extend(numbers.iter().map(|number| format!("{prefix}{separator}{number}")));
 }
@@ -129,8 +130,9 @@ fn of_classic(group: &classic::DescribedGroup) -> Described {
         member.is_classic = true;
         // Other protocols, such as Kafka Connect's, do not assign partitions.
         if &*group.protocol_type == "consumer" {
-            let assigned = assigned(&one.member_assignment).into_iter();
-            member.partitions = assigned.map(|(topic, partition)| format!("{topic}-{partition}")).collect();
+            for (topic, partition) in assigned(&one.member_assignment) {
+                add_numbered(&mut member.partitions, &topic, '-', &[partition]);
+            }
             member.topics = Some(subscribed(&one.member_metadata));
         }
         described.members.push(member);
@@ -235,4 +237,19 @@ fn of_streams(group: &streams::DescribedGroup, counts: &PartitionCounts) -> Desc
         });
     }
     Ok(described)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_negative_partition_does_not_name_another_topic() {
+        let mut member = GroupMember::default();
+        add_numbered(&mut member.partitions, "t", '-', &[0, -1]);
+        add_numbered(&mut member.partitions, "u-", '-', &[1]);
+        let mut group = GroupDescription { members: vec![member], ..Default::default() };
+        group.set_offsets(Vec::new());
+        assert_eq!(Vec::from_iter(group.partitions()), [("t".to_owned(), 0), ("u-".to_owned(), 1)]);
+    }
 }

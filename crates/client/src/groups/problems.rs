@@ -183,7 +183,7 @@ fn not_ready(group: &GroupDescription, counts: &PartitionCounts) -> Option<Strin
     })
 }
 
-fn listed(names: &[&str]) -> String {
+pub(super) fn listed(names: &[&str]) -> String {
     match names.split_at_checked(NAMES_MAX) {
         Some((shown, rest)) if !rest.is_empty() => format!("{} and {} more", shown.join(", "), rest.len()),
         _ => names.join(", "),

@@ -234,6 +234,7 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     {
         causes.push(format!("No member has a partition, for example because {problem}."));
     }
+    causes.extend(group.warnings.iter().map(|warning| format!("Warning: {warning}.")));
     causes
 }
 

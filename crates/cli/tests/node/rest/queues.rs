@@ -69,6 +69,14 @@ fn records_are_received_acknowledged_released_rejected_and_extended() {
     assert_eq!(send(&node, "GET", "/v1/groups/workers", "", &Value::Null).1["lag"], 1);
     assert_eq!(post(&node, "/v1/queues/workers/jobs/receive?limit=501", &Value::Null).0, 400);
     assert_eq!(post(&node, "/v1/queues/workers/other/receive", &Value::Null).0, 404);
+    assert_eq!(post(&node, "/v1/queues/workers/jobs/receive", &json!({})).0, 200);
+    let hint = |path, body: Value| post(&node, path, &body).1["hint"].to_string();
+    assert!(hint("/v1/queues/workers/jobs/receive", json!({ "limit": 10 })).contains("?limit="));
+    assert!(hint("/v1/queues/workers/jobs/reject", json!({ "receipts": ["x"] })).contains("recreated"));
+    assert!(stale["hint"].to_string().contains("offset reset"), "{stale}");
+    let classic = json!({ "topic": "jobs", "to": "earliest", "execute": true });
+    assert_eq!(post(&node, "/v1/groups/classic/offsets", &classic).0, 200);
+    assert!(hint("/v1/queues/classic/jobs/receive", Value::Null).contains("chronik group delete"));
 }
 
 #[test]
@@ -101,9 +109,7 @@ fn any_node_serves_the_partitions_of_all_leaders() {
 #[test]
 fn a_last_delivery_is_made_alone_and_a_reset_does_not_fail_the_next_receive() {
     let node = Node::start(&["--ephemeral"]);
-    assert!(
-        node.admin_with_input(&["produce", "jobs", "--partition", "0"], "a\nb\n".to_owned()).status.success()
-    );
+    assert!(node.admin_with_input(&["produce", "jobs", "--partition", "0"], "a\nb\n").status.success());
     start_at_earliest(&node);
     for count in 1..5 {
         let received = receive(&node, "limit=10");
