@@ -2,7 +2,7 @@
 
 use chronik_protocol::ApiKey;
 
-use super::{ANY_ERROR, ANYTHING, Context, Departure, Rule};
+use super::{ANY_ERROR, ANYTHING, Context, Departure, NOTHING, Rule};
 use crate::lines::Line;
 use crate::requests::MISSING_INTERNAL_TOPICS;
 use crate::template::Exchange;
@@ -128,14 +128,18 @@ pub(super) static DIVERGING: &[Departure] = &[
                 paths: &[""],
                 kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
                 chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
-                when: |context| context.topics_have_changed() && context.has_higher("member_epoch"),
+                when: |context| context.topics_have_changed(),
             },
             Rule {
                 apis: &[ApiKey::ConsumerGroupDescribe, ApiKey::StreamsGroupDescribe],
                 paths: &["groups*"],
                 kafka: &[ANYTHING],
                 chronik: &[ANYTHING],
-                when: |context| context.topics_have_changed() && context.has_higher("group_epoch"),
+                when: |context| {
+                    context.topics_have_changed()
+                        && number(&context.chronik.response, "group_epoch")
+                            != number(&context.kafka.response, "group_epoch")
+                },
             },
         ],
     },
@@ -403,6 +407,20 @@ pub(super) static DEPARTURES: &[Departure] = &[
                 let acquired =
                     context.earlier.iter().flat_map(|exchange| &exchange.response).filter_map(last).max();
                 context.kafka.request.iter().filter_map(last).max() > acquired
+            },
+        }],
+    },
+    Departure {
+        what: "Changed Streams topology",
+        why: "Kafka requires deleting the group",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["INVALID_REQUEST"],
+            chronik: &["NONE"],
+            when: |context| {
+                let has_left = |exchange: &Exchange| exchange.returns("member_epoch", "-1");
+                context.requests("member_epoch", "0") && context.earlier.iter().any(has_left)
             },
         }],
     },
