@@ -9,7 +9,7 @@ use chronik_protocol::ApiKey;
 fn the_page_of_compatibility_names_what_is_served() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
     let stored = std::fs::read_to_string(&path).unwrap();
-    let made = with_part(&with_part(&stored, "served", &served()), "not served", &not_served());
+    let made = with_part(&stored, "served", &served());
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, &made).unwrap();
         return;
@@ -37,11 +37,12 @@ fn served() -> String {
     table
 }
 
-fn not_served() -> String {
+#[test]
+fn every_client_api_is_served() {
     let is_served = |key: ApiKey| chronik_broker::served_apis().any(|(served, _)| served == key);
     let absent = ApiKey::ALL.iter().filter(|key| !is_served(**key) && !is_between_nodes(**key));
     let names: Vec<String> = absent.map(|key| format!("{} ({})", key.name(), key.code())).collect();
-    format!("{}.\n", names.join(", "))
+    assert!(names.is_empty(), "{names:?}");
 }
 
 /// Returns whether only Kafka's brokers and controllers use the API, and no client does.

@@ -152,7 +152,8 @@ fn assert_groups_of_all_types(node: &Node) {
     assert_eq!(remaining.lines().count(), 14);
     let described = stdout(&node.admin(&["group", "describe", "workers", "--json"]));
     let workers: Value = serde_json::from_str(&described).unwrap();
-    assert!(workers[0]["lag"] == 0 && described.contains("earliest"), "{described}");
+    let lags = [0, 1].map(|partition| workers[0]["offsets"][partition]["lag"].as_i64());
+    assert!(lags == [Some(0); 2] && described.contains("earliest"), "{described}");
 }
 
 /// Small files that are read at startup. None of them holds records or topics.
@@ -177,7 +178,7 @@ fn take(data: &Path, name: &str, left: &str) {
 fn small_files_lost_in_a_power_failure_do_not_prevent_startup() {
     let each = SMALL_FILES.iter().map(|name| (vec![*name], "zeros"));
     let cuts: Vec<_> = each.chain(LEFT.map(|left| (SMALL_FILES.to_vec(), left))).collect();
-    for stored in stored() {
+    let check = |stored: PathBuf| {
         for (names, left) in &cuts {
             let directory = TempDir::new().unwrap();
             let data = directory.path().join("data");
@@ -193,5 +194,11 @@ fn small_files_lost_in_a_power_failure_do_not_prevent_startup() {
             }
             assert_eq!(found, expected(&stored), "{}: {names:?}: {left}", stored.display());
         }
-    }
+    };
+    // Most of the time is spent waiting.
+    std::thread::scope(|scope| {
+        for stored in stored() {
+            scope.spawn(move || check(stored));
+        }
+    });
 }
