@@ -314,7 +314,7 @@ pub(super) static DEPARTURES: &[Departure] = &[
     },
     Departure {
         what: "Acknowledgement of offsets that were never acquired",
-        why: "Kafka may return the other, or `UNKNOWN_TOPIC_OR_PARTITION` before the first fetch",
+        why: "Kafka may return the other, no error, or `UNKNOWN_TOPIC_OR_PARTITION` before the first fetch",
         rules: &[Rule {
             apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
             paths: &["responses.partitions"],
