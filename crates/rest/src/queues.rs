@@ -195,7 +195,7 @@ fn refusal(error: ClientError) -> ApiError {
 fn check_no_body(body: Result<Bytes, BytesRejection>) -> Result<(), ApiError> {
     let is_empty = |body: Bytes| {
         let content = || body.iter().filter(|byte| !byte.is_ascii_whitespace());
-        content().next().is_none() || content().eq(b"{}")
+        content().next().is_none() || content().eq(b"{}") || content().eq(b"null")
     };
     if body.is_ok_and(is_empty) {
         return Ok(());
@@ -223,7 +223,6 @@ async fn receive(
     Query(query): Query<ReceiveQuery>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<ReceivedRecords>, ApiError> {
-    check_no_body(body)?;
     let limit = query.limit.unwrap_or(1);
     if !(1..=RECORDS_MAX).contains(&limit) {
         let message = format!("limit is {limit}: expected 1 to {RECORDS_MAX}");
@@ -233,6 +232,7 @@ async fn receive(
     let wait_max = WAIT_MAX.min(requester.rights.read_time_limit() * 2 / 3);
     let deadline = Instant::now() + Duration::from_millis(query.timeout.into()).min(wait_max);
     let mut reader = open(&requester, &group, &topic).await?;
+    check_no_body(body)?;
     let decoder = TailDecoder::new(&shared.registry, &requester, &topic);
     let mut delivery =
         QueueDelivery { decoder, caller: &caller, records: Vec::new(), bytes: 0, has_redelivery: false };
