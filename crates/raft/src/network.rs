@@ -20,6 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::node::blocking;
+use crate::storage::RaftLogShared;
 use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 
 /// Bytes of a snapshot in one request.
@@ -55,13 +56,13 @@ impl RaftLinks {
 }
 
 /// Creates a [`RaftLink`] for each node.
-pub(crate) struct Network(pub(crate) Arc<RaftLinks>);
+pub(crate) struct Network(pub(crate) Arc<RaftLinks>, pub(crate) Arc<RaftLogShared>);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = RaftLink;
 
     async fn new_client(&mut self, target: u64, _node: &BasicNode) -> RaftLink {
-        RaftLink { target, links: Arc::clone(&self.0) }
+        RaftLink { target, links: Arc::clone(&self.0), log: Arc::clone(&self.1) }
     }
 }
 
@@ -69,6 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct RaftLink {
     target: u64,
     links: Arc<RaftLinks>,
+    log: Arc<RaftLogShared>,
 }
 
 type RpcError = RPCError<TypeConfig>;
@@ -102,9 +104,12 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        // A voter that was restored from an old copy can elect a leader that has heard of a commit, but lacks the entry.
+        // Followers would apply that leader's own entries up to the same index, although they are not committed.
+        rpc.leader_commit = rpc.leader_commit.filter(|id| self.log.has(*id));
         self.call(kind::APPEND, rpc.encode(), APPEND_TIMEOUT.max(option.hard_ttl()))
             .await
             .map_err(unreachable)

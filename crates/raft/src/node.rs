@@ -89,7 +89,8 @@ impl RaftNode {
         let (machine, applied) = Machine::start(snapshots.clone(), log.clone(), options.on_change)?;
         let links = Arc::new(RaftLinks::new(options.host, options.transport));
         let config = Arc::new(library_config(&options.timing));
-        let raft = Raft::new(me, config, Network(Arc::clone(&links)), opened.log, machine);
+        let raft =
+            Raft::new(me, config, Network(Arc::clone(&links), Arc::clone(log.shared())), opened.log, machine);
         #[cfg(simulation)]
         let raft = crate::types::Runtime::scope(options.seed, raft);
         let raft = raft.await;

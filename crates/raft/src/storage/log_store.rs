@@ -70,6 +70,12 @@ impl RaftLogShared {
         Some(state.entries.get(usize::try_from(at).ok()?)?.log_id)
     }
 
+    /// Returns whether the log has this entry, or has purged its index.
+    pub(crate) fn has(&self, id: LogId) -> bool {
+        // In this order, because the entry may be purged in between.
+        self.id_at(id.index) == Some(id) || self.lock().purged.is_some_and(|purged| purged.index >= id.index)
+    }
+
     /// Returns the last entry known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.lock().committed
