@@ -207,7 +207,7 @@ const BROKER: DependencyTable = &[
         ],
     ),
     ("call", &["access", "outcome"]),
-    ("client_metrics", &["access", "call", "metric_families", "node", "refusal"]),
+    ("client_metrics", &["access", "call", "metric_families", "node", "refusal", "util"]),
     ("cluster", &["access", "metadata", "node"]),
     ("coordinators", &["administration", "audit", "metadata", "node", "replicas", "settings", "util"]),
     ("dispatch", &["access", "api", "call", "outcome", "parts", "requests"]),

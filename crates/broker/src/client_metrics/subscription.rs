@@ -11,6 +11,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::access::ClientSoftware;
 use crate::refusal::RequestError;
+use crate::util::text::pattern_bytes_max;
 
 /// The push interval without a subscription, and the longest with one, as in Kafka. Clients look for new subscriptions
 /// this often.
@@ -77,8 +78,9 @@ impl Subscription {
             let Some((_, slot)) = slot.filter(|_| !pattern.is_empty()) else {
                 return Err(illegal(format!("use SELECTOR=REGEX with one of {}", SELECTORS.join(", "))));
             };
-            if entry.len() > MATCH_LENGTH_MAX {
-                return Err(illegal(format!("shorten it to at most {MATCH_LENGTH_MAX} bytes")));
+            let max = MATCH_LENGTH_MAX.min(pattern_bytes_max(pattern));
+            if entry.len() > max {
+                return Err(illegal(format!("shorten it to at most {max} bytes")));
             }
             // As in Java, the pattern must match the whole value, and classes such as `\w` are ASCII.
             let mut builder = RegexBuilder::new(&format!("^(?:{})$", pattern.trim()));

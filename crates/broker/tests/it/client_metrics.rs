@@ -117,6 +117,7 @@ async fn a_client_gets_the_union_of_its_subscriptions() {
         ("match", "user=alice", ErrorCode::InvalidConfig),
         ("match", "client_id=(", ErrorCode::InvalidConfig),
         ("match", "client_id=(a{1000}){1000}", ErrorCode::InvalidConfig),
+        ("match", &format!("client_id=(?i){}", "a".repeat(128)), ErrorCode::InvalidConfig),
     ] {
         assert_eq!(
             alter(&broker, CLIENT_METRICS, "shop", config, 0, Some(text)).await.0,
