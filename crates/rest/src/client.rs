@@ -64,11 +64,32 @@ pub(crate) fn escaped(name: &str) -> String {
 
 /// Maps a failed cluster request to an HTTP error.
 pub fn refusal(error: ClientError) -> ApiError {
-    let ClientError::Refused { code, .. } = &error else {
-        let hint = "retry; GET /v1/cluster/status shows the cluster's problems";
-        return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error.to_string()).hint(hint);
+    use ClientError as E;
+    let failed = |status, code| ApiError::new(status, code, error.to_string());
+    let code = match &error {
+        E::Refused { code, .. } => ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError),
+        E::NothingCommitted { .. } => {
+            let hint = "reset the partition to a position or a time first, and then shift it";
+            return failed(StatusCode::CONFLICT, "no_committed_offset").hint(hint);
+        }
+        E::BadPassword(_) => return failed(StatusCode::BAD_REQUEST, "bad_body"),
+        E::TooLarge { .. } => return failed(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
+        E::BadAddress(_)
+        | E::NoBootstrap(_)
+        | E::Authentication { .. }
+        | E::BrokerUnreachable { .. }
+        | E::UnknownBroker { .. }
+        | E::Io { .. }
+        | E::NotKafka { .. }
+        | E::TimedOut { .. }
+        | E::Unsupported { .. }
+        | E::Decode { .. }
+        | E::Batches { .. }
+        | E::Records { .. } => {
+            let hint = "retry; GET /v1/cluster/status shows the cluster's problems";
+            return failed(StatusCode::SERVICE_UNAVAILABLE, "unavailable").hint(hint);
+        }
     };
-    let code = ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError);
     let status = match code {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound => {
             StatusCode::NOT_FOUND

@@ -105,7 +105,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
             .body::<OffsetResetRequest>("The reset target")
             .responds::<OffsetResetResponse>("The offsets before and after")
             .refuses(404, "The topic does not exist")
-            .refuses(409, "The group has active members"),
+            .refuses(409, "The group has active members, or no committed offset to shift"),
             move_offsets,
         )
         .add(

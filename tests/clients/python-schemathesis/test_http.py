@@ -5,7 +5,6 @@ import os
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 
 import pytest
@@ -14,7 +13,7 @@ import requests
 from chronik_pytest import Chronik
 
 
-def test_responses_are_as_described(bootstrap):
+def test_responses_are_as_described(bootstrap, tmp_path):
     config = os.path.join(os.path.dirname(os.path.abspath(__file__)), "schemathesis.toml")
     command = [os.path.join(os.path.dirname(sys.executable), "st"), "--config-file", config, "run", f"http://{bootstrap}/v1/openapi.json"]
     done = subprocess.run(
@@ -24,9 +23,13 @@ def test_responses_are_as_described(bootstrap):
         capture_output=True,
         text=True,
         timeout=500,
-        cwd=tempfile.gettempdir(),
+        # The tool replays what it saved here in earlier runs.
+        cwd=tmp_path,
     )
-    assert done.returncode == 0, done.stdout[-8_000:] + done.stderr[-2_000:]
+    if done.returncode != 0:
+        # Long warnings follow the failures, and would hide them.
+        report = done.stdout.split("= WARNINGS =")[0]
+        pytest.fail(report[-4_000:] + done.stderr[-2_000:], pytrace=False)
 
 
 def test_every_route_is_described(bootstrap):

@@ -178,6 +178,8 @@ fn a_group_is_described_and_its_offsets_are_reset() {
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         call("POST", "/v1/groups/billing/offsets", body)
     };
+    let (status, error) = moving(json!({ "shift": 1 }));
+    assert_eq!((status, &error["code"]), (409, &json!("no_committed_offset")), "{error}");
     assert_eq!(moving(json!({ "to": "latest", "execute": true })).1["executed"], json!(true));
     let (_, shown) = moving(json!({ "shift": -2 }));
     assert_eq!((&shown["executed"], &shown["offsets"][0]["after"]), (&json!(false), &json!(3)), "{shown}");
