@@ -9,7 +9,7 @@ use chronik_coordinator::{GroupError, GroupType, HeartbeatSender, ModernOperatio
 use chronik_protocol::{Encode, Str};
 
 use super::group_requests::{client_host, forward};
-use super::repeats::Repeats;
+use super::repeats::RepeatedGroups;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::{Groups, ModernResult, modern_request, modern_result};
@@ -109,17 +109,17 @@ pub(super) fn forward_one<B: Encode + Send + 'static>(
     })
 }
 
-/// Describes groups of one type. `into` gets each group's id and result, in request order.
+/// Describes groups of one type. `into` gets the id and result of each distinct group, in request order, and the
+/// duplicates.
 pub(super) fn describe<B: Encode + Send + 'static>(
     call: &Call<'_>,
     groups: &Arc<Groups>,
     (group_type, operation): (GroupType, ModernOperation),
-    ids: Vec<Str>,
-    into: impl FnOnce(RequestContext<'_>, Vec<(Str, ModernResult)>) -> B + Send + 'static,
+    mut ids: Vec<Str>,
+    into: impl FnOnce(RequestContext<'_>, Vec<(Str, ModernResult)>, RepeatedGroups) -> B + Send + 'static,
 ) -> Outcome {
-    let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
-    let ids = ids.into_iter().filter(|id| repeats.allow(met.insert(id.clone())));
-    let checked = ids.map(|id| {
+    let repeated = RepeatedGroups::remove(&mut ids, call.version);
+    let checked = ids.into_iter().map(|id| {
         let admitted = admit(call, groups, group_type, Operation::Describe, &id);
         let is_named = if id.is_empty() { Err(ErrorCode::InvalidGroupId.into()) } else { Ok(()) };
         (id, admitted.and(is_named))
@@ -133,6 +133,6 @@ pub(super) fn describe<B: Encode + Send + 'static>(
         let results = checked
             .into_iter()
             .map(|(id, admitted)| (id, admitted.and_then(|()| modern_result(responses.next()))));
-        into(requester.now(), results.collect())
+        into(requester.now(), results.collect(), repeated)
     })
 }

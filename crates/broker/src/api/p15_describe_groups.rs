@@ -15,7 +15,7 @@ use chronik_protocol::messages::describe_groups::{
 };
 
 use super::group_requests::{forward, group_error_message};
-use super::repeats::Repeats;
+use super::repeats::{RepeatedGroups, Repeats};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
@@ -24,11 +24,12 @@ use crate::util::text::{arc, text};
 pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &Arc<Groups>) -> Outcome {
     let (requested, requester) = (request.include_authorized_operations, call.requester.later());
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
-    let (allowed, denied): (Vec<Str>, Vec<Str>) = request
+    let (mut allowed, denied): (Vec<Str>, Vec<Str>) = request
         .groups
         .into_iter()
         .filter(|group| repeats.allow(met.insert(group.clone())))
         .partition(|group| call.requester.may(Operation::Describe, ResourceKind::Group, group));
+    let repeated = RepeatedGroups::remove(&mut allowed, call.version);
     let requests = allowed.iter().map(|group| {
         let group: Arc<str> = arc(group);
         let request =
@@ -45,7 +46,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &A
             build_response(group, operations)
         });
         DescribeGroupsResponse {
-            groups: denied.into_iter().map(denial).chain(groups).collect(),
+            groups: denied.into_iter().map(denial).chain(repeated.restore(groups.collect())).collect(),
             ..DescribeGroupsResponse::default()
         }
     })

@@ -24,7 +24,8 @@ pub(crate) fn handle(
 ) -> Outcome {
     let (operation, with_operations) =
         (ModernOperation::DescribeConsumer, request.include_authorized_operations);
-    describe(call, groups, (GroupType::Consumer, operation), request.group_ids, move |requester, results| {
+    let kind = (GroupType::Consumer, operation);
+    describe(call, groups, kind, request.group_ids, move |requester, results, repeated| {
         let groups = results.into_iter().map(|(group_id, result)| match visible(requester, result) {
             Ok(group) => DescribedGroup {
                 authorized_operations: requester.operations(ResourceKind::Group, &group_id, with_operations),
@@ -35,7 +36,7 @@ pub(crate) fn handle(
                 DescribedGroup { group_id, error_code, error_message, ..DescribedGroup::default() }
             }
         });
-        ConsumerGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 }
+        ConsumerGroupDescribeResponse { groups: repeated.restore(groups.collect()), throttle_time_ms: 0 }
     })
 }
 

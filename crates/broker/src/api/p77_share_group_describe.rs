@@ -20,7 +20,8 @@ use crate::outcome::Outcome;
 pub(crate) fn handle(call: &Call<'_>, request: ShareGroupDescribeRequest, groups: &Arc<Groups>) -> Outcome {
     let (operation, with_operations) =
         (ModernOperation::DescribeShare, request.include_authorized_operations);
-    describe(call, groups, (GroupType::Share, operation), request.group_ids, move |requester, results| {
+    let kind = (GroupType::Share, operation);
+    describe(call, groups, kind, request.group_ids, move |requester, results, repeated| {
         let groups = results.into_iter().map(|(group_id, result)| match visible(requester, result) {
             Ok(group) => DescribedGroup {
                 authorized_operations: requester.operations(ResourceKind::Group, &group_id, with_operations),
@@ -31,7 +32,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ShareGroupDescribeRequest, groups
                 DescribedGroup { group_id, error_code, error_message, ..DescribedGroup::default() }
             }
         });
-        ShareGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 }
+        ShareGroupDescribeResponse { groups: repeated.restore(groups.collect()), throttle_time_ms: 0 }
     })
 }
 

@@ -22,7 +22,8 @@ pub(crate) fn handle(call: &Call<'_>, request: StreamsGroupDescribeRequest, grou
         ModernOperation::DescribeStreams { with_description: request.include_topology_description },
         request.include_authorized_operations,
     );
-    describe(call, groups, (GroupType::Streams, operation), request.group_ids, move |requester, results| {
+    let kind = (GroupType::Streams, operation);
+    describe(call, groups, kind, request.group_ids, move |requester, results, repeated| {
         let groups = results.into_iter().map(|(group_id, result)| match visible(requester, result) {
             Ok(group) => DescribedGroup {
                 authorized_operations: requester.operations(ResourceKind::Group, &group_id, with_operations),
@@ -33,7 +34,7 @@ pub(crate) fn handle(call: &Call<'_>, request: StreamsGroupDescribeRequest, grou
                 DescribedGroup { group_id, error_code, error_message, ..DescribedGroup::default() }
             }
         });
-        StreamsGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 }
+        StreamsGroupDescribeResponse { groups: repeated.restore(groups.collect()), throttle_time_ms: 0 }
     })
 }
 

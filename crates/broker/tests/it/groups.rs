@@ -502,6 +502,21 @@ async fn a_group_is_described_as_often_as_it_is_named_and_so_are_all_its_offsets
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_large_group_is_described_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path()).await;
+    let mut request = join_request("g", &Str::default());
+    request.protocols[0].metadata = Bytes::from(vec![0; 1 << 20]);
+    request.member_id = broker.send(9, &request).await.member_id;
+    let joined = broker.send(9, &request).await;
+    assert_eq!(sync(&broker, "g", &joined).await.error_code, 0);
+    let groups = vec![s("g"), s("g"), s("other")];
+    let described = broker.send(5, &DescribeGroupsRequest { groups, ..Default::default() }).await.groups;
+    assert_eq!(described.iter().map(|group| &*group.group_id).collect::<Vec<_>>(), ["g", "other"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_offset_is_fetched_as_often_as_it_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let broker = start(directory.path()).await;
