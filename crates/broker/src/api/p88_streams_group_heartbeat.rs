@@ -36,6 +36,8 @@ use crate::quotas::QuotaManager;
 use crate::topic_names::{is_internal, is_reserved};
 use crate::util::text::arc;
 
+const STALE_TOPOLOGY: i8 = 0;
+const MISSING_SOURCE_TOPICS: i8 = 1;
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// How long a heartbeat waits for its topics, in milliseconds.
@@ -99,6 +101,18 @@ fn visible(
     for endpoint in response.partitions_by_user_endpoint.iter_mut().flatten() {
         for topics in [&mut endpoint.active_partitions, &mut endpoint.standby_partitions] {
             topics.retain(|one| requester.sees(Operation::Describe, ResourceKind::Topic, &one.topic));
+        }
+    }
+    // These details name topics of the group's topology, which a stale member has not been authorized for.
+    if let Some(statuses) = &mut response.status
+        && statuses.iter().any(|status| status.status_code == STALE_TOPOLOGY)
+    {
+        let about_topics = MISSING_SOURCE_TOPICS..=MISSING_INTERNAL_TOPICS;
+        for status in statuses.iter_mut().filter(|status| about_topics.contains(&status.status_code)) {
+            status.status_detail = Str::from_static(
+                "Topics of the group's topology are missing or incorrectly partitioned: see the status of a member \
+                 with that topology.",
+            );
         }
     }
     response

@@ -1,4 +1,4 @@
-//! Consumer and share groups through the broker: what the coordinator's own tests cannot see.
+//! Consumer, share and Streams groups through the broker: what the coordinator's own tests cannot see.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,10 @@ use chronik_protocol::messages::share_fetch::{
 };
 use chronik_protocol::messages::share_group_describe::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
+use chronik_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
+use chronik_protocol::messages::streams_group_heartbeat::{
+    Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, Topology,
+};
 use chronik_protocol::messages::update_features::{FeatureUpdate, UpdateFeaturesRequest};
 use chronik_records::{BatchBuilder, BatchOptions};
 
@@ -56,6 +60,42 @@ fn share_join() -> ShareGroupHeartbeatRequest {
     }
 }
 
+/// Joins the group `app` with a topology that reads `topics`.
+fn streams_join(member: &str, epoch: i32, topics: &[&str]) -> StreamsGroupHeartbeatRequest {
+    let source_topics = topics.iter().map(|topic| Str::from(*topic)).collect();
+    let subtopology = Subtopology { subtopology_id: "0".into(), source_topics, ..Default::default() };
+    StreamsGroupHeartbeatRequest {
+        group_id: "app".into(),
+        member_id: member.into(),
+        endpoint_information_epoch: -1,
+        rebalance_timeout_ms: 10_000,
+        topology: Some(Topology { epoch, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some(member.into()),
+        user_endpoint: Some(Endpoint { host: member.into(), port: 1 }),
+        ..Default::default()
+    }
+}
+
+/// Allows alice to read a resource.
+async fn allow_read(broker: &TestBroker, resource_type: i8, name: &str) {
+    let creation = AclCreation {
+        resource_type,
+        resource_name: name.into(),
+        resource_pattern_type: 3,
+        principal: "User:alice".into(),
+        host: "*".into(),
+        operation: 3,
+        permission_type: 3,
+    };
+    assert_eq!(
+        broker.send(3, &CreateAclsRequest { creations: vec![creation] }).await.results[0].error_code,
+        0
+    );
+}
+
 fn topics_of(response: &ConsumerGroupHeartbeatResponse) -> Vec<TopicId> {
     response
         .assignment
@@ -73,23 +113,8 @@ async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
         [("authorizer.class.name", "acl"), ("super.users", "User:ANONYMOUS"), ONE_PARTITION, NO_INTERVAL];
     let (broker, alice) = (TestBroker::start(directory.path(), &acls).await, connection("alice"));
     let (secret, open) = (create(&broker, "secret").await, create(&broker, "open").await);
-    let allow_read = async |resource_type, name: &str| {
-        let creation = AclCreation {
-            resource_type,
-            resource_name: name.into(),
-            resource_pattern_type: 3,
-            principal: "User:alice".into(),
-            host: "*".into(),
-            operation: 3,
-            permission_type: 3,
-        };
-        assert_eq!(
-            broker.send(3, &CreateAclsRequest { creations: vec![creation] }).await.results[0].error_code,
-            0
-        );
-    };
-    allow_read(3, "*").await;
-    allow_read(2, "open").await;
+    allow_read(&broker, 3, "*").await;
+    allow_read(&broker, 2, "open").await;
 
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     assert_eq!(broker.send_on(&alice, 1, &join("g")).await.error_code, denied);
@@ -110,7 +135,7 @@ async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
     };
     let joined = broker.send_on(&alice, 1, &all).await;
     assert_eq!(topics_of(&joined), [open]);
-    allow_read(2, "secret").await;
+    allow_read(&broker, 2, "secret").await;
     let next = ConsumerGroupHeartbeatRequest {
         group_id: "regex".into(),
         member_id: "m".into(),
@@ -118,6 +143,89 @@ async fn heartbeats_and_descriptions_reveal_no_topics_without_acls() {
         ..Default::default()
     };
     assert!(topics_of(&broker.send_on(&alice, 1, &next).await).contains(&secret));
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn streams_heartbeats_and_descriptions_reveal_no_topics_without_acls() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = [
+        ("authorizer.class.name", "acl"),
+        ("super.users", "User:ANONYMOUS"),
+        ("group.streams.initial.rebalance.delay.ms", "0"),
+        ("group.streams.assignment.interval.ms", "0"),
+        ONE_PARTITION,
+    ];
+    let (broker, alice) = (TestBroker::start(directory.path(), &settings).await, connection("alice"));
+    create(&broker, "open").await;
+    create(&broker, "secret").await;
+    allow_read(&broker, 3, "*").await;
+    allow_read(&broker, 2, "open").await;
+    let served = |response: StreamsGroupHeartbeatResponse| -> Vec<Str> {
+        assert_eq!(response.error_code, 0, "{response:?}");
+        let endpoints = response.partitions_by_user_endpoint.into_iter().flatten();
+        endpoints.flat_map(|endpoint| endpoint.active_partitions).map(|one| one.topic).collect()
+    };
+
+    let (denied, current) =
+        (ErrorCode::TopicAuthorizationFailed.code(), streams_join("m", 1, &["open", "secret"]));
+    assert_eq!(broker.send_on(&alice, 1, &current).await.error_code, denied);
+    assert_eq!(served(broker.send(1, &current).await), [Str::from("open"), Str::from("secret")]);
+    let request = StreamsGroupDescribeRequest { group_ids: vec!["app".into()], ..Default::default() };
+    let described = &broker.send_on(&alice, 1, &request).await.groups[0];
+    assert_eq!((described.error_code, described.members.len()), (denied, 0));
+    assert!(described.topology.is_none());
+
+    // A member with an earlier topology epoch may join with other topics than the group's.
+    let stale = streams_join("stale", 0, &["open"]);
+    assert_eq!(served(broker.send_on(&alice, 1, &stale).await), [Str::from("open")]);
+
+    let in_other_group = |request| StreamsGroupHeartbeatRequest { group_id: "other".into(), ..request };
+    let missing_source = |response: StreamsGroupHeartbeatResponse| {
+        response.status.into_iter().flatten().find(|status| status.status_code == 1).unwrap().status_detail
+    };
+    let current = in_other_group(streams_join("m", 1, &["absent"]));
+    assert!(missing_source(broker.send(1, &current).await).contains("absent"));
+    assert!(!missing_source(broker.send_on(&alice, 1, &in_other_group(stale)).await).contains("absent"));
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn only_small_groups_are_described_more_than_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(directory.path(), &[ONE_PARTITION]).await;
+    // Each description has 750 kB, so the response has room for one repeat.
+    for member in 0..25 {
+        let (member_id, rack_id) = (Str::from(member.to_string()), Some(Str::from("r".repeat(30_000))));
+        let request = ConsumerGroupHeartbeatRequest {
+            member_id: member_id.clone(),
+            rack_id: rack_id.clone(),
+            ..join("g")
+        };
+        assert_eq!(broker.send(1, &request).await.error_code, 0);
+        let request = ShareGroupHeartbeatRequest {
+            member_id: member_id.clone(),
+            rack_id: rack_id.clone(),
+            ..share_join()
+        };
+        assert_eq!(broker.send(1, &request).await.error_code, 0);
+        let request = StreamsGroupHeartbeatRequest { rack_id, ..streams_join(&member_id, 0, &["t"]) };
+        assert_eq!(broker.send(1, &request).await.error_code, 0);
+    }
+
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into(); 20], ..Default::default() };
+    assert_eq!(broker.send(1, &request).await.groups.len(), 2);
+    let request = ShareGroupDescribeRequest { group_ids: vec!["queue".into(); 20], ..Default::default() };
+    assert_eq!(broker.send(1, &request).await.groups.len(), 2);
+    let request = StreamsGroupDescribeRequest { group_ids: vec!["app".into(); 20], ..Default::default() };
+    assert_eq!(broker.send(1, &request).await.groups.len(), 2);
+
+    let group_ids = ["a", "b", "a", "b", "g", "a"].map(Str::from).to_vec();
+    let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+    let described = broker.send(1, &request).await.groups;
+    assert_eq!(described.into_iter().map(|group| group.group_id).collect::<Vec<_>>(), request.group_ids);
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["a".into(); 20], ..Default::default() };
+    assert_eq!(broker.send(1, &request).await.groups.len(), 11);
     broker.stop().await;
 }
 
