@@ -25,6 +25,7 @@ use std::str::FromStr;
         chronik-bench e2e --rate 5000 --acks all\n  \
         chronik-bench mixed --share 1=70 --share all=30 --consumers 2\n  \
         chronik-bench saturate --acks all --p99-limit 10ms\n  \
+        chronik-bench replay --batch-size 256KiB --compression lz4 --server-pids 1234\n  \
         chronik-bench connect --ca certs/ca.pem --rate 1000\n\n\
         Exit code: 0 on success; 1 when messages were lost, corrupt or failed; 2 when the load could not run."
 )]
@@ -45,6 +46,13 @@ pub enum Command {
     Mixed(MixedArgs),
     /// Raises the rate until p99 latency exceeds a limit, and reports the highest rate within it.
     Saturate(SaturateArgs),
+    /// Sends prebuilt requests at almost no cost to the client, and reports MB/s and the broker's CPU per MB.
+    Replay(crate::replay::ReplayArgs),
+    /// Measures the sequential write rate of a disk, with fsync, and prints it as JSON.
+    DiskRate {
+        /// A directory on the disk, for temporary files of up to 4 GiB.
+        directory: PathBuf,
+    },
     /// Opens, authenticates and closes connections, and reports their rate and latency.
     Connect(crate::connect::ConnectArgs),
     /// Simulates the members of consumer and share groups, and prints the result as JSON.

@@ -1,7 +1,7 @@
 //! `chronik-bench`: a load generator for any Kafka-compatible broker.
 //!
 //! It drives the broker through librdkafka, the client that most languages use, and does not link the broker.
-//! Any client can therefore achieve the measured results.
+//! Any client can therefore achieve the measured results. `replay` is the exception: it measures the broker alone.
 
 // `println!` panics on a closed pipe, as in `… | head`. Use `print::line` and `print::note`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -30,6 +30,7 @@ mod progress;
 mod quota;
 mod random;
 mod readers;
+mod replay;
 mod report_page;
 mod report_page_charts;
 mod report_page_data;
@@ -65,6 +66,8 @@ fn main() -> ExitCode {
         Command::E2e(args) => together::e2e(args),
         Command::Mixed(args) => together::mixed(args),
         Command::Saturate(args) => saturate::run(args),
+        Command::Replay(args) => replay::run(args),
+        Command::DiskRate { directory } => replay::print_disk_rate(directory),
         Command::Connect(args) => connect::run(args),
         Command::Groups(args) => groups::run(args),
         Command::Quota(args) => quota::run(args),

@@ -2,7 +2,7 @@
 
 use crate::result::ProcessUse;
 use anyhow::{Context, Result, anyhow};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::time::Instant;
 
@@ -13,8 +13,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub struct Watch {
     started: Instant,
     processes: Vec<(u32, Sample)>,
-    /// CPU ticks per thread, if they are tracked.
-    threads: Option<HashMap<String, u64>>,
+    /// The threads, if they are tracked.
+    threads: Option<ThreadWatch>,
 }
 
 struct Sample {
@@ -38,17 +38,15 @@ impl Watch {
 
     /// Watches this process with its threads.
     pub fn start_own() -> Result<Self> {
-        Ok(Self { threads: Some(thread_ticks()), ..Self::start(&[std::process::id()])? })
+        let own = [std::process::id()];
+        Ok(Self { threads: Some(ThreadWatch::start(&own)), ..Self::start(&own)? })
     }
 
     /// Returns each process's usage since the start, or an error if it has exited.
     pub fn finish(&self) -> Vec<Result<ProcessUse>> {
         let seconds = self.started.elapsed().as_secs_f64().max(0.001);
-        let busiest_thread = self.threads.as_ref().map(|before| {
-            let used = thread_ticks()
-                .into_iter()
-                .map(|(thread, ticks)| ticks.saturating_sub(before.get(&thread).copied().unwrap_or(0)));
-            used.max().unwrap_or(0) as f64 / TICKS_PER_SECOND / seconds
+        let busiest_thread = self.threads.as_ref().map(|threads| {
+            threads.used().map(|(_, ticks)| ticks).max().unwrap_or(0) as f64 / TICKS_PER_SECOND / seconds
         });
         self.processes
             .iter()
@@ -102,14 +100,48 @@ fn cpu_ticks(stat: &str) -> Option<u64> {
     Some(tick()? + tick()?)
 }
 
-fn thread_ticks() -> HashMap<String, u64> {
-    let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    tasks
-        .filter_map(|task| {
-            let stat = fs::read_to_string(task.path().join("stat")).ok()?;
-            Some((task.file_name().to_string_lossy().into_owned(), cpu_ticks(&stat)?))
-        })
-        .collect()
+/// Watches the CPU time of each thread of some processes.
+pub struct ThreadWatch {
+    pids: Vec<u32>,
+    /// CPU ticks by thread id.
+    before: HashMap<String, u64>,
+}
+
+impl ThreadWatch {
+    /// Records the current CPU time of the threads.
+    pub fn start(pids: &[u32]) -> Self {
+        Self { pids: pids.to_vec(), before: threads(pids).map(|(id, _, ticks)| (id, ticks)).collect() }
+    }
+
+    /// Returns the CPU seconds since the start by thread name. The threads of a pool count as one.
+    pub fn finish(&self) -> BTreeMap<String, f64> {
+        let mut by_name = BTreeMap::new();
+        for (name, ticks) in self.used().filter(|(_, ticks)| *ticks > 0) {
+            *by_name.entry(pool_name(&name).to_owned()).or_default() += ticks as f64 / TICKS_PER_SECOND;
+        }
+        by_name
+    }
+
+    /// Returns the name of each running thread and its ticks since the start.
+    fn used(&self) -> impl Iterator<Item = (String, u64)> {
+        threads(&self.pids)
+            .map(|(id, name, ticks)| (name, ticks.saturating_sub(self.before.get(&id).copied().unwrap_or(0))))
+    }
+}
+
+/// Returns the id, name and CPU ticks of each thread.
+fn threads(pids: &[u32]) -> impl Iterator<Item = (String, String, u64)> {
+    let tasks = pids.iter().filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok());
+    tasks.flatten().flatten().filter_map(|task| {
+        let stat = fs::read_to_string(task.path().join("stat")).ok()?;
+        let (id, name) = stat.rsplit_once(')')?.0.split_once(" (")?;
+        Some((id.to_owned(), name.to_owned(), cpu_ticks(&stat)?))
+    })
+}
+
+/// Removes the number from the end of a thread's name.
+fn pool_name(name: &str) -> &str {
+    name.trim_end_matches(|character: char| character.is_ascii_digit() || "-#_ ".contains(character))
 }
 
 fn status_number(pid: u32, field: &str) -> Result<u64> {
@@ -136,6 +168,7 @@ mod tests {
         }
         let used = watch.finish().remove(0).unwrap();
         assert!(used.peak_rss_kib > 100);
+        assert!(watch.threads.unwrap().finish().values().sum::<f64>() > 0.0);
         assert!(used.busiest_thread.unwrap() > 0.0 && used.cores_busy > 0.0);
     }
 
@@ -143,6 +176,12 @@ mod tests {
     fn a_process_that_is_not_there_is_named() {
         let error = Watch::start(&[u32::MAX]).err().unwrap();
         assert!(format!("{error:#}").contains("4294967295"), "{error:#}");
+    }
+
+    #[test]
+    fn the_threads_of_a_pool_have_one_name() {
+        let names = ["GC Thread#12", "log-writer-0", "C2 CompilerThre"].map(pool_name);
+        assert_eq!(names, ["GC Thread", "log-writer", "C2 CompilerThre"]);
     }
 
     #[test]

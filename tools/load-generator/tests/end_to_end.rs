@@ -326,7 +326,28 @@ fn invalid_use_is_rejected_with_a_reason() {
     assert_eq!(broker.topics(), Vec::<String>::new(), "a rejected run leaves no topic");
 }
 
-/// `connect` works with TLS and authentication. librdkafka loads need the `tls` feature, and report that.
+/// `replay` counts only what the broker appended, reports a rejected batch, and deletes its topic.
+#[test]
+fn replayed_requests_are_counted_and_checked() {
+    let broker = Broker::start();
+    // The test ends the run, so that it does not depend on the machine's speed.
+    let options = "--compression lz4 --max-in-flight 2 --warmup 0s --duration 10m --topic lz4";
+    let run = broker.replay(&options.split(' ').collect::<Vec<_>>());
+    broker.wait_for_records(10_000);
+    run.signal("INT");
+    let (code, result) = json(run);
+    assert!(code == 0 && result["interrupted"] == true, "{result}");
+    let figure = |name: &str| result[name].as_f64().unwrap();
+    assert!(figure("records") > 0.0 && figure("records") <= broker.appended() as f64, "{result}");
+    assert!(figure("megabytes_per_second") > 2.0 * figure("wire_megabytes_per_second"), "{result}");
+    assert!(result["server"]["cpu_ms_per_megabyte"].is_number(), "{result}");
+
+    let (code, said) = broker.replay(&["--topic-config", "max.message.bytes=1000"]).finish();
+    assert!(code == 1 && said.contains("lower --batch-size"), "{said}");
+    assert_eq!(broker.topics(), Vec::<String>::new());
+}
+
+/// `connect` and `replay` work with TLS and authentication. librdkafka loads need the `tls` feature, and report that.
 #[test]
 fn a_secured_broker_is_measured_with_credentials() {
     let folder = tempfile::tempdir().unwrap();
@@ -341,6 +362,9 @@ fn a_secured_broker_is_measured_with_credentials() {
     assert_eq!(code, 0, "{result}");
     assert_one_sample_per_message(stream(&result, "connect"));
     assert!(stream(&result, "connect")["messages"].as_u64().unwrap() > 0, "{result}");
+
+    let (code, result) = json(broker.replay(&[&["--fetch", "64KiB"], &short[..], &user].concat()));
+    assert!(code == 0 && result["kind"] == "fetch", "{result}");
 
     let (code, said) = broker.bench(&[&["connect"], &short[..], &user[..2]].concat()).finish();
     assert_eq!(code, 0, "ApiVersions is served before authentication: {said}");

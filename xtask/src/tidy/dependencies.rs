@@ -222,7 +222,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("chronik-charts", &[]),
     ("chronik-node-launcher", &[]),
-    ("chronik-bench", &["chronik-base", "chronik-charts", "chronik-client", "chronik-node-launcher"]),
+    (
+        "chronik-bench",
+        &[
+            "chronik-auth",
+            "chronik-base",
+            "chronik-charts",
+            "chronik-client",
+            "chronik-node-launcher",
+            "chronik-records",
+        ],
+    ),
     ("chronik-chaos-harness", &["chronik-client", "chronik-node-launcher", "chronik-records"]),
     ("chronik-baseline-server", &["chronik-base", "chronik-protocol", "chronik-records"]),
     ("xtask", &["chronik-node-launcher"]),

@@ -42,6 +42,12 @@ impl Broker {
         bench(&[&[*command, "--bootstrap-server", self.0.address(), "--no-disk-probe"], rest].concat())
     }
 
+    /// Starts `replay` against this broker, and monitors its process.
+    pub fn replay(&self, args: &[&str]) -> Run {
+        let pid = self.0.pid().unwrap().to_string();
+        bench(&[&["replay", "--bootstrap-server", self.0.address(), "--server-pids", &pid], args].concat())
+    }
+
     /// Pauses the process for `length`, and returns a lower bound of the actual pause.
     pub fn stall(&self, length: Duration) -> Duration {
         self.0.signal(Signal::STOP).unwrap();
@@ -61,7 +67,8 @@ impl Broker {
         }
     }
 
-    fn appended(&self) -> u64 {
+    /// Returns the number of records that have been appended since the broker started.
+    pub fn appended(&self) -> u64 {
         let (_, page) = chronik_node_launcher::get(self.0.address(), "/metrics", TIMEOUT).unwrap();
         let values = page.lines().filter_map(|line| line.strip_prefix("chronik_appended_records_total"));
         values.map(|rest| rest.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as u64).sum()

@@ -1,0 +1,121 @@
+//! The result of a replay. MB are 10⁶ bytes of record batches before compression, unless stated otherwise.
+
+use super::ReplayArgs;
+use super::disk::DiskRate;
+use crate::result::{Latency, ProcessUse, ProcessorTime};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Identifies the format of the result.
+pub const SCHEMA: &str = "chronik-replay/1";
+/// The number of thread names in the table.
+const THREADS_SHOWN: usize = 8;
+
+/// The figures of the measured interval.
+#[derive(Serialize)]
+pub struct ReplayResult {
+    /// [`SCHEMA`].
+    pub schema: &'static str,
+    /// `produce` or `fetch`.
+    pub kind: &'static str,
+    /// The arguments.
+    pub settings: ReplayArgs,
+    /// True if a signal ended the run early.
+    pub interrupted: bool,
+    /// The length of the interval.
+    pub seconds: f64,
+    /// Requests that completed in it.
+    pub requests: u64,
+    /// Records in those requests.
+    pub records: u64,
+    /// The rate before compression.
+    pub megabytes_per_second: f64,
+    /// The rate after compression, without the framing of requests and of TLS.
+    pub wire_megabytes_per_second: f64,
+    /// From the start of sending a request to the end of its response.
+    pub latency: Latency,
+    /// Absent without `--server-pids`.
+    pub server: Option<ServerCost>,
+    /// The CPU time of this tool, as an average number of busy cores.
+    pub client_cores_busy: f64,
+    /// How the machine's CPU time was spent.
+    pub processor_time: Option<ProcessorTime>,
+    /// Absent without `--disk-rate`.
+    pub disk: Option<DiskRate>,
+}
+
+/// What the server processes used together. The kernel's background writeback is not included.
+#[derive(Serialize)]
+pub struct ServerCost {
+    /// User and system time per MB.
+    pub cpu_ms_per_megabyte: f64,
+    /// The same for each thread name, without its number. Threads that have exited are missing.
+    pub thread_cpu_ms_per_megabyte: BTreeMap<String, f64>,
+    /// The CPU time as an average number of busy cores.
+    pub cores_busy: f64,
+    /// Bytes written to disk per byte of batches on the wire; absent for Fetch, or if the kernel has no count.
+    pub disk_bytes_per_byte_received: Option<f64>,
+}
+
+impl ServerCost {
+    /// Relates the usage to the amount of data. `threads` has CPU seconds by name.
+    pub fn of(
+        processes: &[ProcessUse],
+        threads: BTreeMap<String, f64>,
+        megabytes: f64,
+        received: Option<u64>,
+    ) -> Option<Self> {
+        let per_megabyte = |seconds: f64| seconds * 1000.0 / megabytes;
+        let threads = threads.into_iter().map(|(name, seconds)| (name, per_megabyte(seconds)));
+        let written: Option<u64> = processes.iter().map(|process| process.disk_written_bytes).sum();
+        (!processes.is_empty()).then(|| Self {
+            cpu_ms_per_megabyte: per_megabyte(processes.iter().map(|process| process.cpu_seconds).sum()),
+            thread_cpu_ms_per_megabyte: threads.collect(),
+            cores_busy: processes.iter().map(|process| process.cores_busy).sum(),
+            disk_bytes_per_byte_received: written.zip(received).map(|(to, from)| to as f64 / from as f64),
+        })
+    }
+}
+
+impl ReplayResult {
+    /// Formats the result for a terminal.
+    pub fn table(&self) -> String {
+        let Self { kind, requests, seconds, megabytes_per_second, wire_megabytes_per_second, .. } = self;
+        let Latency { p50_ms, p90_ms, p99_ms, p999_ms, max_ms, .. } = self.latency;
+        let note = if self.interrupted { ", interrupted" } else { "" };
+        let mut lines = vec![
+            format!("{kind}: {requests} requests in {seconds:.1} s{note}"),
+            format!(
+                "  throughput   {megabytes_per_second:.1} MB/s before compression   \
+                 {wire_megabytes_per_second:.1} MB/s on the wire"
+            ),
+            format!(
+                "  latency ms   p50 {p50_ms:.2}   p90 {p90_ms:.2}   p99 {p99_ms:.2}   p99.9 {p999_ms:.2}   \
+                 max {max_ms:.2}"
+            ),
+        ];
+        if let Some(server) = &self.server {
+            let ServerCost { cpu_ms_per_megabyte, cores_busy, .. } = server;
+            lines.push(format!("  server       {cpu_ms_per_megabyte:.2} ms CPU/MB   {cores_busy:.2} cores"));
+            let mut threads: Vec<_> = server.thread_cpu_ms_per_megabyte.iter().collect();
+            threads.sort_by(|a, b| b.1.total_cmp(a.1));
+            let busiest = threads.into_iter().take(THREADS_SHOWN);
+            lines.extend(busiest.map(|(name, ms)| format!("               {ms:.2} {name}")));
+            if let Some(ratio) = server.disk_bytes_per_byte_received {
+                lines.push(format!("  disk writes  {ratio:.2} bytes per byte received"));
+            }
+        }
+        lines.push(format!("  client       {:.2} cores", self.client_cores_busy));
+        if let Some(disk) = &self.disk {
+            let direct = disk.direct_megabytes_per_second;
+            lines.push(format!(
+                "  disk         {:.0} MB/s   buffered {:.0}   direct {}   {}",
+                disk.megabytes_per_second,
+                disk.buffered_megabytes_per_second,
+                direct.map_or("unsupported".to_owned(), |rate| format!("{rate:.0}")),
+                disk.directory
+            ));
+        }
+        lines.join("\n")
+    }
+}
