@@ -33,6 +33,7 @@ families! {
     APPENDED_BYTES = counter "chronik_appended_bytes" [], "Bytes of record batches appended";
     REJECTED_BATCHES = counter "chronik_rejected_batches" [], "Record batches rejected before being appended", formerly "chronik_refused_batches";
     FETCHED_BYTES = counter "chronik_fetched_bytes" [], "Bytes of record batches fetched by consumers";
+    COLD_READS = counter "chronik_cold_reads" ["reader"], "Reads that ran on a blocking thread because their data was not cached or their files were not open, for a consumer or a follower";
     THROTTLED = counter "chronik_throttled_requests" [], "Responses after which a client was throttled by a quota", formerly "chronik_quota_waits";
     THROTTLE_TIME = counter "chronik_throttle_time_seconds" [], "Total time for which clients were throttled by quotas", formerly "chronik_quota_wait_seconds";
     AUTHENTICATIONS = counter "chronik_authentications" ["outcome"], "Client authentications, successful (accepted) and failed (refused)", formerly "chronik_sign_ins";

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,6 +44,27 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Returns the underlying OS file, if any, for zero-copy sends.
     fn os_file(&self) -> Option<&Arc<File>>;
+
+    /// Like [`DiskFile::read_at`], but stops at the first byte that is not in the page cache. Fails with `WouldBlock`
+    /// if that is the one at `position`.
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        match self.os_file() {
+            Some(file) => chronik_platform::read_cached(file.as_fd(), buf, position),
+            None => self.read_at(buf, position),
+        }
+    }
+
+    /// Returns whether `length` bytes at `position` appear to be in the page cache.
+    fn is_cached(&self, position: u64, length: u64) -> bool {
+        self.os_file().is_none_or(|file| chronik_platform::is_range_cached(file.as_fd(), position, length))
+    }
+
+    /// Starts reading `length` bytes at `position` into the page cache.
+    fn read_ahead(&self, position: u64, length: u64) {
+        if let Some(file) = self.os_file() {
+            chronik_platform::read_ahead(file.as_fd(), position, length);
+        }
+    }
 }
 
 impl dyn DiskFile {

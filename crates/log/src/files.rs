@@ -49,6 +49,11 @@ impl FileCache {
         Self { open: Mutex::default(), limit: limit.max(8) }
     }
 
+    /// Returns the cached file. This never blocks on the disk.
+    pub(crate) fn get_if_open(&self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
+        self.open.lock().touch(key)
+    }
+
     /// Returns the cached file, or opens it at the path that `path` returns.
     pub(crate) fn get(
         &self,
@@ -59,11 +64,8 @@ impl FileCache {
     ) -> io::Result<Arc<dyn DiskFile>> {
         let forgotten = {
             let mut cache = self.open.lock();
-            cache.clock += 1;
-            let clock = cache.clock;
-            if let Some(cached) = cache.files.get_mut(&key) {
-                cached.used = clock;
-                return Ok(cached.file.clone());
+            if let Some(file) = cache.touch(key) {
+                return Ok(file);
             }
             cache.forgotten
         };
@@ -119,6 +121,14 @@ fn open(disk: &dyn Disk, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn Disk
 }
 
 impl OpenFiles {
+    /// Returns a file, and marks it as the most recently used.
+    fn touch(&mut self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
+        self.clock += 1;
+        let cached = self.files.get_mut(&key)?;
+        cached.used = self.clock;
+        Some(cached.file.clone())
+    }
+
     /// Closes the least recently used eighth.
     fn evict(&mut self, limit: usize) {
         let mut used: Vec<u64> = self.files.values().map(|c| c.used).collect();

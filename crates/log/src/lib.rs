@@ -53,7 +53,8 @@ pub use listener::{LogListener, LogProgress};
 pub use manager::LogManager;
 pub use options::{CleanupPolicy, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
-    AbortedTransaction, DamagedRange, LogAppendInfo, PartitionLog, Patch, ReadPlan, TimestampAndOffset,
+    AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, ReadOutcome, ReadPlan,
+    ReadRequest, TimestampAndOffset,
 };
 pub use producers::guards::VerificationGuard;
 pub use producers::state::{LoggedBatch, ProducerState};

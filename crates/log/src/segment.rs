@@ -30,6 +30,8 @@ pub(crate) fn parse_log_name(name: &str) -> Option<i64> {
 
 /// Read size when scanning headers.
 const WINDOW: Capacity = Capacity::new(64 << 10, 100);
+/// The batch size from which a read per header costs less than copying the records in between.
+const SPARSE_BYTES: Capacity = Capacity::new(4 << 10, 100);
 
 /// Why a scan stopped early.
 #[derive(Debug)]
@@ -57,12 +59,28 @@ pub(crate) struct Scanner<'a> {
     end: u64,
     window: Vec<u8>,
     window_start: u64,
+    /// The size of the next read.
+    read_bytes: usize,
+    is_sparse: bool,
 }
 
 impl<'a> Scanner<'a> {
     /// Creates a scanner from `position`, which must be the start of a batch, to `end`.
     pub(crate) fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
-        Self { file, position, end, window: Vec::new(), window_start: 0 }
+        Self {
+            file,
+            position,
+            end,
+            window: Vec::new(),
+            window_start: 0,
+            read_bytes: WINDOW.get(),
+            is_sparse: false,
+        }
+    }
+
+    /// Creates a scanner that reads little more than the headers, for short scans and for data that is cached.
+    pub(crate) fn sparse(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
+        Self { read_bytes: SPARSE_BYTES.get(), is_sparse: true, ..Self::new(file, position, end) }
     }
 
     /// Returns the next header and its position, or `None` at the end. The records are not read.
@@ -81,6 +99,10 @@ impl<'a> Scanner<'a> {
         if header.base_offset < 0 || header.last_offset_delta < 0 {
             let what = format!("invalid offsets {} + {}", header.base_offset, header.last_offset_delta);
             return Err(ScanFault::Bad { position, what });
+        }
+        if self.is_sparse {
+            let grown = (2 * self.window.len()).clamp(SPARSE_BYTES.get(), WINDOW.get());
+            self.read_bytes = if header.total_size() >= SPARSE_BYTES.get() { HEADER_SIZE } else { grown };
         }
         self.position += size;
         Ok(Some((position, header)))
@@ -129,7 +151,7 @@ impl<'a> Scanner<'a> {
         };
         if !in_window(self.window_start, self.window.len(), self.position) {
             let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-            let want = count.max(WINDOW.get()).min(left.max(count));
+            let want = count.max(self.read_bytes).min(left.max(count));
             self.window.resize(want, 0);
             let read = self.file.read_at(&mut self.window, self.position).map_err(ScanFault::Io)?;
             self.window.truncate(read);

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use chronik_base::FileRange;
-use chronik_platform::send_file;
+use chronik_platform::{read_cached, send_file};
 use rustix::io::{Errno, pread};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -21,7 +21,7 @@ const WARMING_READ_BYTES: usize = 64 << 10;
 /// Sends file ranges to one socket.
 ///
 /// Uncached data is read first, on a thread that may block on the disk. `sendfile` itself would block a thread that
-/// other connections share.
+/// other connections share. The log hands out only cached ranges, but they may be evicted while they wait to be sent.
 #[derive(Debug, Default)]
 pub struct FileSender {
     /// The span that is known to be cached.
@@ -81,17 +81,20 @@ impl FileSender {
         range: &FileRange,
         target: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let count = usize::try_from(ready!(self.poll_warm(cx, range))).unwrap_or(usize::MAX);
-        let count = count.min(target.len());
-        match pread(range.file.as_fd(), &mut target[..count], range.position)? {
-            0 if count > 0 => Poll::Ready(Err(file_too_short(range))),
-            read => {
-                if read as u64 >= self.warm.end.saturating_sub(range.position) {
-                    self.warm = FileSpan::default();
-                }
-                Poll::Ready(Ok(read))
+        let count = usize::try_from(range.length).unwrap_or(usize::MAX).min(target.len());
+        let (file, target) = (range.file.as_fd(), &mut target[..count]);
+        let cached = self.warming.is_none().then(|| read_cached(file, target, range.position));
+        let read = match cached {
+            Some(Ok(read)) => read,
+            Some(Err(error)) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
+            _ => {
+                let (_, task) = self.warming.get_or_insert_with(|| warm(range, first_piece(range)));
+                let _ = ready!(Pin::new(task).poll(cx));
+                self.warming = None;
+                pread(file, target, range.position)?
             }
-        }
+        };
+        Poll::Ready(if read == 0 && count > 0 { Err(file_too_short(range)) } else { Ok(read) })
     }
 
     /// Ready with the number of bytes from the start of `range` that are in the cache.
@@ -103,20 +106,25 @@ impl FileSender {
             self.warming = None;
         }
         if !(self.warm.start..self.warm.end).contains(&range.position) {
-            let end = range.position.saturating_add(range.length.min(PIECE_BYTES_MAX));
-            let piece = FileSpan { start: range.position, end };
+            let piece = first_piece(range);
             if !is_cached(range, piece) {
-                let range = range.clone();
-                let mut task = tokio::task::spawn_blocking(move || read_through(&range, piece));
-                if Pin::new(&mut task).poll(cx).is_pending() {
-                    self.warming = Some((piece, task));
-                    return Poll::Pending;
-                }
+                self.warming = Some(warm(range, piece));
+                return self.poll_warm(cx, range);
             }
             self.warm = piece;
         }
         Poll::Ready(range.length.min(self.warm.end.saturating_sub(range.position)))
     }
+}
+
+fn first_piece(range: &FileRange) -> FileSpan {
+    FileSpan { start: range.position, end: range.position.saturating_add(range.length.min(PIECE_BYTES_MAX)) }
+}
+
+/// Starts reading a span into the cache.
+fn warm(range: &FileRange, piece: FileSpan) -> (FileSpan, JoinHandle<()>) {
+    let range = range.clone();
+    (piece, tokio::task::spawn_blocking(move || read_through(&range, piece)))
 }
 
 /// Whether both ends of a span can be read without blocking on the disk. True if the OS cannot determine it.

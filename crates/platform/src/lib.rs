@@ -97,6 +97,29 @@ pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     dispatch!(is_cached(file, position))
 }
 
+/// Returns whether `length` bytes at `position` appear to be in the page cache, like [`is_cached`]. An exact check
+/// would have to copy them, so this samples: it finds a gap at either end, and any other of at least 60 KiB.
+#[inline]
+pub fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool {
+    dispatch!(is_range_cached(file, position, length))
+}
+
+/// Reads at `position` as far as the bytes are in the page cache, and returns their number (`RWF_NOWAIT`). The fallback
+/// is a plain read, which is also used on file systems without that flag.
+///
+/// # Errors
+/// Any I/O error; `WouldBlock` if the first byte is not cached.
+#[inline]
+pub fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64) -> io::Result<usize> {
+    dispatch!(read_cached(file, target, position))
+}
+
+/// Starts reading `length` bytes at `position` into the page cache (`fadvise`). This may block, but does not wait for
+/// the bytes. The fallback does nothing.
+pub fn read_ahead(file: BorrowedFd<'_>, position: u64, length: u64) {
+    dispatch!(read_ahead(file, position, length))
+}
+
 /// Evicts the clean pages of `file` from the page cache, if possible (`fadvise`). The fallback does nothing.
 pub fn evict_from_cache(file: &File) {
     dispatch!(evict_from_cache(file))

@@ -2,8 +2,10 @@
 
 mod port_owner;
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
 
 use nix::sys::socket::setsockopt;
@@ -13,6 +15,9 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 
 pub(crate) use port_owner::port_owner;
+
+/// The smallest page size.
+const PAGE_BYTES: u64 = 4 << 10;
 
 sockopt_impl!(
     /// The number of bytes that make a socket readable.
@@ -55,6 +60,50 @@ pub(crate) fn allocate(file: &File, position: u64, length: u64) -> io::Result<()
 #[inline]
 pub(crate) fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
+}
+
+pub(crate) fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool {
+    thread_local!(static PHASE: Cell<u64> = const { Cell::new(0) });
+    // A failed probe makes the kernel read its pages, so the next check must not sample the same ones.
+    let phase = PHASE.replace(PHASE.get().wrapping_add(7 * PAGE_BYTES));
+    for (at, count) in probes(position, length, phase) {
+        match preadv2(file, &mut [IoSliceMut::new(&mut [0; 2][..count])], at, ReadWriteFlags::NOWAIT) {
+            Ok(read) if read == count => {}
+            Ok(_) | Err(Errno::AGAIN) => return false,
+            Err(_) => return true,
+        }
+    }
+    true
+}
+
+/// Returns the positions and sizes of the reads that sample a range: its ends, and two bytes across a page boundary in
+/// every 16 pages. `phase` is a multiple of the page size.
+fn probes(position: u64, length: u64, phase: u64) -> impl Iterator<Item = (u64, usize)> {
+    const STRIDE: u64 = 16 * PAGE_BYTES;
+    let end = position.saturating_add(length);
+    let first = position.saturating_add(phase.wrapping_sub(position).wrapping_sub(1) % STRIDE);
+    let inner = (first..end.saturating_sub(1)).step_by(STRIDE as usize).map(|at| (at, 2));
+    let ends = (length > 0).then(|| [(end - 1, 1), (position, 1)]);
+    ends.into_iter().flatten().chain(inner)
+}
+
+#[inline]
+pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64) -> io::Result<usize> {
+    match preadv2(file, &mut [IoSliceMut::new(target)], position, ReadWriteFlags::NOWAIT) {
+        Ok(read) if read > 0 => Ok(read),
+        Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+        // The flag is not supported, or the result needs confirming: Linux 5.9 and 5.10 may return 0 before the end.
+        _ => crate::portable::read_cached(file, target, position),
+    }
+}
+
+pub(crate) fn read_ahead(file: BorrowedFd<'_>, position: u64, length: u64) {
+    // The kernel shortens a request to the device's readahead size, which is 128 KiB by default.
+    const STEP: u64 = 128 << 10;
+    let end = position.saturating_add(length);
+    for at in (position..end).step_by(STEP as usize) {
+        let _ = fadvise(file, at, NonZeroU64::new(STEP.min(end - at)), Advice::WillNeed);
+    }
 }
 
 pub(crate) fn evict_from_cache(file: &File) {
@@ -180,6 +229,41 @@ mod tests {
             !is_cached(file.as_fd(), 0)
         });
         assert_eq!(is_evicted, is_observable);
+    }
+
+    #[test]
+    fn probes_stay_in_their_range_and_find_the_gap_of_a_direct_write() {
+        for (position, length) in [(0, 1 << 20), (4_095, 300_000), (70_001, 65_536), (9, 1), (9, 0)] {
+            for phase in (0..16).map(|page| page * PAGE_BYTES) {
+                let read = probes(position, length, phase).flat_map(|(at, count)| at..at + count as u64);
+                let read: Vec<u64> = read.collect();
+                assert!(read.iter().all(|at| (position..position + length).contains(at)));
+                assert!(read.len() as u64 <= 4 + length / (32 << 10));
+                // Every 15 consecutive pages that overlap the range.
+                for gap in (0..300).map(|page| page * PAGE_BYTES..(page + 15) * PAGE_BYTES) {
+                    let overlaps = gap.start.max(position) < gap.end.min(position + length);
+                    assert_eq!(
+                        read.iter().any(|at| gap.contains(at)),
+                        overlaps,
+                        "{position} {phase} {gap:?}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn cached_bytes_are_read_with_and_without_the_flag() {
+        // A memory file, like any other on tmpfs, rejects `RWF_NOWAIT`.
+        let in_memory = rustix::fs::memfd_create("test", rustix::fs::MemfdFlags::CLOEXEC).unwrap();
+        for mut file in [tempfile::tempfile().unwrap(), File::from(in_memory)] {
+            file.write_all(&[7; 200_000]).unwrap();
+            assert!(is_range_cached(file.as_fd(), 5, 199_995));
+            let mut target = [0; 10];
+            assert_eq!(read_cached(file.as_fd(), &mut target, 199_997).unwrap(), 3);
+            assert_eq!(target[..4], [7, 7, 7, 0]);
+            assert_eq!(read_cached(file.as_fd(), &mut target, 200_000).unwrap(), 0);
+        }
     }
 
     #[test]

@@ -67,6 +67,16 @@ pub(crate) fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
     true
 }
 
+pub(crate) fn is_range_cached(_file: BorrowedFd<'_>, _position: u64, _length: u64) -> bool {
+    true
+}
+
+pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64) -> io::Result<usize> {
+    Ok(retry_on_intr(|| pread(file, &mut *target, position))?)
+}
+
+pub(crate) fn read_ahead(_file: BorrowedFd<'_>, _position: u64, _length: u64) {}
+
 pub(crate) fn evict_from_cache(_file: &File) {}
 
 /// Bytes that the socket does not accept are read again by the next call.

@@ -2,6 +2,8 @@
 //!
 //! - Waits up to `max_wait_ms` for `min_bytes`, unless `min_bytes` is 0 or the response is already full. The first
 //!   batch of a response is always complete.
+//! - Records that are not cached are loaded in the background. If other partitions have enough records, the response
+//!   goes without them. An empty response waits for them, up to 10 s beyond `max_wait_ms`.
 //! - Supports incremental sessions from version 7 (KIP-227) and topic ids from version 13 (KIP-516).
 //! - Validates leader epochs (KIP-320). A diverging `last_fetched_epoch` gets the end offset of the epoch (KIP-595).
 //! - Below version 11, only the leader serves fetches. From version 11, any replica serves up to its own high
@@ -24,11 +26,14 @@ use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
 
 use crate::call::{Call, Responder};
 use crate::fetches::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
-use crate::fetches::{Fetch, FetchClient, FetchLimits, Fetches};
+use crate::fetches::{Fetch, FetchClient, FetchLimits, FetchPhase, Fetches};
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::quotas::QuotaManager;
 use crate::replicas::{FetchWait, WatermarkAdvanced};
+
+/// How long a fetch without records waits for the disk after the client's maximum wait. Clients time out after 30 s.
+const LOAD_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -57,7 +62,8 @@ pub(crate) fn handle(
         }
     };
     let responder = call.responder;
-    if let Some(response) = fetch.attempt(max_wait.is_zero()) {
+    let phase = if max_wait.is_zero() { FetchPhase::Expired } else { FetchPhase::Waiting };
+    if let Some(response) = fetch.attempt(phase, None) {
         return Outcome::Ready(responder.frame(&response));
     }
     Outcome::Pending(Box::pin(wait(fetches.node.clone(), fetch, responder, max_wait)))
@@ -71,7 +77,7 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
     loop {
         // Register the watcher before reading, so that no append in between is missed.
         fetch.watch(&wait);
-        if let Some(response) = fetch.attempt(false) {
+        if let Some(response) = fetch.attempt(FetchPhase::Waiting, Some(&wait)) {
             return responder.frame(&response);
         }
         if fetch.confirm_leadership().await {
@@ -84,8 +90,23 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
             () = node.closing() => break,
         }
     }
+    let load_deadline = timeout.deadline() + LOAD_WAIT;
     loop {
-        if let Some(response) = fetch.attempt(true) {
+        if let Some(response) = fetch.attempt(FetchPhase::Expired, Some(&wait)) {
+            return responder.frame(&response);
+        }
+        if fetch.confirm_leadership().await {
+            continue;
+        }
+        timeout.as_mut().reset(load_deadline);
+        tokio::select! {
+            () = WatermarkAdvanced(wait.clone()) => fetch.watch(&wait),
+            () = &mut timeout => break,
+            () = node.closing() => break,
+        }
+    }
+    loop {
+        if let Some(response) = fetch.attempt(FetchPhase::Final, None) {
             return responder.frame(&response);
         }
         if !fetch.confirm_leadership().await {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{Chunk, ErrorCode, NodeId, Uuid};
 use chronik_config::ReplicaSelector;
-use chronik_log::{PartitionKey, ReadError};
+use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_meta::{Image, Topic};
 use chronik_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
@@ -22,7 +22,7 @@ use super::session::{FetchParams, FetchSession, PartitionRef, SentPartitionState
 use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
-use crate::replicas::{FetchWait, Partition};
+use crate::replicas::{FetchWait, KEPT_READS_MAX, Partition};
 
 /// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +33,26 @@ pub(crate) struct FetchLimits {
     pub(crate) max_bytes: usize,
     /// Whether to read only below the last stable offset.
     pub(crate) read_committed: bool,
+}
+
+/// What a fetch may still wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchPhase {
+    /// For `min_bytes`.
+    Waiting,
+    /// The client's maximum wait is over. A fetch without records still waits for those that are being loaded.
+    Expired,
+    /// For nothing but a leadership check.
+    Final,
+}
+
+/// The reads of one attempt that wait for the disk.
+struct ColdReads<'a> {
+    /// Notified when one of them is loaded.
+    wait: Option<&'a Arc<FetchWait>>,
+    count: usize,
+    /// Their estimated size.
+    bytes: usize,
 }
 
 /// The first version that supports fetching from followers (KIP-392).
@@ -152,16 +172,18 @@ impl Fetch {
         true
     }
 
-    /// Returns the response if enough data is available. With `finally`, always returns one unless a leadership check
-    /// is pending ([`Fetch::confirm_leadership`]).
-    pub(crate) fn attempt(&self, finally: bool) -> Option<FetchResponse> {
+    /// Returns the response if there is nothing to wait for in this `phase`, and no leadership check is pending
+    /// ([`Fetch::confirm_leadership`]). A partition whose records are not cached contributes none, and `wait` is
+    /// notified once they are loaded.
+    pub(crate) fn attempt(&self, phase: FetchPhase, wait: Option<&Arc<FetchWait>>) -> Option<FetchResponse> {
+        let mut cold = ColdReads { wait, count: 0, bytes: 0 };
         let mut session = self.session.lock();
         let mut parts = Vec::new();
         let mut bytes = 0;
         let (mut failed, mut more, mut is_open) = (false, false, false);
         for known in session.partitions() {
             let room = self.limits.max_bytes.saturating_sub(bytes);
-            let found = self.read(&known.partition, &known.params, room, bytes == 0);
+            let found = self.read(&known.partition, &known.params, room, bytes == 0, &mut cold);
             let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
             bytes += size;
             more |= found.more;
@@ -186,7 +208,9 @@ impl Fetch {
         if is_open {
             return None;
         }
-        if !finally && !failed && !more && bytes < self.limits.min_bytes && !parts.is_empty() {
+        let is_short = phase == FetchPhase::Waiting && !more && bytes < self.limits.min_bytes;
+        let is_loading = phase != FetchPhase::Final && cold.count > 0 && bytes == 0;
+        if (is_short || is_loading) && !failed && !parts.is_empty() {
             return None;
         }
         if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_isolated() {
@@ -344,6 +368,7 @@ impl Fetch {
         params: &FetchParams,
         room: usize,
         first: bool,
+        cold: &mut ColdReads<'_>,
     ) -> PartitionRead {
         let index = reference.partition;
         let partition = match self.find(reference) {
@@ -404,11 +429,23 @@ impl Fetch {
             return PartitionRead { is_drained: params.fetch_offset >= bound, ..data.into() };
         }
         let most = usize::try_from(params.max_bytes).unwrap_or(0).min(room);
-        let read = match self.limits.read_committed {
-            true => partition.log.read_committed(params.fetch_offset, most, bound, first),
-            false => {
-                partition.log.read(params.fetch_offset, most, bound, first).map(|plan| (plan, Vec::new()))
-            }
+        let request = ReadRequest {
+            offset: params.fetch_offset,
+            max_bytes: most,
+            upper_bound: bound,
+            at_least_one: first,
+            is_committed: self.limits.read_committed,
+        };
+        // Load no more than the response can take.
+        let read = if cold.count == 0 || (cold.bytes < room && cold.count < KEPT_READS_MAX) {
+            self.shared.replicas.consumer_reader.read(&partition, &request, cold.wait)
+        } else {
+            partition.log.try_read(&request)
+        };
+        let Some(read) = read else {
+            cold.count += 1;
+            cold.bytes = cold.bytes.saturating_add(partition.log.size().min(most as u64) as usize);
+            return data.into();
         };
         match read {
             Ok((plan, aborted)) => {
@@ -439,9 +476,11 @@ impl Fetch {
     }
 }
 
-/// Returns whether a batch of any size at or after `offset` ends below `bound`.
+/// Returns whether a batch of any size at or after `offset` ends below `bound`. True if that is not cached.
 fn has_batch(partition: &Partition, offset: i64, bound: i64) -> bool {
-    partition.log.read(offset, 0, bound, true).is_ok_and(|plan| !plan.chunks.is_empty())
+    let request =
+        ReadRequest { offset, max_bytes: 0, upper_bound: bound, at_least_one: true, is_committed: false };
+    partition.log.try_read(&request).is_none_or(|read| read.is_ok_and(|(plan, _)| !plan.chunks.is_empty()))
 }
 
 fn topic_of<'a>(image: &'a Image, reference: &PartitionRef) -> Option<&'a Topic> {

@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
 use crate::util::random;
-pub(crate) use fetch::{Fetch, FetchClient, FetchLimits};
+pub(crate) use fetch::{Fetch, FetchClient, FetchLimits, FetchPhase};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
 

@@ -1,16 +1,15 @@
 //! Reads committed records for search, which runs outside the broker. It reads like a `read_committed` consumer, from
 //! any local replica.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use chronik_base::{Chunk, TopicId};
+use chronik_base::TopicId;
 use chronik_log::{AbortedTransaction, PartitionKey, ReadError};
 use chronik_records::{AbortedTransactions, Batches};
 
 use super::Replicas;
 use super::partition::Partition;
+use crate::util::chunks::join_chunks;
 
 /// The readable offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,21 +63,8 @@ impl Replicas {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
         let end = partition.high_watermark();
         let (plan, aborted) = partition.log.read_committed(offset, max_bytes, end, true)?;
-        let mut bytes = Vec::with_capacity(plan.bytes);
-        for chunk in &plan.chunks {
-            match chunk {
-                Chunk::Bytes(more) => bytes.extend_from_slice(more),
-                Chunk::File(range) => {
-                    let file = File::from(range.file.as_fd().try_clone_to_owned()?);
-                    let start = bytes.len();
-                    bytes.resize(start + chunk.len(), 0);
-                    file.read_exact_at(bytes.get_mut(start..).unwrap_or_default(), range.position)?;
-                }
-            }
-        }
-        if !aborted.is_empty() {
-            bytes = without_aborted(&bytes, aborted);
-        }
+        let bytes = join_chunks(&plan.chunks)?;
+        let bytes = if aborted.is_empty() { bytes.into() } else { without_aborted(&bytes, aborted) };
         Ok((bytes, plan.next_offset))
     }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, LogLimiter, NodeId};
-use chronik_log::{PartitionKey, ReadError};
+use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use super::Replicas;
 use super::messages::NO_ROOM;
 use super::partition::Partition;
+use super::reader::LogReader;
 use super::throttle::ReplicationThrottle;
 use super::wire::{self, AppendHead, LeaderOffsets};
 
@@ -174,8 +175,8 @@ impl FeedState {
     }
 }
 
-/// Returns the next frame, and its partition if no producer waits for it. `read` builds the frame and may block on
-/// disk. The lock is released meanwhile, because the log's writer needs it to signal new records, and writes nothing
+/// Returns the next frame, and its partition if no producer waits for it. `read` builds the frame from the
+/// log. The lock is released meanwhile, because the log's writer needs it to signal new records, and writes nothing
 /// more until it has.
 fn next_frame(
     state: &Mutex<FeedState>,
@@ -288,6 +289,7 @@ impl Feed {
     }
 
     fn turn(
+        reader: &Arc<LogReader>,
         follower: NodeId,
         key: PartitionKey,
         one: &mut FeedPartition,
@@ -321,8 +323,17 @@ impl Feed {
             return FeedTurn::Frame { frame, more: false };
         }
         // A copy starts with the first batch, even if the log start offset is inside it.
-        match partition.log.read(one.next.max(log_start), FRAME_BYTES.get(), end, true) {
-            Ok(plan) if plan.next_offset > one.next => {
+        let request = ReadRequest {
+            offset: one.next.max(log_start),
+            max_bytes: FRAME_BYTES.get(),
+            upper_bound: end,
+            at_least_one: true,
+            is_committed: false,
+        };
+        // The other partitions go ahead, and the load queues this one again.
+        let Some(read) = reader.read(partition, &request, None) else { return FeedTurn::Nothing };
+        match read {
+            Ok((plan, _)) if plan.next_offset > one.next => {
                 // A follower that is catching up to join the ISR must fsync too.
                 let flush = partition.wants_flush() || !is_live;
                 let head = AppendHead {
@@ -409,8 +420,9 @@ impl BulkSource for Feed {
             ThrottleScope::This
         };
         let may_log = || self.problem_lines.allow(replicas.node.now_ms());
-        let turn =
-            |key, one: &mut FeedPartition, is_live| Self::turn(self.follower, key, one, is_live, may_log);
+        let turn = |key, one: &mut FeedPartition, is_live| {
+            Self::turn(&replicas.follower_reader, self.follower, key, one, is_live, may_log)
+        };
         let (frame, catching_up) = next_frame(&self.state, wait, turn)?;
         if let Some(key) = catching_up {
             throttle.spend(frame.payload_bytes());
@@ -536,7 +548,8 @@ mod tests {
         let world = World::leading();
         let partition = &world.partition;
         let mut one = FeedPartition { epoch: partition.leader_epoch(), ..followed(&world) };
-        let mut turn = || match Feed::turn(2, partition.key(), &mut one, true, || None) {
+        let reader = LogReader::for_followers();
+        let mut turn = || match Feed::turn(&reader, 2, partition.key(), &mut one, true, || None) {
             FeedTurn::Frame { frame, .. } => Some(frame.payload_bytes()),
             FeedTurn::Nothing => None,
             FeedTurn::Ended => panic!("it leads"),

@@ -9,6 +9,7 @@ use chronik_replica::{
     FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
     SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, respond_to_subscription,
 };
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Replicas;
 use super::feed::Feed;
@@ -58,7 +59,7 @@ pub(super) fn on_subscribe(
                     SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. }
                         if start > 0 =>
                     {
-                        let first = partition.log.first_offset().unwrap_or(start);
+                        let first = first_offset(partition, start);
                         partition.handle_subscription(follower, first, &subscription, now_ms, &mut wakers)
                     }
                     response => response,
@@ -81,6 +82,19 @@ pub(super) fn on_subscribe(
     }
     wakers.wake_all();
     Ok(())
+}
+
+/// Returns the offset at which a copy of the log must start. Subscriptions are handled in order, so a read from disk
+/// blocks the connection, but another thread takes over the worker's other tasks.
+fn first_offset(partition: &Partition, log_start: i64) -> i64 {
+    let read = || partition.log.first_offset().unwrap_or(log_start);
+    let has_workers =
+        Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if has_workers && !partition.log.in_memory(log_start) {
+        tokio::task::block_in_place(read)
+    } else {
+        read()
+    }
 }
 
 /// Handles a follower's acknowledgements.

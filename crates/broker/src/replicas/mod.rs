@@ -25,6 +25,7 @@ mod partition;
 #[cfg(test)]
 mod partition_tests;
 mod produce_wait;
+mod reader;
 mod repair;
 mod role;
 mod stages;
@@ -79,6 +80,7 @@ pub(crate) use partition::Partition;
 #[cfg(test)]
 pub(crate) use partition_tests::World;
 pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait, Wakers};
+pub(crate) use reader::{KEPT_READS_MAX, LogReader};
 pub use stages::STAGES;
 pub(crate) use stages::Stages;
 pub(crate) use topics::{Topic, TopicRegistry};
@@ -87,6 +89,8 @@ pub(crate) use topics::{Topic, TopicRegistry};
 pub struct Replicas {
     pub(crate) topics: TopicRegistry,
     pub(crate) counters: ReplicaCounters,
+    pub(crate) consumer_reader: Arc<LogReader>,
+    follower_reader: Arc<LogReader>,
     pub(crate) storage: Arc<Storage>,
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
@@ -176,6 +180,8 @@ impl Replicas {
             awaits_registration: is_replaying.into(),
             topics: TopicRegistry::default(),
             counters: ReplicaCounters::default(),
+            consumer_reader: LogReader::for_consumers(),
+            follower_reader: LogReader::for_followers(),
             storage: opened.storage,
             balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
             throttle: ReplicationThrottle::new(throttle_rate(&settings.fixed)),
@@ -300,6 +306,9 @@ impl Replicas {
     }
 
     pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
+        let readers = [("consumer", &self.consumer_reader), ("follower", &self.follower_reader)];
+        let loads = readers.map(|(name, reader)| ([name], reader.started.get() as f64));
+        page.lines(&crate::metric_families::COLD_READS, loads);
         self.counters.write(&self.log.stats(), self.storage.state().as_ref(), page);
     }
 

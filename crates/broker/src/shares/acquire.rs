@@ -1,12 +1,14 @@
 //! Reads the log for an acquisition.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, ErrorCode};
 use chronik_coordinator::share_partition::{RecordAcquisition, SharePartition};
-use chronik_log::{PartitionLog, ReadError};
+use chronik_log::{ReadOutcome, ReadRequest};
 use chronik_records::Batches;
 
-use crate::replicas::{Partition, without_aborted};
+use crate::replicas::{FetchWait, LogReader, Partition, without_aborted};
 use crate::util::chunks::join_chunks;
 
 /// The size of one read.
@@ -21,28 +23,22 @@ pub(super) struct AcquiredBatches {
     pub(super) bytes: usize,
     /// Whether the attempt stopped at its work limit, for example in a long aborted transaction.
     pub(super) is_unfinished: bool,
+    /// Whether the attempt stopped at records that are being loaded from disk.
+    pub(super) is_loading: bool,
 }
 
-/// Returns whole batches from `from`, without those of aborted transactions if `is_committed`, and the next offset.
-pub(super) fn read_batches(
-    log: &PartitionLog,
-    (from, bound): (i64, i64),
-    max_bytes: usize,
-    at_least_one: bool,
-    is_committed: bool,
-) -> Result<(Bytes, i64), ErrorCode> {
-    let read = match is_committed {
-        true => log.read_committed(from, max_bytes, bound, at_least_one),
-        false => log.read(from, max_bytes, bound, at_least_one).map(|plan| (plan, Vec::new())),
-    };
-    let (plan, aborted) = read.map_err(|error: ReadError| error.error_code())?;
+/// Returns the batches of a read without those of aborted transactions, and the next offset.
+pub(super) fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
+    let (plan, aborted) = read.map_err(|error| error.error_code())?;
     let bytes = join_chunks(&plan.chunks).map_err(|_| ErrorCode::KafkaStorageError)?;
     Ok((if aborted.is_empty() { bytes } else { without_aborted(&bytes, aborted).into() }, plan.next_offset))
 }
 
-/// Acquires records whose batches fit into `room` bytes. With `is_first`, the first batch may exceed that.
+/// Acquires records whose batches fit into `room` bytes. With `is_first`, the first batch may exceed that. If the
+/// records are not cached, `wait` is notified once they are loaded.
 pub(super) fn acquire(
-    partition: &Partition,
+    (reader, wait): (&Arc<LogReader>, &Arc<FetchWait>),
+    partition: &Arc<Partition>,
     machine: &mut SharePartition,
     acquisition: &mut RecordAcquisition,
     (room, is_first): (usize, bool),
@@ -59,11 +55,18 @@ pub(super) fn acquire(
         let left = room.saturating_sub(taken.bytes);
         // Read only as far as the member wants records, or else one batch that reaches beyond that.
         let near = bound.min(from.saturating_add(acquisition.wanted));
-        let read = read_batches(log, (from, near), left.min(READ_BYTES.get()), false, is_committed).and_then(
-            |read| {
-                if read.1 > from { Ok(read) } else { read_batches(log, (from, bound), 0, true, is_committed) }
-            },
-        );
+        let read = |upper_bound, max_bytes, at_least_one| {
+            let request = ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed };
+            reader.read(partition, &request, Some(wait)).map(batches_of)
+        };
+        let read = match read(near, left.min(READ_BYTES.get()), false) {
+            Some(Ok((_, next_offset))) if next_offset <= from => read(bound, 0, true),
+            read => read,
+        };
+        let Some(read) = read else {
+            taken.is_loading = true;
+            return Ok(taken);
+        };
         let (bytes, next_offset) = match read {
             Ok(read) => read,
             // Retention has just deleted the offset.

@@ -13,7 +13,7 @@ use chronik_meta::Topic;
 use chronik_protocol::Str;
 use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
 
-use super::acquire::read_batches;
+use super::acquire::batches_of;
 use super::{LedSharePartition, ShareGroups};
 use crate::audit_topic::append_at_leader;
 
@@ -153,8 +153,9 @@ impl DeadLetters {
         let (log, range) = (&led.partition.log, self.range);
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let from = range.first.max(log.log_start_offset());
-        let read =
-            |bound, max_bytes, at_least_one| read_batches(log, (from, bound), max_bytes, at_least_one, false);
+        let read = |bound, max_bytes, at_least_one| {
+            batches_of(log.read(from, max_bytes, bound, at_least_one).map(|plan| (plan, Vec::new())))
+        };
         let (bytes, next_offset) = match read(range.last + 1, READ_BYTES, false) {
             _ if from > range.last => (Bytes::new(), from),
             Ok((_, next_offset)) if next_offset <= from => {

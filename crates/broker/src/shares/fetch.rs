@@ -12,7 +12,7 @@ use super::acquire::acquire;
 use super::{LedSharePartition, ShareGroups, ShareSession};
 use crate::replicas::{FetchWait, WatermarkAdvanced};
 
-/// How long a fetch waits at least for a partition's state to load.
+/// How long a fetch waits at least for a partition's state or records to load.
 const LOAD_WAIT: Duration = Duration::from_secs(2);
 
 /// The limits of one share fetch.
@@ -40,6 +40,8 @@ struct FetchedShare {
     /// Whether the member is new to the partition. The stored state is then checked, because an operator may have reset
     /// it while the group was empty.
     needs_check: bool,
+    /// Whether its next records are being loaded from disk.
+    is_cold: bool,
     delivery: ShareDelivery,
     /// The revision that must be stored before the fetch may respond, or 0.
     revision: u64,
@@ -62,7 +64,14 @@ impl ShareFetch {
     ) -> Self {
         let partitions = partitions.map(|(key, needs_check)| {
             let led = shares.load(&session.group, key);
-            FetchedShare { key, led, needs_check, delivery: ShareDelivery::default(), revision: 0 }
+            FetchedShare {
+                key,
+                led,
+                needs_check,
+                is_cold: false,
+                delivery: ShareDelivery::default(),
+                revision: 0,
+            }
         });
         Self { shares: shares.clone(), partitions: partitions.collect(), session, limits }
     }
@@ -89,7 +98,7 @@ impl ShareFetch {
                 led.watchers.add(&wait);
                 led.partition.watchers.add(&wait);
             }
-            let is_unfinished = self.attempt();
+            let is_unfinished = self.attempt(&wait);
             if self.partitions.iter().any(|one| one.led.is_err() || !one.delivery.acquired.is_empty()) {
                 break;
             }
@@ -100,7 +109,9 @@ impl ShareFetch {
             self.request_flush();
             // A short wait must not end before the state is loaded and checked, or it would miss records that exist.
             let is_loading = |one: &FetchedShare| {
-                one.needs_check || one.led.as_ref().is_ok_and(|led| !led.has_stored(one.revision))
+                one.needs_check
+                    || one.is_cold
+                    || one.led.as_ref().is_ok_and(|led| !led.has_stored(one.revision))
             };
             let floor = if self.partitions.iter().any(is_loading) { LOAD_WAIT } else { Duration::ZERO };
             tokio::select! {
@@ -112,7 +123,7 @@ impl ShareFetch {
     }
 
     /// Acquires what is available. Returns whether a partition may have more to offer right away.
-    fn attempt(&mut self) -> bool {
+    fn attempt(&mut self, wait: &Arc<FetchWait>) -> bool {
         let (groups, ShareFetchLimits { max_bytes, max_records, is_strict, .. }) =
             (&self.shares.groups, self.limits);
         let (now_ms, mut wanted, mut bytes, mut is_unfinished) =
@@ -145,7 +156,8 @@ impl ShareFetch {
                 }
                 let is_committed = loaded.config.share_isolation_level == "read_committed";
                 let room = (max_bytes.saturating_sub(bytes), bytes == 0);
-                acquire(&led.partition, &mut loaded.machine, &mut acquisition, room, is_committed)
+                let reader = (&groups.replicas.consumer_reader, wait);
+                acquire(reader, &led.partition, &mut loaded.machine, &mut acquisition, room, is_committed)
             });
             match changed {
                 None => {}
@@ -157,6 +169,7 @@ impl ShareFetch {
                     wanted -=
                         acquisition.acquired.iter().map(|range| range.last - range.first + 1).sum::<i64>();
                     bytes += batches.bytes;
+                    one.is_cold = batches.is_loading;
                     is_unfinished |= batches.is_unfinished;
                     one.delivery = ShareDelivery { records: batches.chunks, acquired: acquisition.acquired };
                 }

@@ -9,6 +9,7 @@ mod audit;
 mod authentication;
 mod client_metrics;
 mod cluster;
+mod cold_reads;
 mod common;
 mod controllers;
 mod docs;

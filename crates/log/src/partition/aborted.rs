@@ -6,10 +6,11 @@ use std::path::PathBuf;
 
 use chronik_records::BatchHeader;
 
+use super::PartitionLog;
+use super::cached::{ReadMode, ReadOutcome, would_block};
 use super::read::ATTEMPTS;
-use super::{PartitionLog, ReadPlan};
 use crate::disk;
-use crate::error::{LogError, ReadError};
+use crate::error::LogError;
 use crate::producers::aborted::{Aborted, AbortedFile};
 
 /// Magic number and suffix of aborted transaction files.
@@ -56,12 +57,23 @@ impl PartitionLog {
         max_bytes: usize,
         upper_bound: i64,
         at_least_one: bool,
-    ) -> Result<(ReadPlan, Vec<AbortedTransaction>), ReadError> {
+    ) -> ReadOutcome {
+        self.read_committed_in(ReadMode::Blocking, offset, max_bytes, upper_bound, at_least_one)
+    }
+
+    pub(super) fn read_committed_in(
+        &self,
+        mode: ReadMode,
+        offset: i64,
+        max_bytes: usize,
+        upper_bound: i64,
+        at_least_one: bool,
+    ) -> ReadOutcome {
         loop {
             let version = self.lock().version;
             let stable = self.last_stable_offset().min(upper_bound);
-            let plan = self.read(offset, max_bytes, stable, at_least_one)?;
-            let aborted = self.aborted_transactions(offset, plan.next_offset)?;
+            let plan = self.read_in(mode, offset, max_bytes, stable, at_least_one)?;
+            let aborted = self.aborted_transactions_in(mode, offset, plan.next_offset)?;
             // Compaction and DeleteRecords forget a transaction after removing its records, and the records just read
             // may predate that removal.
             if self.lock().version == version && self.log_start_offset() <= offset {
@@ -76,7 +88,16 @@ impl PartitionLog {
     /// # Errors
     /// The disk cannot be read.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, LogError> {
-        let aborted = self.aborted_between(from, to)?;
+        self.aborted_transactions_in(ReadMode::Blocking, from, to)
+    }
+
+    fn aborted_transactions_in(
+        &self,
+        mode: ReadMode,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<AbortedTransaction>, LogError> {
+        let aborted = self.aborted_between(mode, from, to)?;
         let named = aborted.iter();
         let named = named.map(|a| AbortedTransaction { producer_id: a.producer_id, first_offset: a.first });
         Ok(named.collect())
@@ -85,14 +106,14 @@ impl PartitionLog {
     /// Returns the aborted ranges in `from..to`, for compaction.
     pub(crate) fn aborted_ranges(&self, from: i64, to: i64) -> Result<AbortedRanges, LogError> {
         let mut ranges = AbortedRanges::default();
-        for aborted in self.aborted_between(from, to)? {
+        for aborted in self.aborted_between(ReadMode::Blocking, from, to)? {
             ranges.0.entry(aborted.producer_id).or_default().push((aborted.first, aborted.marker));
         }
         Ok(ranges)
     }
 
     /// Returns the aborted transactions in marker order.
-    fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
+    fn aborted_between(&self, mode: ReadMode, from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
         let mut attempts = 0;
         loop {
             let (files, recent) = {
@@ -103,6 +124,9 @@ impl PartitionLog {
             };
             if files.is_empty() {
                 return Ok(recent);
+            }
+            if mode == ReadMode::Cached {
+                return Err(would_block());
             }
             let stored = files.iter().map(|file| self.read_aborted(file)).collect::<Result<Vec<_>, _>>();
             match stored {

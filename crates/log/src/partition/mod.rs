@@ -2,6 +2,7 @@
 
 mod aborted;
 mod append;
+mod cached;
 mod compact;
 mod damage;
 pub(crate) mod epochs;
@@ -39,6 +40,7 @@ use crate::queue::QueueItem;
 pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
 pub use append::LogAppendInfo;
+pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
 pub(crate) use compact::{CleanableRange, CleanerProgress};
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;
@@ -49,8 +51,8 @@ pub(crate) use shared::{Housekeeper, LogShared};
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
-/// One partition's log. Calls are cheap and thread-safe; only [`PartitionLog::read`] and timestamp lookups may read the
-/// disk.
+/// One partition's log. Calls are cheap and thread-safe; only timestamp lookups and reads may wait for the disk, and
+/// [`PartitionLog::try_read`] does not.
 pub struct PartitionLog {
     key: PartitionKey,
     /// Unique in this process, unlike the key, so that a recreated partition never gets the deleted one's open files.

@@ -1,17 +1,17 @@
 //! The read path: serves the tail from memory, and older data as file ranges.
 
-use std::sync::Arc;
-
-use bytes::{Bytes, BytesMut};
-use chronik_base::{Capacity, Chunk, FileRange};
+use bytes::BytesMut;
+use chronik_base::{Capacity, Chunk};
 use chronik_records::BatchHeader;
 
+use super::cached::{ReadMode, would_block};
 use super::segments::StoredSegment;
 use super::state::{ReadHint, TailBatch};
 use super::verify::follows;
 use super::{LogState, PartitionLog};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, OffsetOutOfRange, ReadError};
+use crate::files::FileKind;
 use crate::index::{self, IndexEntry, IndexFault, SegmentIndex};
 use crate::segment::Scanner;
 
@@ -30,6 +30,10 @@ pub struct ReadPlan {
 const SMALL: Capacity = Capacity::new(2 << 10, 100);
 /// Maximum attempts of a read whose files are replaced concurrently.
 pub(crate) const ATTEMPTS: usize = 4;
+/// A sequential reader's next reads are loaded with its current one: this many, but at most [`READAHEAD_BYTES_MAX`],
+/// because an fsync may have to wait behind them.
+const READAHEAD_READS: u64 = 8;
+const READAHEAD_BYTES_MAX: u64 = 2 << 20;
 
 /// Where a read finds its data.
 pub(super) enum ReadLocation {
@@ -39,7 +43,7 @@ pub(super) enum ReadLocation {
 }
 
 impl PartitionLog {
-    /// Returns whether a read from `offset` is served from memory, and so cannot block on the disk.
+    /// Returns whether the tail holds `offset`, so that locating its batch cannot block on the disk.
     pub fn in_memory(&self, offset: i64) -> bool {
         let state = self.lock();
         offset >= state.end || state.tail.front().is_some_and(|b| b.base_offset <= offset)
@@ -47,12 +51,23 @@ impl PartitionLog {
 
     /// Returns whole batches, from the one containing `offset` up to `upper_bound` (exclusive), of at most `max_bytes`
     /// in total. With `at_least_one`, the first batch is returned even if it is larger. Unwritten batches are never
-    /// returned.
+    /// returned. Blocks on disk I/O, unlike [`PartitionLog::try_read`].
     ///
     /// # Errors
     /// `offset` is out of range, or the disk cannot be read.
     pub fn read(
         &self,
+        offset: i64,
+        max_bytes: usize,
+        upper_bound: i64,
+        at_least_one: bool,
+    ) -> Result<ReadPlan, ReadError> {
+        self.read_in(ReadMode::Blocking, offset, max_bytes, upper_bound, at_least_one)
+    }
+
+    pub(super) fn read_in(
+        &self,
+        mode: ReadMode,
         offset: i64,
         max_bytes: usize,
         upper_bound: i64,
@@ -70,13 +85,14 @@ impl PartitionLog {
             if from >= limit {
                 return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() });
             }
-            let (source, version) = self.source(from, max_bytes, limit, at_least_one)?;
+            let (source, version) = self.source(mode, from, max_bytes, limit, at_least_one)?;
             let (segment, read) = match source {
                 ReadLocation::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
-                ReadLocation::Memory(batches) => (None, self.plan_of(batches, offset).map(Some)),
+                ReadLocation::Memory(batches) => (None, self.plan_of(mode, batches, offset).map(Some)),
                 ReadLocation::Stored(segment, hint) => {
                     let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
                     let read = self.read_stored(
+                        mode,
                         &segment,
                         begin,
                         hint,
@@ -90,6 +106,9 @@ impl PartitionLog {
                 }
             };
             if read.is_err() || self.lock().version != version {
+                if mode == ReadMode::Cached {
+                    return Err(would_block().into());
+                }
                 attempts += 1;
                 if attempts < ATTEMPTS && self.changed_since(version) {
                     continue;
@@ -120,7 +139,8 @@ impl PartitionLog {
         let mut attempts = 0;
         loop {
             let log_start = self.log_start_offset();
-            let (source, version) = self.source(log_start, 0, self.written_offset(), true)?;
+            let (source, version) =
+                self.source(ReadMode::Blocking, log_start, 0, self.written_offset(), true)?;
             let first = match source {
                 ReadLocation::Nothing => Ok(None),
                 ReadLocation::Memory(batches) => Ok(batches.first().map(|batch| batch.base_offset)),
@@ -153,6 +173,7 @@ impl PartitionLog {
     /// Locates the data for a read from `offset`.
     pub(super) fn source(
         &self,
+        mode: ReadMode,
         offset: i64,
         max_bytes: usize,
         limit: i64,
@@ -171,8 +192,13 @@ impl PartitionLog {
                 let segment = state.stored_active();
                 return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
             }
+            if mode == ReadMode::Cached && !state.listed {
+                return Err(would_block());
+            }
         }
-        self.ensure_listed()?;
+        if mode == ReadMode::Blocking {
+            self.ensure_listed()?;
+        }
         let state = self.lock();
         let after = state.sealed.partition_point(|s| s.base <= offset);
         // Retention has removed everything below the first segment, so start there.
@@ -188,6 +214,7 @@ impl PartitionLog {
     #[allow(clippy::too_many_arguments, reason = "one caller; a struct would only repeat the names")]
     fn read_stored(
         &self,
+        mode: ReadMode,
         segment: &StoredSegment,
         begin: u64,
         hint: Option<u64>,
@@ -198,16 +225,18 @@ impl PartitionLog {
         at_least_one: bool,
     ) -> Result<Option<ReadPlan>, LogError> {
         let path = self.segment_path(segment.base);
-        let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+        let file =
+            self.file_for_read(mode, segment.base, FileKind::Log).map_err(LogError::io("open", &path))?;
         let floor = |offset| {
-            let entry =
-                |index: &SegmentIndex<'_>| Ok(index.by_offset(offset)?.filter(|e| e.position >= begin));
-            self.floor(segment, &*file, entry).map(|position| position.max(begin))
+            let position = self.look_up(mode, segment, |index| {
+                confirmed_position(segment, &file, index.by_offset(offset)?.filter(|e| e.position >= begin))
+            });
+            position.map(|position| position.max(begin))
         };
         let start = match hint {
             // An earlier read ended at this position.
-            Some(position) => self.first_from(segment, &*file, position, offset, offset)?,
-            None => self.first_from(segment, &*file, floor(offset)?, offset, segment.base)?,
+            Some(position) => self.first_from(segment, &file, position, offset, offset)?,
+            None => self.first_from(segment, &file, floor(offset)?, offset, segment.base)?,
         };
         let Some((start, first)) = start else { return Ok(None) };
         let empty = ReadPlan { next_offset: offset, ..ReadPlan::default() };
@@ -218,7 +247,7 @@ impl PartitionLog {
         if limit < segment.end {
             let position = floor(limit)?;
             // The batch containing the limit may start before the entry found, but never before the previous entry.
-            let mut scanner = Scanner::new(&*file, position.max(start), segment.size);
+            let mut scanner = Scanner::sparse(&file, position.max(start), segment.size);
             next_offset = limit;
             while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
                 if header.last_offset() >= limit {
@@ -232,16 +261,16 @@ impl PartitionLog {
         if end - start > max_bytes as u64 {
             let after_first = start + first.total_size() as u64;
             let usable = |e: &IndexEntry| e.position > after_first && e.position < end;
-            let entry = self.with_index(segment, |index| {
+            let entry = self.look_up(mode, segment, |index| {
                 let entry = index.by_position(start + max_bytes as u64)?.filter(usable);
-                entry.iter().try_for_each(|e| index::confirm(&*file, e))?;
+                entry.iter().try_for_each(|e| index::confirm(&file, e))?;
                 Ok(entry)
             })?;
             if let Some(entry) = entry {
                 (end, next_offset) = (entry.position, entry.offset);
             } else {
                 (end, next_offset) = (after_first, first.next_offset());
-                let mut scanner = Scanner::new(&*file, end, segment.size);
+                let mut scanner = Scanner::sparse(&file, end, segment.size);
                 while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
                     let size = header.total_size() as u64;
                     if position + size - start > max_bytes as u64 || header.last_offset() >= limit {
@@ -257,7 +286,11 @@ impl PartitionLog {
             let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
             return Err(LogError::Damaged { path, position: length, what });
         }
-        self.check_range(segment, version, &*file, start, end, next_offset)?;
+        let is_sequential = hint.is_some() || start == 0;
+        let ahead =
+            if is_sequential { (READAHEAD_READS * (end - start)).min(READAHEAD_BYTES_MAX) } else { 0 };
+        file.prepare(start, end - start, ahead.min(segment.size.saturating_sub(end)))?;
+        self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
             let mut state = self.lock();
             // The position is meaningless if the segments were replaced meanwhile.
@@ -265,7 +298,7 @@ impl PartitionLog {
                 state.remember(ReadHint { offset: next_offset, segment: segment.base, position: end });
             }
         }
-        let chunk = range(&file, start, end - start).map_err(LogError::io("read", &path))?;
+        let chunk = file.chunk(start, end - start).map_err(LogError::io("read", &path))?;
         Ok(Some(ReadPlan { bytes: chunk.len(), chunks: vec![chunk], next_offset }))
     }
 
@@ -277,15 +310,20 @@ impl PartitionLog {
         file: &dyn DiskFile,
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
     ) -> Result<u64, LogError> {
-        self.with_index(segment, |index| match lookup(index)? {
-            Some(entry) if entry.position < segment.size => {
-                index::confirm(file, &entry)?;
-                Ok(entry.position)
-            }
-            // The segment's end.
-            Some(entry) => Ok(entry.position.min(segment.size)),
-            None => Ok(0),
-        })
+        self.with_index(segment, |index| confirmed_position(segment, file, lookup(index)?))
+    }
+
+    /// Runs a lookup on a stored segment's index. Only a blocking read may rebuild the index.
+    fn look_up<T>(
+        &self,
+        mode: ReadMode,
+        segment: &StoredSegment,
+        lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
+    ) -> Result<T, LogError> {
+        match mode {
+            ReadMode::Cached => self.try_index(mode, segment, &lookup).map_err(|_| would_block()),
+            ReadMode::Blocking => self.with_index(segment, lookup),
+        }
     }
 
     /// Returns the first batch at or after `position` that ends at or after `offset`. The batch at `position` must
@@ -299,7 +337,7 @@ impl PartitionLog {
         mut expected: i64,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
         let path = self.segment_path(segment.base);
-        let mut scanner = Scanner::new(file, position, segment.size);
+        let mut scanner = Scanner::sparse(file, position, segment.size);
         let mut found = None;
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             // The CRC does not cover the offset. A batch that appeared to be above the readable range would block its
@@ -327,7 +365,7 @@ impl PartitionLog {
     }
 
     /// Builds the chunks for batches that are in memory or were written directly to a segment.
-    fn plan_of(&self, batches: Vec<TailBatch>, offset: i64) -> Result<ReadPlan, LogError> {
+    fn plan_of(&self, mode: ReadMode, batches: Vec<TailBatch>, offset: i64) -> Result<ReadPlan, LogError> {
         let mut plan = ReadPlan { next_offset: offset, ..ReadPlan::default() };
         let mut small = BytesMut::new();
         let mut direct: Option<(i64, u64, u64)> = None;
@@ -339,21 +377,21 @@ impl PartitionLog {
                 take_small(&mut small, &mut plan.chunks);
                 let path = || self.segment_path(batch.segment);
                 let file = self
-                    .segment_file(batch.segment, OpenMode::Read)
+                    .file_for_read(mode, batch.segment, FileKind::Log)
                     .map_err(|e| LogError::io("open", path())(e))?;
-                self.verify_direct(&batch, &*file)?;
+                self.verify_direct(&batch, &file)?;
                 direct = match direct {
                     Some((segment, from, to)) if segment == batch.segment && to == batch.position => {
                         Some((segment, from, batch.end_position()))
                     }
                     other => {
-                        self.take_direct(other, &mut plan.chunks)?;
+                        self.take_direct(mode, other, &mut plan.chunks)?;
                         Some((batch.segment, batch.position, batch.end_position()))
                     }
                 };
                 continue;
             }
-            self.take_direct(direct.take(), &mut plan.chunks)?;
+            self.take_direct(mode, direct.take(), &mut plan.chunks)?;
             if batch.bytes.len() >= SMALL.get() {
                 take_small(&mut small, &mut plan.chunks);
                 plan.chunks.push(Chunk::Bytes(batch.bytes));
@@ -365,15 +403,22 @@ impl PartitionLog {
             }
         }
         take_small(&mut small, &mut plan.chunks);
-        self.take_direct(direct, &mut plan.chunks)?;
+        self.take_direct(mode, direct, &mut plan.chunks)?;
         Ok(plan)
     }
 
-    fn take_direct(&self, run: Option<(i64, u64, u64)>, chunks: &mut Vec<Chunk>) -> Result<(), LogError> {
+    fn take_direct(
+        &self,
+        mode: ReadMode,
+        run: Option<(i64, u64, u64)>,
+        chunks: &mut Vec<Chunk>,
+    ) -> Result<(), LogError> {
         let Some((segment, from, to)) = run else { return Ok(()) };
         let path = || self.segment_path(segment);
-        let file = self.segment_file(segment, OpenMode::Read).map_err(|e| LogError::io("open", path())(e))?;
-        chunks.push(range(&file, from, to - from).map_err(|e| LogError::io("read", path())(e))?);
+        let file =
+            self.file_for_read(mode, segment, FileKind::Log).map_err(|e| LogError::io("open", path())(e))?;
+        file.prepare(from, to - from, 0)?;
+        chunks.push(file.chunk(from, to - from).map_err(|e| LogError::io("read", path())(e))?);
         Ok(())
     }
 }
@@ -384,16 +429,17 @@ fn take_small(small: &mut BytesMut, chunks: &mut Vec<Chunk>) {
     }
 }
 
-/// Returns a file range as a response chunk, or its bytes if there is no OS file.
-fn range(file: &Arc<dyn DiskFile>, position: u64, length: u64) -> std::io::Result<Chunk> {
-    match file.os_file() {
-        Some(os) => Ok(Chunk::File(FileRange { file: os.clone(), position, length })),
-        None => {
-            let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-            let read = file.read_at(&mut bytes, position)?;
-            bytes.truncate(read);
-            Ok(Chunk::Bytes(Bytes::from(bytes)))
-        }
+/// Returns the position of an index entry after verifying it against the segment, or the segment's start.
+fn confirmed_position(
+    segment: &StoredSegment,
+    file: &dyn DiskFile,
+    entry: Option<IndexEntry>,
+) -> Result<u64, IndexFault> {
+    match entry {
+        Some(entry) if entry.position < segment.size => index::confirm(file, &entry).map(|()| entry.position),
+        // The segment's end.
+        Some(_) => Ok(segment.size),
+        None => Ok(0),
     }
 }
 
@@ -422,6 +468,10 @@ impl LogState {
 
     fn remember(&mut self, hint: ReadHint) {
         const KEPT: Capacity = Capacity::new(4, 1);
+        // A read is repeated after its load, and while its fetch waits for more.
+        if self.hint(hint.offset, hint.segment) == Some(hint.position) {
+            return;
+        }
         if self.hints.len() == KEPT.get() {
             self.hints.remove(0);
         }

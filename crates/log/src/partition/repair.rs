@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_base::Capacity;
 use chronik_records::Batches;
 
+use super::cached::ReadMode;
 use super::read::ReadLocation;
 use super::{DamagedRange, PartitionLog, StoredSegment};
 use crate::disk::{DiskFile, OpenMode};
@@ -68,7 +69,7 @@ impl PartitionLog {
         }
         let (mut from, mut bytes) = (offsets.start, Vec::new());
         while from < offsets.end && bytes.is_empty() {
-            match self.source(from, PIECE.get(), offsets.end, true)?.0 {
+            match self.source(ReadMode::Blocking, from, PIECE.get(), offsets.end, true)?.0 {
                 ReadLocation::Nothing => break,
                 ReadLocation::Memory(batches) => {
                     for batch in batches {
@@ -99,8 +100,10 @@ impl PartitionLog {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         // Do not rebuild a bad index, because a rebuild takes the log offline if it finds corruption.
-        let entry =
-            self.try_index(segment, |index: &SegmentIndex<'_>| index.by_offset(offsets.start)).ok().flatten();
+        let entry = self
+            .try_index(ReadMode::Blocking, segment, |index: &SegmentIndex<'_>| index.by_offset(offsets.start))
+            .ok()
+            .flatten();
         let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
         let start = entry.map_or(begin, |entry| entry.position.max(begin));
         let mut scanner = Scanner::new(&*file, start, segment.size);

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::cached::ReadMode;
 use super::read::ATTEMPTS;
 use super::{LogState, PartitionLog};
 use crate::disk::{DiskFile, OpenMode};
@@ -187,7 +188,7 @@ impl PartitionLog {
     ) -> Result<T, LogError> {
         let path = self.dir().join(index_name(segment.base));
         for _ in 0..ATTEMPTS {
-            match self.try_index(segment, &lookup) {
+            match self.try_index(ReadMode::Blocking, segment, &lookup) {
                 Ok(result) => return Ok(result),
                 Err(IndexFault::Io(e)) if e.kind() != io::ErrorKind::NotFound => {
                     return Err(LogError::io("read", &path)(e));
@@ -202,6 +203,7 @@ impl PartitionLog {
 
     pub(super) fn try_index<T>(
         &self,
+        mode: ReadMode,
         segment: &StoredSegment,
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, IndexFault> {
@@ -214,12 +216,12 @@ impl PartitionLog {
         if active == Some(0) {
             return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
         }
-        let file = self.index_file(segment.base, OpenMode::Read).map_err(IndexFault::Io)?;
+        let file = self.file_for_read(mode, segment.base, FileKind::Index).map_err(IndexFault::Io)?;
         if let Some(count) = active {
-            return lookup(&SegmentIndex::new(&*file, segment.base, count));
+            return lookup(&SegmentIndex::new(&file, segment.base, count));
         }
         let count = file.len().map_err(IndexFault::Io)? / ENTRY_SIZE;
-        let index = SegmentIndex::new(&*file, segment.base, count);
+        let index = SegmentIndex::new(&file, segment.base, count);
         // A sealed segment's index ends with the segment's end.
         if index.last()?.map(|e| e.position) != sealed {
             return Err(IndexFault::Bad);

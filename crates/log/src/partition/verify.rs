@@ -47,7 +47,7 @@ impl PartitionLog {
         let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
         let mut part: Option<CheckedPart> = None;
         // Also read the following batch, which reveals whether the last one's offsets are too high.
-        let mut scanner = Scanner::new(file, at, segment.size);
+        let mut scanner = Scanner::sparse(file, at, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             follows(&header, expected).map_err(|what| bad(position, what))?;
             if position >= to {

@@ -4,6 +4,7 @@
 
 mod basics;
 mod bulk;
+mod cached_reads;
 mod common;
 mod compaction;
 mod compaction_model;
