@@ -1,12 +1,16 @@
 //! The codecs of the batch format: gzip, snappy, lz4 and zstd (KIP-110). Decompression stops at a limit for
 //! its output, so that a small batch can't use much memory.
 
+mod decompressor;
+mod lz4;
 mod snappy;
 mod zstd_stream;
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::str::FromStr;
+
+pub(crate) use decompressor::Decompressor;
 
 /// The setting that bounds how many bytes one batch may decompress to.
 pub const MAX_DECOMPRESSED_BYTES_KEY: &str = "max.decompressed.bytes";
@@ -20,12 +24,6 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 /// Blocks of an lz4 frame, as Kafka's own clients write them.
 const LZ4_BLOCK: lz4_flex::frame::BlockSize = lz4_flex::frame::BlockSize::Max64KB;
-
-/// Magic number of an lz4 frame. A flags byte follows.
-const LZ4_MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
-
-/// The flag for a frame of independently decodable blocks.
-const LZ4_INDEPENDENT: u8 = 0x20;
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -150,13 +148,6 @@ pub enum CompressionError {
     Failed(io::Error),
 }
 
-impl CompressionError {
-    /// Unwraps an error that was passed through [`Read`].
-    pub(crate) fn from_io(error: io::Error) -> Self {
-        error.downcast::<CompressionError>().unwrap_or_else(CompressionError::Failed)
-    }
-}
-
 /// Compresses `data`. Snappy gets Xerial's framing, and lz4 is a frame of independent blocks. Every client
 /// can read these.
 ///
@@ -193,13 +184,7 @@ pub fn compress(encoding: Encoding, data: &[u8]) -> Result<Vec<u8>, CompressionE
 /// Returns whether every client can read `data`, given that [`decompress`] can. Java clients only read lz4 frames with
 /// independent blocks.
 pub(crate) fn is_for_every_client(compression: Compression, data: &[u8]) -> bool {
-    match compression {
-        Compression::Lz4 => {
-            let flags = data.strip_prefix(&LZ4_MAGIC).and_then(|rest| rest.first());
-            flags.is_some_and(|flags| flags & LZ4_INDEPENDENT != 0)
-        }
-        _ => true,
-    }
+    compression != Compression::Lz4 || lz4::has_independent_blocks(data)
 }
 
 /// Decompresses `data` to at most `limit` bytes.
@@ -208,54 +193,13 @@ pub(crate) fn is_for_every_client(compression: Compression, data: &[u8]) -> bool
 /// [`CompressionError::Limit`] when the output exceeds the limit, [`CompressionError::Corrupt`].
 pub fn decompress(compression: Compression, data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionError> {
     let mut out = Vec::with_capacity(data.len().saturating_mul(3).min(limit));
-    reader(compression, data, limit)?.read_to_end(&mut out).map_err(CompressionError::from_io)?;
-    Ok(out)
-}
-
-/// Returns a streaming decompressor that fails after `limit` bytes. Its errors wrap a [`CompressionError`].
-pub(crate) fn reader<'a>(
-    compression: Compression,
-    data: &'a [u8],
-    limit: usize,
-) -> Result<Box<dyn Read + 'a>, CompressionError> {
-    Ok(match compression {
-        Compression::None => limited(data, compression, limit),
-        Compression::Gzip => limited(flate2::bufread::MultiGzDecoder::new(data), compression, limit),
-        Compression::Snappy => limited(snappy::SnappyDecoder::new(data, limit), compression, limit),
-        Compression::Lz4 => limited(lz4_flex::frame::FrameDecoder::new(data), compression, limit),
-        Compression::Zstd => limited(zstd_stream::ZstdDecoder::new(data)?, compression, limit),
-    })
-}
-
-fn limited<'a>(inner: impl Read + 'a, compression: Compression, limit: usize) -> Box<dyn Read + 'a> {
-    Box::new(LimitedReader { inner, compression, limit, left: limit })
-}
-
-/// Enforces the output limit on a decoder, and adds the codec to its errors.
-struct LimitedReader<R> {
-    inner: R,
-    compression: Compression,
-    limit: usize,
-    left: usize,
-}
-
-impl<R: Read> Read for LimitedReader<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        match self.inner.read(buf) {
-            Ok(count) => match self.left.checked_sub(count) {
-                Some(left) => {
-                    self.left = left;
-                    Ok(count)
-                }
-                None => Err(io::Error::other(CompressionError::Limit { limit: self.limit })),
-            },
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => Err(e),
-            Err(e) => Err(io::Error::other(match e.downcast::<CompressionError>() {
-                Ok(own) => own,
-                Err(e) => CompressionError::Corrupt { compression: self.compression, reason: e.to_string() },
-            })),
-        }
+    let mut decompressor = Decompressor::new(compression, data, limit)?;
+    while decompressor.advance()? {
+        let piece = decompressor.piece();
+        out.try_reserve(piece.len()).map_err(|error| CompressionError::Failed(error.into()))?;
+        out.extend_from_slice(piece);
     }
+    Ok(out)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod header;
 mod marker;
 mod record;
 mod scan;
+mod skim;
 mod source;
 mod validate;
 mod varint;

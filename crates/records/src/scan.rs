@@ -4,6 +4,7 @@ use chronik_base::{ErrorCode, Timestamp};
 
 use crate::header::{BatchHeader, NO_TIMESTAMP, TimestampType};
 use crate::record::{RecordFault, timestamp};
+use crate::skim::Skimmer;
 use crate::source::{RecordSource, SliceSource, SourceError};
 use crate::validate::{ProduceRules, RecordIssue};
 use crate::varint;
@@ -26,6 +27,15 @@ pub(crate) struct RecordScan {
 }
 
 impl RecordScan {
+    /// Keeps the largest timestamp, and the first record that has it.
+    #[inline(always)]
+    pub(crate) fn note_timestamp(&mut self, timestamp: Timestamp, index: i32) {
+        if timestamp > self.max_timestamp {
+            self.max_timestamp = timestamp;
+            self.max_timestamp_delta = index;
+        }
+    }
+
     #[cold]
     #[inline(never)]
     fn misnumbered(&mut self) {
@@ -69,17 +79,27 @@ pub(crate) fn scan<S: RecordSource>(
         issues: Issues::default(),
         is_misnumbered: false,
     };
-    for index in 0..header.record_count {
+    let skimmer = Skimmer {
+        record_count: header.record_count,
+        base_timestamp: header.base_timestamp,
+        timestamps: if check_timestamps { earliest..=latest } else { Timestamp::MIN..=Timestamp::MAX },
+        needs_key: rules.compacted,
+    };
+    let mut next = 0;
+    while next < header.record_count {
+        let (size, index) = skimmer.skim(source.buffered(), next, &mut scan);
         let at = |error| (index as usize, error);
+        source.skip(size as u64).map_err(at)?;
+        if index == header.record_count {
+            break;
+        }
+        next = index + 1;
         let shape = source.record().map_err(at)?;
         if shape.offset_delta != index {
             scan.misnumbered();
         }
         let timestamp = timestamp(header, shape.timestamp_delta).map_err(|fault| at(fault.into()))?;
-        if timestamp > scan.max_timestamp {
-            scan.max_timestamp = timestamp;
-            scan.max_timestamp_delta = index;
-        }
+        scan.note_timestamp(timestamp, index);
         if rules.compacted && shape.key.is_none() {
             let message =
                 || "a record in a compacted topic (cleanup.policy=compact) must have a key".to_owned();

@@ -1,9 +1,7 @@
 //! The source of record bytes: a slice, or a decompressor that returns them piece by piece. The parser in
 //! [`scan`](crate::scan) reads both, so that the same rules hold for compressed and plain batches.
 
-use std::io::{self, Read};
-
-use crate::compression::CompressionError;
+use crate::compression::{CompressionError, Decompressor};
 use crate::record::{RecordFault, RecordShape, read_record, read_record_in_slice};
 use crate::varint::{unzigzag32, unzigzag64};
 
@@ -35,6 +33,9 @@ pub(crate) trait RecordSource {
 
     /// True if no byte is left.
     fn at_end(&mut self) -> Result<bool, SourceError>;
+
+    /// The next bytes, as far as they are in memory.
+    fn buffered(&self) -> &[u8];
 
     /// The next record.
     #[inline(always)]
@@ -149,81 +150,81 @@ impl RecordSource for SliceSource<'_> {
     }
 
     #[inline(always)]
+    fn buffered(&self) -> &[u8] {
+        self.bytes.get(self.position..).unwrap_or_default()
+    }
+
+    #[inline(always)]
     fn record(&mut self) -> Result<RecordShape, SourceError> {
         read_record_in_slice(self)
     }
 }
 
-/// Bytes of a decompressor, through a window of fixed size.
-pub(crate) struct ReadSource<'w, R> {
-    reader: R,
-    window: &'w mut [u8],
-    start: usize,
-    end: usize,
-    position: u64,
+/// The output of a decompressor.
+pub(crate) struct DecompressedSource<'a> {
+    decompressor: Decompressor<'a>,
+    /// Size of all pieces before the current one.
+    piece_start: u64,
+    /// Position in the current piece.
+    at: usize,
 }
 
-impl<'w, R: Read> ReadSource<'w, R> {
-    pub(crate) fn new(reader: R, window: &'w mut [u8]) -> Self {
-        Self { reader, window, start: 0, end: 0, position: 0 }
+impl<'a> DecompressedSource<'a> {
+    pub(crate) fn new(decompressor: Decompressor<'a>) -> Self {
+        Self { decompressor, piece_start: 0, at: 0 }
     }
 
-    /// Reads the next piece into the empty window; false at the end.
-    fn fill(&mut self) -> Result<bool, SourceError> {
-        loop {
-            match self.reader.read(self.window) {
-                Ok(count) => {
-                    self.start = 0;
-                    self.end = count;
-                    return Ok(count > 0);
-                }
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(SourceError::Compression(Box::new(CompressionError::from_io(e)))),
-            }
-        }
+    /// Moves on from a piece that has been read completely; false at the end.
+    fn advance(&mut self) -> Result<bool, SourceError> {
+        self.piece_start += self.at as u64;
+        self.at = 0;
+        self.decompressor.advance().map_err(|error| SourceError::Compression(Box::new(error)))
     }
 }
 
-impl<R: Read> RecordSource for ReadSource<'_, R> {
+impl RecordSource for DecompressedSource<'_> {
     fn position(&self) -> u64 {
-        self.position
+        self.piece_start + self.at as u64
     }
 
     #[inline]
     fn byte(&mut self) -> Result<u8, SourceError> {
-        if self.start == self.end && !self.fill()? {
+        if self.at_end()? {
             return Err(RecordFault::Incomplete.into());
         }
-        let byte = *self.window.get(self.start).ok_or(RecordFault::Incomplete)?;
-        self.start += 1;
-        self.position += 1;
+        let byte = *self.decompressor.piece().get(self.at).ok_or(RecordFault::Incomplete)?;
+        self.at += 1;
         Ok(byte)
     }
 
     fn skip(&mut self, count: u64) -> Result<(), SourceError> {
         let mut left = count;
         while left > 0 {
-            if self.start == self.end && !self.fill()? {
+            if self.at_end()? {
                 return Err(RecordFault::Incomplete.into());
             }
-            let step = left.min((self.end - self.start) as u64);
-            // At most the window's length.
-            self.start += step as usize;
-            self.position += step;
+            let step = left.min((self.decompressor.piece().len() - self.at) as u64);
+            // At most the piece's length.
+            self.at += step as usize;
             left -= step;
         }
         Ok(())
     }
 
+    #[inline]
     fn at_end(&mut self) -> Result<bool, SourceError> {
-        Ok(self.start == self.end && !self.fill()?)
+        Ok(self.at == self.decompressor.piece().len() && !self.advance()?)
+    }
+
+    fn buffered(&self) -> &[u8] {
+        self.decompressor.piece().get(self.at..).unwrap_or_default()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::varint;
+    use crate::{Compression, compress, varint};
     use proptest::prelude::*;
 
     proptest! {
@@ -238,8 +239,10 @@ mod tests {
             let mut slice = SliceSource::new(&out);
             prop_assert_eq!(slice.varint64().unwrap(), value);
             prop_assert_eq!(slice.varint32().unwrap(), small);
-            let mut window = [0; 3];
-            let mut read = ReadSource::new(&out[..], &mut window);
+            // Each of these streams is one piece.
+            let streams = out.chunks(3).flat_map(|piece| compress(Compression::Snappy.into(), piece).unwrap());
+            let streams: Vec<u8> = streams.collect();
+            let mut read = DecompressedSource::new(Decompressor::new(Compression::Snappy, &streams, 15).unwrap());
             prop_assert_eq!(read.varint64().unwrap(), value);
             prop_assert_eq!(read.varint32().unwrap(), small);
             prop_assert!(read.at_end().unwrap());

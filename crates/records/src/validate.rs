@@ -12,14 +12,13 @@ use bytes::{Buf, Bytes};
 use chronik_base::{ErrorCode, Timestamp};
 
 use crate::batch::Batch;
-use crate::compression::{self, Compression, CompressionError, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding};
+use crate::compression::{
+    self, Compression, CompressionError, DEFAULT_MAX_DECOMPRESSED_BYTES, Decompressor, Encoding,
+};
 use crate::header::{BatchError, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, MAGIC_V2, TimestampType};
 use crate::record::records_error;
 use crate::scan::{Issues, RecordScan, number, scan};
-use crate::source::{ReadSource, SliceSource, SourceError};
-
-/// Size of the window over decompressed records.
-const WINDOW_SIZE: usize = 8 << 10;
+use crate::source::{DecompressedSource, SliceSource, SourceError};
 
 /// The first Produce version whose clients may use zstd (KIP-110).
 const ZSTD_SINCE_PRODUCE: i16 = 7;
@@ -316,10 +315,9 @@ fn scan_batch(
     let result = if codec == Compression::None {
         scan(&mut SliceSource::new(bytes), header, rules, now_ms)
     } else {
-        let mut window = [0; WINDOW_SIZE];
-        compression::reader(codec, bytes, rules.max_decompressed_bytes)
+        Decompressor::new(codec, bytes, rules.max_decompressed_bytes)
             .map_err(|error| (0, SourceError::Compression(Box::new(error))))
-            .and_then(|reader| scan(&mut ReadSource::new(reader, &mut window), header, rules, now_ms))
+            .and_then(|decompressor| scan(&mut DecompressedSource::new(decompressor), header, rules, now_ms))
     };
     result.map_err(|(index, error)| {
         let too_large =

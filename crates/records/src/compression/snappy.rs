@@ -1,8 +1,9 @@
 //! Snappy as Kafka's clients write it. Most use the framing of Xerial's Java library: a header of 16 bytes,
 //! then blocks that each begin with their length. Others send one raw block.
 
-use std::io::{self, Read};
+use std::io;
 
+use super::decompressor::{Decoder, room};
 use super::{Compression, CompressionError};
 
 /// Magic number of a framed stream. Two 4-byte version numbers follow.
@@ -37,8 +38,6 @@ pub(super) struct SnappyDecoder<'a> {
     rest: &'a [u8],
     framed: bool,
     limit: usize,
-    block: Vec<u8>,
-    position: usize,
 }
 
 impl<'a> SnappyDecoder<'a> {
@@ -47,7 +46,7 @@ impl<'a> SnappyDecoder<'a> {
             Some(blocks) => (blocks, true),
             None => (data, false),
         };
-        Self { rest, framed, limit, block: Vec::new(), position: 0 }
+        Self { rest, framed, limit }
     }
 
     /// Splits the next block off the input. Returns `None` at the end.
@@ -74,7 +73,7 @@ impl<'a> SnappyDecoder<'a> {
         Ok(Some(block))
     }
 
-    fn decode(&mut self, block: &[u8]) -> Result<(), CompressionError> {
+    fn decompress(&self, block: &[u8], buffer: &mut Vec<u8>) -> Result<usize, CompressionError> {
         let size = snap::raw::decompress_len(block).map_err(|e| corrupt(&e.to_string()))?;
         if size > block.len().saturating_mul(EXPANSION_MAX) {
             return Err(corrupt("a block declares an impossible decompressed size"));
@@ -82,28 +81,19 @@ impl<'a> SnappyDecoder<'a> {
         if size > self.limit {
             return Err(CompressionError::Limit { limit: self.limit });
         }
-        self.block.resize(size, 0);
-        self.position = 0;
-        let decoded = snap::raw::Decoder::new()
-            .decompress(block, &mut self.block)
-            .map_err(|e| corrupt(&e.to_string()))?;
-        self.block.truncate(decoded);
-        Ok(())
+        snap::raw::Decoder::new().decompress(block, room(buffer, size)).map_err(|e| corrupt(&e.to_string()))
     }
 }
 
-impl Read for SnappyDecoder<'_> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.position == self.block.len() {
-            let Some(block) = self.next_block().map_err(io::Error::other)? else {
-                return Ok(0);
-            };
-            self.decode(block).map_err(io::Error::other)?;
+impl Decoder for SnappyDecoder<'_> {
+    fn decode(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        while let Some(block) = self.next_block().map_err(io::Error::other)? {
+            let size = self.decompress(block, buffer).map_err(io::Error::other)?;
+            if size > 0 {
+                return Ok(size);
+            }
         }
-        let mut ready = self.block.get(self.position..).unwrap_or_default();
-        let count = ready.read(buf)?;
-        self.position += count;
-        Ok(count)
+        Ok(0)
     }
 }
 

@@ -350,3 +350,19 @@ fn damaged_compressed_records_are_invalid() {
         refused(bytes, &ProduceRules::default(), ErrorCode::InvalidRecord, "the batch at offset 0");
     }
 }
+
+#[test]
+fn records_are_checked_across_the_pieces_of_a_decoder() {
+    let mut timestamps = vec![NOW; 700];
+    timestamps[650] = NOW + 9;
+    let plain = build(BatchOptions::default(), &timestamps).len() - HEADER_SIZE;
+    for codec in Compression::ALL {
+        let options = || BatchOptions { encoding: codec.into(), ..Default::default() };
+        let batch = validate(build(options(), &timestamps)).unwrap();
+        assert_eq!((batch.max_timestamp_delta, batch.uncompressed_size), (650, plain as u64), "{codec}");
+        // Every other record is too late.
+        let mixed: Vec<_> = (0..700).map(|index| NOW + index % 2 * 3_600_001).collect();
+        let error = validate(build(options(), &mixed)).unwrap_err();
+        assert!(error.records.iter().map(|issue| issue.batch_index).eq((1..700).step_by(2)), "{codec}");
+    }
+}
