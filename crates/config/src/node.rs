@@ -186,9 +186,12 @@ node_settings! {
     journal_memory_bytes: u64 = "journal.memory.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), AtStart, Durability;
     /// The size at which the journal rolls over to a new file.
     journal_segment_bytes: u64 = "journal.segment.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("16MiB"), AtStart, Durability;
-    /// An append of at least this size bypasses the journal and goes directly to its segment, so that bulk loads are
-    /// not written twice.
+    /// A batch of at least this size bypasses the journal and goes directly to its segment, so that bulk loads are not
+    /// written twice. So do batches of a sixteenth of this size or more, while their partition gets this much per fsync.
     journal_direct_bytes: usize = "journal.direct.bytes", ValueType::int_from(1), Bytes, Some("64KiB"), AtStart, Durability;
+    /// Whether long writes to segments use direct I/O under heavy load, which saves most of their CPU time. The latest
+    /// `journal.memory.bytes` of them stay in memory; older ones are not in the page cache until they are read.
+    journal_direct_io: bool = "journal.direct.io", ValueType::Bool, None, Some("true"), AtStart, Durability;
     /// The maximum interval between checkpoints, which move the journal's records into their segments. Records after
     /// the last checkpoint are replayed on recovery from a crash.
     checkpoint_interval_ms: u64 = "checkpoint.interval.ms", ValueType::Long { min: 100, max: 86_400_000 }, Millis, Some("30s"), AtStart, Durability;

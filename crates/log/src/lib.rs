@@ -8,6 +8,7 @@
 //! Each module depends only on those listed before it:
 //!
 //! - `storage`: whether the disk is writable, full or failed
+//! - `policy`: when and how appends reach the disk
 //! - `queue`: entries waiting to be written
 //! - `partition`: one log
 //! - `journal`: writes and flushes the queue
@@ -35,6 +36,8 @@ pub mod offline;
 mod options;
 mod overlay;
 mod partition;
+mod policy;
+mod pool;
 mod producers;
 mod queue;
 mod recovery;
@@ -51,7 +54,7 @@ pub use ids::PartitionKey;
 pub use layout::{DataDir, LayoutError};
 pub use listener::{LogListener, LogProgress};
 pub use manager::LogManager;
-pub use options::{CleanupPolicy, FlushMode, LogOptions, PartitionOptions, TimestampType};
+pub use options::{CleanupPolicy, FlushHeuristic, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
     AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, ReadOutcome, ReadPlan,
     ReadRequest, TimestampAndOffset,

@@ -13,6 +13,25 @@ pub enum FlushMode {
     Os,
 }
 
+/// An optimisation of the flush policy, which a benchmark can turn off to measure its gain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlushHeuristic {
+    /// An fsync of few entries waits for more, if they are known to arrive.
+    CommitDelay,
+    /// Fsyncs of many records keep a distance.
+    Spacing,
+    /// Bulk producers yield to small appends of other topics.
+    MixedLoad,
+    /// Direct writes that no request waits for are fsynced every few megabytes.
+    EarlyFsync,
+    /// Small batches go directly to their segment if their partition gets many per group commit.
+    DirectByVolume,
+    /// Long segment writes bypass the page cache under heavy load.
+    DirectIo,
+    /// Direct batches with `acks=all` collect while the previous ones are fsynced.
+    DeferredWrites,
+}
+
 /// Options of the whole node.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
@@ -34,6 +53,10 @@ pub struct LogOptions {
     pub max_open_files: usize,
     /// Setting `journal.direct.bytes`: appends of at least this size are written directly to their segment.
     pub direct_bytes: usize,
+    /// Setting `journal.direct.io`: whether long segment writes may bypass the page cache.
+    pub direct_io: bool,
+    /// For benchmarks: an optimisation to turn off.
+    pub without: Option<FlushHeuristic>,
     /// Setting `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// Number of aborted transactions per partition that are kept in memory and in checkpoints. Older ones are spilled
@@ -60,6 +83,8 @@ impl Default for LogOptions {
             retention_check_ms: 300_000,
             max_open_files: Capacity::new(2_048, 1).get(),
             direct_bytes: 64 << 10,
+            direct_io: true,
+            without: None,
             producer_id_expiration_ms: 86_400_000,
             aborted_in_memory: Capacity::new(4_096, 1).get(),
             is_replicated: false,

@@ -4,14 +4,15 @@
 //! queue, so it refers to them through the generic handle type `P`.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 use parking_lot::{Condvar, Mutex};
 
+use crate::disk::AlignedBuffer;
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
 };
@@ -35,7 +36,7 @@ pub(crate) struct QueueMark {
 }
 
 /// One entry of a group.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct QueuedEntry {
     /// The entry's location in the group's buffers: buffer index, start, and size in the journal.
     pub(crate) chunk: u32,
@@ -51,6 +52,8 @@ pub(crate) struct QueuedEntry {
     pub(crate) position: u64,
     pub(crate) size: u32,
     pub(crate) max_timestamp: i64,
+    /// For a direct batch that bypassed the page cache: the write that contained it.
+    pub(crate) copy: Weak<AlignedBuffer>,
 }
 
 /// A partition's share of a group.
@@ -64,21 +67,27 @@ pub(crate) struct PartitionShare<P> {
 
 /// A batch that is written directly to its segment.
 pub(crate) struct DirectWrite {
+    /// The indexes of its partition and its marker in the group.
     pub(crate) part: u32,
+    pub(crate) entry: u32,
     pub(crate) segment: i64,
     pub(crate) position: u64,
     /// The broker-assigned bytes that replace the first 16 of the body.
     pub(crate) prefix: [u8; 16],
     pub(crate) body: Bytes,
-    /// See [`WritePath::Copied`].
-    pub(crate) is_copied: bool,
+    pub(crate) way: WritePath,
 }
 
 impl DirectWrite {
-    /// Returns whether `next` directly follows this batch in the same segment.
+    /// Returns whether `next` directly follows this batch in the same segment, and is written in the same way.
     pub(crate) fn is_followed_by(&self, next: &Self) -> bool {
         let end = self.position + self.body.len() as u64;
-        (self.part, self.segment, end) == (next.part, next.segment, next.position)
+        (self.part, self.segment, end, self.way) == (next.part, next.segment, next.position, next.way)
+    }
+
+    /// Returns the bytes to write.
+    pub(crate) fn pieces(&self) -> [&[u8]; 2] {
+        [&self.prefix, self.body.get(self.prefix.len()..).unwrap_or_default()]
     }
 }
 
@@ -97,6 +106,8 @@ pub(crate) struct AppendGroup<P> {
     pub(crate) entries: Vec<QueuedEntry>,
     pub(crate) parts: Vec<PartitionShare<P>>,
     pub(crate) directs: Vec<DirectWrite>,
+    /// Whether it has an entry other than [`WritePath::Awaited`] batches and their definitions.
+    pub(crate) is_urgent: bool,
     /// Sequence number of the group's last entry.
     pub(crate) last_sequence: u64,
 }
@@ -113,6 +124,7 @@ impl<P> Default for AppendGroup<P> {
             entries: Vec::new(),
             parts: Vec::new(),
             directs: Vec::new(),
+            is_urgent: false,
             last_sequence: 0,
         }
     }
@@ -125,6 +137,8 @@ pub(crate) enum WritePath {
     Journal,
     /// Directly, with a marker in the journal.
     Direct,
+    /// Directly, for a request that waits for the fsync.
+    Awaited,
     /// Directly, as copied history whose flush no request waits for.
     Copied,
 }
@@ -176,6 +190,8 @@ struct QueueState<P> {
     sequence: u64,
     /// Total bytes of batches. Kept under this lock so that appends contend on no other cache line.
     batch_bytes: u64,
+    /// A group that is not urgent is left in the queue until it has this many bytes of batches per partition.
+    deferred_bytes: u64,
     writer_waits: bool,
     stop: bool,
 }
@@ -208,6 +224,7 @@ impl<P> JournalQueue<P> {
                 next_group: 2,
                 sequence: 0,
                 batch_bytes: 0,
+                deferred_bytes: 0,
                 writer_waits: false,
                 stop: false,
             }),
@@ -281,6 +298,7 @@ impl<P> JournalQueue<P> {
             // The definition that precedes a partition's first entry is sufficient.
             QueueItem::Create => {}
         }
+        collecting.group.is_urgent |= !matches!(item, QueueItem::Batch { way: WritePath::Awaited, .. });
         collecting.sequence += 1;
         collecting.group.last_sequence = collecting.sequence;
         self.appended.store(collecting.sequence, Ordering::Release);
@@ -291,8 +309,7 @@ impl<P> JournalQueue<P> {
     /// Wakes the writer if it has work.
     pub(crate) fn kick(&self) {
         let mut collecting = self.collecting.lock();
-        let has_work = !collecting.group.entries.is_empty() || !collecting.ready.is_empty();
-        if collecting.writer_waits && has_work {
+        if collecting.writer_waits && collecting.has_work() {
             collecting.writer_waits = false;
             // Unlock first, or the writer would wake only to block on the lock.
             drop(collecting);
@@ -300,10 +317,23 @@ impl<P> JournalQueue<P> {
         }
     }
 
-    /// Takes the next group, if any. The caller must hold the journal's lock until it is written, to keep groups in
-    /// order.
+    /// Lets up to `bytes` of [`WritePath::Awaited`] batches collect per partition, until [`JournalQueue::resume`].
+    pub(crate) fn defer(&self, bytes: u64) {
+        self.collecting.lock().deferred_bytes = bytes;
+    }
+
+    /// Ends [`JournalQueue::defer`].
+    pub(crate) fn resume(&self) {
+        if std::mem::take(&mut self.collecting.lock().deferred_bytes) > 0 {
+            self.kick();
+        }
+    }
+
+    /// Takes the next group, if one is due. The caller must hold the journal's lock until it is written, to keep groups
+    /// in order.
     pub(crate) fn take(&self) -> Option<AppendGroup<P>> {
-        self.collecting.lock().take()
+        let mut collecting = self.collecting.lock();
+        if collecting.has_work() { collecting.take() } else { None }
     }
 
     /// Takes the next group if it has at most `bytes_max` bytes, all for journal file `file`.
@@ -319,7 +349,7 @@ impl<P> JournalQueue<P> {
     pub(crate) fn wait(&self) -> bool {
         let mut collecting = self.collecting.lock();
         loop {
-            if !collecting.group.entries.is_empty() || !collecting.ready.is_empty() {
+            if collecting.has_work() {
                 return true;
             }
             if collecting.stop {
@@ -432,6 +462,13 @@ impl<P> QueueState<P> {
         Ok(())
     }
 
+    fn has_work(&self) -> bool {
+        let is_due = self.group.is_urgent
+            || self.group.batch_bytes >= self.deferred_bytes * self.group.parts.len() as u64
+            || self.stop;
+        !self.ready.is_empty() || is_due && !self.group.entries.is_empty()
+    }
+
     fn take(&mut self) -> Option<AppendGroup<P>> {
         if let Some(group) = self.ready.pop_front() {
             return Some(group);
@@ -454,6 +491,7 @@ impl<P> QueueState<P> {
         next.journal_bytes = 0;
         next.batch_bytes = 0;
         next.records = 0;
+        next.is_urgent = false;
         next.last_sequence = self.sequence;
         self.next_group += 1;
         std::mem::replace(&mut self.group, next)
@@ -530,6 +568,7 @@ impl<P> QueueState<P> {
                 position: 0,
                 size: 0,
                 max_timestamp: -1,
+                copy: Weak::new(),
             },
         );
     }
@@ -558,8 +597,8 @@ impl<P> QueueState<P> {
             let mut prefix = [0; 16];
             prefix.copy_from_slice(&head[..16]);
             let (segment, position) = (location.segment, location.position);
-            let (body, is_copied) = (bytes.clone(), way == WritePath::Copied);
-            self.group.directs.push(DirectWrite { part, segment, position, prefix, body, is_copied });
+            let (body, entry) = (bytes.clone(), self.group.entries.len() as u32);
+            self.group.directs.push(DirectWrite { part, entry, segment, position, prefix, body, way });
         } else {
             self.chunk.extend_from_slice(bytes.get(HEADER_SIZE..).unwrap_or_default());
         }
@@ -577,7 +616,66 @@ impl<P> QueueState<P> {
                 position: location.position,
                 size: bytes.len() as u32,
                 max_timestamp: header.max_timestamp,
+                copy: Weak::new(),
             },
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::Uuid;
+    use chronik_records::{BatchBuilder, BatchOptions};
+
+    use super::*;
+    use crate::ids::PartitionKey;
+
+    /// Pushes to the first partition of the first group.
+    fn push(queue: &JournalQueue<()>, way: WritePath) {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(0, None, Some(&[0; 1_000]), &[]).unwrap();
+        let bytes = batch.finish().unwrap();
+        let define = || PartitionDefinition {
+            key: PartitionKey { topic_id: Uuid([7; 16]), partition: 0 },
+            log_start: 0,
+            end_offset: 0,
+            active_base: 0,
+            active_position: 0,
+            active_created_ms: 0,
+            sealed_bytes: 0,
+        };
+        let location = SegmentLocation { segment: 0, position: 0, roll: true };
+        let item =
+            QueueItem::Batch { header: &BatchHeader::parse(&bytes).unwrap(), bytes: &bytes, location, way };
+        queue
+            .push(
+                &Arc::new(()),
+                &mut QueueMark { group: 1, ..QueueMark::default() },
+                1,
+                define,
+                &item,
+                || false,
+            )
+            .unwrap();
+    }
+
+    #[test]
+    fn awaited_batches_are_deferred_until_there_is_a_reason_to_write() {
+        let reasons: [fn(&JournalQueue<()>); 6] = [
+            JournalQueue::resume,
+            JournalQueue::stop,
+            |queue| assert_eq!(queue.leave_file(), 2),
+            |queue| push(queue, WritePath::Awaited),
+            |queue| push(queue, WritePath::Direct),
+            |queue| push(queue, WritePath::Journal),
+        ];
+        for (row, reason) in reasons.into_iter().enumerate() {
+            let queue = JournalQueue::new(1, 1 << 20);
+            queue.defer(if row == 3 { 2_000 } else { 100_000 });
+            push(&queue, WritePath::Awaited);
+            assert!(queue.take().is_none(), "row {row}");
+            reason(&queue);
+            assert!(queue.take().is_some(), "row {row}");
+        }
     }
 }

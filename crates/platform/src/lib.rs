@@ -81,6 +81,14 @@ pub fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> 
     dispatch!(write_vectored_at(file, slices, position))
 }
 
+/// Opens `file` again for writes that bypass the page cache (`O_DIRECT`). They must be aligned to the device's sectors.
+///
+/// # Errors
+/// Any I/O error; `Unsupported` from the fallback. The caller must then write through `file`.
+pub fn reopen_uncached(file: &File) -> io::Result<File> {
+    dispatch!(reopen_uncached(file))
+}
+
 /// Reserves disk space for `length` bytes at `position`, and extends the file with zeros (`fallocate`).
 ///
 /// # Errors

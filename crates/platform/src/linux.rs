@@ -6,7 +6,8 @@ use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::unix::fs::OpenOptionsExt;
 
 use nix::sys::socket::setsockopt;
 use nix::{setsockopt_impl, sockopt_impl};
@@ -50,6 +51,14 @@ pub(crate) fn sync_all(file: &File) -> io::Result<()> {
 #[inline]
 pub(crate) fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
     Ok(pwritev(file, slices, position)?)
+}
+
+pub(crate) fn reopen_uncached(file: &File) -> io::Result<File> {
+    // Unlike its name, this path still leads to the file after a rename.
+    File::options()
+        .write(true)
+        .custom_flags(libc::O_DIRECT)
+        .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 #[inline]

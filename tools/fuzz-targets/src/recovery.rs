@@ -240,6 +240,8 @@ fn write(disk: &SimulatedDisk, path: &Path, contents: &[u8]) {
 fn open(disk: &SimulatedDisk) -> Arc<LogManager> {
     let options = LogOptions {
         direct_bytes: 2_000,
+        // That decision depends on timing, and an input must always give the same files.
+        without: Some(chronik_log::FlushHeuristic::DirectByVolume),
         journal_segment_bytes: 256 << 10,
         flush_ms: 60_000,
         checkpoint_interval_ms: 60_000,

@@ -209,6 +209,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-simulated-disk",
         ],
     ),
+    ("chronik-storage-bench", &["chronik-base", "chronik-log", "chronik-records"]),
     (
         "chronik-kafka-comparison",
         &[

@@ -27,7 +27,9 @@ const LOG: DependencyTable = &[
     ("requests", &[]),
     ("storage", &["disk", "options"]),
     ("summary", &["ids"]),
-    ("queue", &["entry"]),
+    ("policy", &["entry", "options"]),
+    ("pool", &[]),
+    ("queue", &["disk", "entry"]),
     ("segment", &["disk", "error"]),
     ("shares", &["error"]),
     ("index", &["disk", "segment"]),
@@ -46,6 +48,7 @@ const LOG: DependencyTable = &[
             "ids",
             "index",
             "options",
+            "policy",
             "producers",
             "queue",
             "requests",
@@ -54,7 +57,7 @@ const LOG: DependencyTable = &[
         ],
     ),
     ("listener", &["ids", "partition", "storage"]),
-    ("journal", &["counters", "disk", "entry", "listener", "options", "partition", "queue", "storage"]),
+    ("journal", &["counters", "disk", "entry", "listener", "options", "partition", "policy", "pool", "queue", "storage"]),
     (
         "housekeeping",
         &[

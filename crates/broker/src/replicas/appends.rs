@@ -261,6 +261,7 @@ impl Partition {
             }
             _ => Err(PartitionAppendError::NotLeader),
         };
+        self.log.expect_fsync(acks == Acks::All);
         let appended = match led {
             Ok(leader) if batch.len() > REPLICATED_BATCH_BYTES_MAX && leader.has_followers() => {
                 Err(PartitionAppendError::TooLargeToReplicate(batch.len()))

@@ -174,6 +174,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
         log_start: head.log_start,
     };
     let mut wakers = Wakers::default();
+    partition.log.expect_fsync(head.flush);
     match partition.append_from_leader(&append, batches, &mut wakers) {
         // No request waits for these. The frame that reaches the high watermark fsyncs all of them.
         Ok(()) if append.is_history() => {}

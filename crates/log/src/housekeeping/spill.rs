@@ -119,7 +119,7 @@ mod tests {
         let logs: Vec<_> = (1..=BUSY_CHECK_INTERVAL as i32 + 2).map(log).collect();
         assert!(house.journal.write_and_wait());
         let [before @ .., quiet, busy] = logs.as_slice() else { panic!() };
-        (0..house.journal.memory_limit() * 3 / 4 / 50_000).for_each(|_| append(busy, 50_000));
+        (0..house.journal.memory_limit() * 3 / 4 / 4_000).for_each(|_| append(busy, 4_000));
         assert!(house.journal.write_and_wait());
         pass(house, before);
         assert!(quiet.holds_more_than(0));

@@ -1,4 +1,4 @@
-//! Fsyncs segments with bulk writes on a separate thread.
+//! Fsyncs directly written segments, apart from the journal.
 //!
 //! An fsync of many megabytes is slow, and must not delay small appends to other partitions that only need the journal.
 //!
@@ -7,10 +7,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use super::Journal;
-use super::flusher::DirtySegment;
+use super::flusher::{DirtySegment, sync_names};
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
 
@@ -121,7 +122,7 @@ impl Journal {
     pub(crate) fn run_bulk_flusher(&self) {
         while let Some(segments) = self.flush.take_bulk() {
             let began = Instant::now();
-            if let Err(what) = self.sync_segments(&segments, || Ok(())) {
+            if let Err(what) = self.sync_segments(segments) {
                 self.flush_failed(&what);
                 return;
             }
@@ -131,6 +132,28 @@ impl Journal {
                 self.notify_flushed(&progress);
             }
             self.check_relief();
+        }
+    }
+
+    /// Fsyncs segments in parallel, because the file system merges concurrent fsyncs.
+    fn sync_segments(&self, segments: Vec<DirtySegment>) -> Result<(), String> {
+        let threads = segments.len().saturating_sub(1);
+        let segments = segments.into_iter().map(|segment| (segment, self.flush.is_over.clone())).collect();
+        let results =
+            self.segment_flushers.run(segments, threads, |(segment, is_over)| segment.sync(&is_over));
+        results.ok_or("an fsync thread panicked")?.into_iter().collect()
+    }
+}
+
+impl DirtySegment {
+    fn sync(&self, is_over: &AtomicBool) -> Result<(), String> {
+        let Self { partition, segment, file } = self;
+        match file.sync_data().and_then(|()| sync_names(is_over, || partition.sync_new_files(*segment))) {
+            // The directory may be gone, and no request waits for a deleted partition.
+            Err(e) if !partition.lock().deleted => {
+                Err(format!("fsync of segment {segment} of partition {} failed: {e}", partition.key()))
+            }
+            _ => Ok(()),
         }
     }
 }

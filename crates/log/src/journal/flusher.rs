@@ -1,30 +1,22 @@
-//! The flusher thread: one fsync of the journal and of directly written segments serves all waiting appends. Large
-//! direct writes are fsynced by another thread (`bulk.rs`).
+//! The flusher thread: one fsync of the journal serves all waiting appends. Directly written segments are fsynced by
+//! other threads (`bulk.rs`).
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::Journal;
 use super::bulk::{BulkFlushes, FlushPoint};
-use super::group_commit::GroupCommit;
-use super::mixed_load::MixedLoad;
 use crate::counters::{count, uncount};
 use crate::disk::{DiskFile, are_too_many_open};
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
 use crate::options::FlushMode;
-use crate::partition::PartitionLog;
-
-/// Segments are fsynced together with the journal while their pending bytes are at most this multiple of the direct
-/// write threshold, and the load is not mixed.
-const INLINE_FLUSH_FACTOR: u64 = 48;
-/// Start an fsync unrequested once this multiple of the direct write threshold is pending. An fsync's duration grows
-/// with its data, and later ones queue behind it.
-const EARLY_FLUSH_FACTOR: u64 = 64;
+use crate::partition::{LogShared, PartitionLog};
+use crate::policy::GroupCommit;
 
 /// Retry interval for opening a directory when too many files are open.
 const OPEN_AGAIN: Duration = Duration::from_millis(20);
@@ -65,7 +57,7 @@ struct FlushState {
     /// The current journal file, which any later write makes dirty again.
     journal: Option<(u64, Arc<dyn DiskFile>)>,
     written: u64,
-    /// How far the journal, and the segments fsynced with it, are flushed.
+    /// How far the journal is flushed.
     synced: FlushPoint,
     /// How far everything is flushed, including bulk segments.
     flushed: FlushPoint,
@@ -107,25 +99,26 @@ pub(crate) struct FlushCoordinator {
     synced: AtomicU64,
     /// Unflushed bytes of history copied directly to segments.
     copied_bytes: AtomicU64,
-    /// Maximum segment bytes that are fsynced together with the journal.
-    along: u64,
-    /// Pending bytes that start an fsync without a request.
-    early: u64,
+    /// Whether flushing has stopped permanently, readable without the lock.
+    pub(super) is_over: Arc<AtomicBool>,
+    shared: Arc<LogShared>,
 }
 
 impl FlushCoordinator {
-    /// Creates the initial state. `direct_bytes` is the size from which an append is written directly to its segment.
-    pub(crate) fn new(direct_bytes: usize) -> Self {
+    pub(crate) fn new(shared: Arc<LogShared>) -> Self {
         Self {
-            state: Mutex::default(),
+            state: Mutex::new(FlushState {
+                group_commit: shared.policy.group_commit(),
+                ..FlushState::default()
+            }),
             wake: Condvar::new(),
             bulk_wake: Condvar::new(),
             done: Condvar::new(),
             requested: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
-            along: (direct_bytes as u64).saturating_mul(INLINE_FLUSH_FACTOR),
-            early: (direct_bytes as u64).saturating_mul(EARLY_FLUSH_FACTOR),
+            is_over: Arc::default(),
+            shared,
         }
     }
 
@@ -176,7 +169,7 @@ impl FlushCoordinator {
 
     /// Returns whether enough data is pending to start an fsync without a request.
     fn is_much(&self, unflushed: &PendingFlush) -> bool {
-        unflushed.direct_bytes > self.early
+        self.shared.policy.starts_early(unflushed.direct_bytes)
     }
 
     /// Registers a journal file whose contents are all unflushed.
@@ -265,6 +258,7 @@ impl FlushCoordinator {
     pub(crate) fn fail(&self) -> Vec<LogProgress> {
         let mut state = self.state.lock();
         state.failed = true;
+        self.is_over.store(true, Ordering::Relaxed);
         self.done.notify_all();
         self.bulk_wake.notify_all();
         let mut progress = state.bulk.clear();
@@ -316,26 +310,15 @@ impl FlushCoordinator {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stop = true;
+        self.is_over.store(true, Ordering::Relaxed);
         state.waits = false;
         self.wake.notify_all();
         self.bulk_wake.notify_all();
         self.done.notify_all();
     }
 
-    /// Returns whether flushing has stopped permanently.
-    fn is_over(&self) -> bool {
-        let state = self.state.lock();
-        state.stop || state.failed
-    }
-
     /// Waits for data to flush; returns `None` when stopped. With `os`, nothing is handed to the bulk flusher.
-    fn take(
-        &self,
-        flush_ms: u64,
-        os: bool,
-        now_ms: &dyn Fn() -> u64,
-        mixed_load: &MixedLoad,
-    ) -> Option<PendingFlush> {
+    fn take(&self, flush_ms: u64, os: bool) -> Option<PendingFlush> {
         let mut state = self.state.lock();
         loop {
             if state.stop || state.failed {
@@ -343,7 +326,7 @@ impl FlushCoordinator {
             }
             let something = state.written > state.synced.0;
             let requested = self.requested.load(Ordering::SeqCst) > state.synced.0;
-            let now = now_ms();
+            let now = self.shared.clock.monotonic_ms();
             let age = state.unflushed.since_ms.map(|since| now.saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
             if something && (requested || overdue || self.is_much(&state.unflushed)) {
@@ -362,10 +345,9 @@ impl FlushCoordinator {
                 (state.waits, state.busy) = (false, true);
                 let mut unflushed = std::mem::take(&mut state.unflushed);
                 let copied = unflushed.copied_bytes;
-                let along = if mixed_load.is_active(now) { 0 } else { self.along };
                 if os {
                     uncount(&self.copied_bytes, copied);
-                } else if copied > 0 || unflushed.direct_bytes > along || !state.bulk.is_idle() {
+                } else if !unflushed.segments.is_empty() {
                     state.bulk.add(std::mem::take(&mut unflushed.segments), copied);
                     self.bulk_wake.notify_one();
                 }
@@ -439,11 +421,9 @@ impl FlushCoordinator {
 impl Journal {
     /// Flushes until stopped.
     pub(crate) fn run_flusher(&self) {
-        let clock = self.shared.clock.clone();
-        let now = move || clock.monotonic_ms();
         let os = self.shared.options.flush == FlushMode::Os;
         let flush_ms = self.shared.options.flush_ms.max(1);
-        while let Some(mut unflushed) = self.flush.take(flush_ms, os, &now, &self.mixed_load) {
+        while let Some(mut unflushed) = self.flush.take(flush_ms, os) {
             if os {
                 self.flush.finish(&unflushed, None);
                 continue;
@@ -460,6 +440,7 @@ impl Journal {
                 self.flush_failed(&what);
                 return;
             }
+            self.shared.queue.resume();
             self.count_flush(took);
             // Notify the listener first: a thread that waits for the flush to truncate a log must not have the old log
             // end reported afterwards.
@@ -494,75 +475,29 @@ impl Journal {
         }
     }
 
-    /// Fsyncs the journal and the segments that are flushed with it.
+    /// Fsyncs the journal.
     fn sync(&self, unflushed: &PendingFlush) -> Result<(), String> {
-        let journal = || {
-            unflushed.journals.iter().try_for_each(|(number, file)| {
-                file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
-                if self.flush.is_new_journal(*number) {
-                    self.sync_names(|| self.shared.disk.sync_dir(&self.dir()))
-                        .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
-                }
-                Ok(())
-            })
-        };
-        self.sync_segments(&unflushed.segments, journal)
-    }
-
-    /// Fsyncs directory entries, which requires opening the directory. Retries while too many files are open: unlike a
-    /// failed fsync, that puts no written data in doubt.
-    fn sync_names(&self, sync: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        loop {
-            match sync() {
-                Err(e) if are_too_many_open(&e) && !self.flush.is_over() => std::thread::sleep(OPEN_AGAIN),
-                synced => return synced,
+        unflushed.journals.iter().try_for_each(|(number, file)| {
+            file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
+            if self.flush.is_new_journal(*number) {
+                sync_names(&self.flush.is_over, || self.shared.disk.sync_dir(&self.dir()))
+                    .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
             }
-        }
-    }
-
-    /// Fsyncs segments in parallel, while running other work on the calling thread.
-    pub(crate) fn sync_segments(
-        &self,
-        segments: &[DirtySegment],
-        meanwhile: impl FnOnce() -> Result<(), String>,
-    ) -> Result<(), String> {
-        if segments.is_empty() {
-            return meanwhile();
-        }
-        let sync = |s: &DirtySegment| {
-            let names = || self.sync_names(|| s.partition.sync_new_files(s.segment));
-            match s.file.sync_data().and_then(|()| names()) {
-                // The directory may be gone, and no request waits for a deleted partition.
-                Err(_) if s.partition.lock().deleted => Ok(()),
-                Err(e) => Err(format!(
-                    "fsync of segment {} of partition {} failed: {e}",
-                    s.segment,
-                    s.partition.key()
-                )),
-                Ok(()) => Ok(()),
-            }
-        };
-        const HELPERS: usize = 3;
-        let share = segments.len().div_ceil(HELPERS);
-        std::thread::scope(|scope| {
-            let mut helpers = Vec::with_capacity(HELPERS);
-            for some in segments.chunks(share) {
-                let flush = move || some.iter().try_for_each(sync);
-                helpers.push(std::thread::Builder::new().spawn_scoped(scope, flush).map_err(|_| flush));
-            }
-            let mut result = meanwhile();
-            for helper in helpers {
-                let theirs = match helper {
-                    Ok(helper) => {
-                        helper.join().unwrap_or_else(|_| Err("an fsync thread panicked".to_owned()))
-                    }
-                    // The thread could not be spawned.
-                    Err(flush) => flush(),
-                };
-                result = result.and(theirs);
-            }
-            result
+            Ok(())
         })
+    }
+}
+
+/// Fsyncs directory entries, which requires opening the directory. Retries while too many files are open: unlike a
+/// failed fsync, that puts no written data in doubt.
+pub(super) fn sync_names(is_over: &AtomicBool, sync: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    loop {
+        match sync() {
+            Err(e) if are_too_many_open(&e) && !is_over.load(Ordering::Relaxed) => {
+                std::thread::sleep(OPEN_AGAIN)
+            }
+            synced => return synced,
+        }
     }
 }
 

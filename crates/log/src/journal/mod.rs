@@ -3,11 +3,10 @@
 //! Pending entries wait in the queue (`queue.rs`). `entry.rs` defines their format.
 
 mod bulk;
+mod direct;
 mod failures;
 mod files;
 mod flusher;
-mod group_commit;
-mod mixed_load;
 mod pressure;
 mod spares;
 mod writer;
@@ -20,12 +19,17 @@ use parking_lot::Mutex;
 
 use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
+use crate::pool::IoPool;
 use crate::storage::NodeStorage;
+use direct::RecentWrites;
 pub(crate) use files::parse_journal_name;
 use flusher::FlushCoordinator;
-use mixed_load::MixedLoad;
+use pressure::Backpressure;
 use spares::Spares;
 use writer::JournalFile;
+
+/// The threads of each pool, and so the segments that it writes or fsyncs at once.
+const SEGMENT_THREADS: usize = 7;
 
 /// The write-ahead log. One thread writes it, two flush it, and the listener is notified of both.
 pub(crate) struct Journal {
@@ -35,7 +39,10 @@ pub(crate) struct Journal {
     file: Mutex<JournalFile>,
     flush: FlushCoordinator,
     spares: Spares,
-    mixed_load: MixedLoad,
+    /// The threads that assist the writer and the bulk flusher.
+    segment_writers: IoPool,
+    segment_flushers: IoPool,
+    recent: RecentWrites,
     /// The progress of each group whose batches are in memory, oldest first. The batches serve tail reads and wait to
     /// be spilled.
     tails: Mutex<VecDeque<Vec<LogProgress>>>,
@@ -48,16 +55,10 @@ pub(crate) struct Journal {
     /// Whether recovery truncated logs and no checkpoint records that yet. The next recovery could replay the truncated
     /// batches over newer data.
     owes_checkpoint: AtomicBool,
-    /// Whether memory backpressure was reported to a caller.
-    pressed: AtomicBool,
-    /// Whether backpressure on copied history was reported.
-    copy_pressed: AtomicBool,
-    /// Whether a writer backlog was reported.
-    backlog_pressed: AtomicBool,
+    /// For each kind of backpressure, whether it was reported to a caller.
+    pressed: [AtomicBool; Backpressure::ALL.len()],
     /// Held while appends that a full disk rejected are reported as failed.
     refusing: Mutex<()>,
-    /// Until this time, only the writer thread writes.
-    slow_until_ms: AtomicU64,
 }
 
 impl Journal {
@@ -67,22 +68,21 @@ impl Journal {
         listener: Arc<dyn LogListener>,
     ) -> Self {
         Self {
-            flush: FlushCoordinator::new(shared.options.direct_bytes),
+            flush: FlushCoordinator::new(shared.clone()),
             shared,
             storage,
             listener,
             file: Mutex::default(),
             spares: Spares::default(),
-            mixed_load: MixedLoad::default(),
+            segment_writers: IoPool::new("log-segment-io", SEGMENT_THREADS),
+            segment_flushers: IoPool::new("log-segment-io", SEGMENT_THREADS),
+            recent: RecentWrites::default(),
             tails: Mutex::default(),
             replay_since_checkpoint: AtomicU64::new(0),
             torn_behind: AtomicBool::new(false),
             owes_checkpoint: AtomicBool::new(false),
-            pressed: AtomicBool::new(false),
-            copy_pressed: AtomicBool::new(false),
-            backlog_pressed: AtomicBool::new(false),
+            pressed: Default::default(),
             refusing: Mutex::default(),
-            slow_until_ms: AtomicU64::new(0),
         }
     }
 

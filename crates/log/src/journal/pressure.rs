@@ -1,11 +1,23 @@
 //! Backpressure: limits the memory that waits for the disk.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use super::Journal;
 
-/// Queue size above which the writer has a backlog: 256 KiB.
-const BACKLOG_BYTES: u64 = 256 << 10;
+/// A reason for connections to stop reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Backpressure {
+    /// Too much memory waits for the journal or for segments.
+    Memory,
+    /// Too much copied history is unflushed. More would delay the fsyncs that requests wait for.
+    History,
+    /// The queue is long and the load is mixed.
+    Backlog,
+}
+
+impl Backpressure {
+    pub(super) const ALL: [Self; 3] = [Self::Memory, Self::History, Self::Backlog];
+}
 
 impl Journal {
     /// Returns the limit on unspilled bytes.
@@ -13,23 +25,19 @@ impl Journal {
         self.shared.options.journal_memory_bytes.min(self.storage.min_free_bytes()).max(64 << 10)
     }
 
-    /// Returns whether connections should stop reading. Never true while storage rejects writes: requests then occupy
-    /// no memory, and may be the deletions that free space.
+    /// Returns whether connections should stop reading.
     pub(crate) fn pressure(&self) -> bool {
-        let pressed = self.waiting() > self.memory_limit() && self.takes_writes();
+        let pressed = self.is_pressed(Backpressure::Memory);
         if pressed {
-            self.pressed.store(true, Ordering::SeqCst);
             self.shared.requests.request_spill();
         }
         pressed
     }
 
-    /// Returns whether so much copied history is unflushed that no more should be read. More would delay the fsyncs
-    /// that requests wait for, and exhaust the page cache.
+    /// Returns whether no more history should be read.
     pub(crate) fn copy_pressure(&self) -> bool {
-        let pressed = self.flush.copied_bytes() > self.memory_limit() && self.takes_writes();
+        let pressed = self.is_pressed(Backpressure::History);
         if pressed {
-            self.copy_pressed.store(true, Ordering::SeqCst);
             // No other caller may request this flush.
             self.request_flush();
             self.flush.kick();
@@ -37,36 +45,49 @@ impl Journal {
         pressed
     }
 
-    /// Returns whether the queue is long and the load is mixed. Bulk producers then wait for the next write.
+    /// Returns whether bulk producers should wait for the next write.
     pub(crate) fn has_backlog(&self) -> bool {
-        let is_behind = || self.shared.queue.bytes() > BACKLOG_BYTES && self.takes_writes();
-        if !is_behind() || !self.mixed_load.is_active(self.shared.clock.monotonic_ms()) {
-            return false;
-        }
-        self.backlog_pressed.store(true, Ordering::SeqCst);
-        // The writer may have finished before it saw the flag.
-        is_behind()
+        self.is_pressed(Backpressure::Backlog)
     }
 
-    /// Notifies the listener if the backpressure has ended.
+    /// Returns whether `kind` applies. If so, the listener is notified of its end.
+    fn is_pressed(&self, kind: Backpressure) -> bool {
+        if !self.exceeds(kind, 4) {
+            return false;
+        }
+        self.pressed[kind as usize].store(true, Ordering::SeqCst);
+        // The pressure may have ended before the flag was visible.
+        self.exceeds(kind, 4)
+    }
+
+    /// Notifies the listener if backpressure has ended.
     pub(crate) fn check_relief(&self) {
-        let is_over = |waiting: u64| waiting <= self.memory_limit() / 4 * 3 || !self.takes_writes();
-        let ends = |pressed: &AtomicBool, waiting: u64| {
-            pressed.load(Ordering::SeqCst) && is_over(waiting) && pressed.swap(false, Ordering::SeqCst)
-        };
-        let of_memory = ends(&self.pressed, self.waiting());
-        let of_copies = ends(&self.copy_pressed, self.flush.copied_bytes());
-        // Resume bulk producers regardless of the queue length, or small writes could starve them.
-        let of_backlog =
-            self.backlog_pressed.load(Ordering::SeqCst) && self.backlog_pressed.swap(false, Ordering::SeqCst);
-        if of_memory || of_copies || of_backlog {
+        let mut has_ended = false;
+        for (kind, pressed) in Backpressure::ALL.into_iter().zip(&self.pressed) {
+            // Resume bulk producers regardless of the queue length, or small writes could starve them.
+            has_ended |= pressed.load(Ordering::SeqCst)
+                && (kind == Backpressure::Backlog || !self.exceeds(kind, 3))
+                && pressed.swap(false, Ordering::SeqCst);
+        }
+        if has_ended {
             self.listener.on_pressure_relieved();
         }
     }
 
-    /// Returns the bytes in memory that wait for the journal or for their segments.
-    fn waiting(&self) -> u64 {
-        self.shared.queue.bytes() + self.shared.counters.unspilled.load(Ordering::Relaxed)
+    /// Returns whether `kind` exceeds this many quarters of its limit. Never true while storage rejects writes: requests
+    /// then occupy no memory, and may be the deletions that free space.
+    fn exceeds(&self, kind: Backpressure, quarters: u64) -> bool {
+        let (shared, limit) = (&self.shared, || self.memory_limit() / 4 * quarters);
+        let exceeds = match kind {
+            Backpressure::Memory => {
+                shared.queue.bytes() + shared.counters.unspilled.load(Ordering::Relaxed) > limit()
+            }
+            Backpressure::History => self.flush.copied_bytes() > limit(),
+            Backpressure::Backlog => {
+                shared.policy.has_backlog(shared.queue.bytes(), || shared.clock.monotonic_ms())
+            }
+        };
+        exceeds && self.takes_writes()
     }
 
     fn takes_writes(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The writer thread. For each group it writes the direct batches to their segments, then the journal entries in one
 //! write.
 
+use std::collections::HashSet;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,6 +9,7 @@ use std::sync::atomic::Ordering;
 use chronik_base::Capacity;
 
 use super::Journal;
+use super::direct::WriteFailure;
 use super::spares::{OpenedJournalFile, end_entry};
 use crate::counters::count;
 use crate::disk::{DiskFile, OpenMode, are_too_many_open, flush, is_full};
@@ -17,14 +19,10 @@ use crate::entry::{
 use crate::listener::LogProgress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
-use crate::queue::{AppendGroup, DirectWrite};
+use crate::queue::AppendGroup;
 
 /// The error for appends after storage has failed.
 const TOO_LATE: &str = "storage is rejecting writes after an earlier failure";
-
-/// Crash recovery verifies a direct batch without rewriting it. This many such bytes cost about as much as one journal
-/// byte.
-const DIRECT_WEIGHT: u64 = 2;
 
 /// The journal file that is being written.
 #[derive(Default)]
@@ -44,13 +42,6 @@ const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 
 /// Size of a flush mark entry.
 const MARK: usize = ENTRY_HEADER + 8;
-
-/// An inline write that takes this many milliseconds is slow, and suggests that the next ones will be too.
-const SLOW_MS: u64 = 3;
-/// After a slow write, inline writes are disabled for this multiple of its duration, up to a limit. Each write then
-/// wakes the writer thread, so a short delay, usually a wait for a CPU, should not count for long.
-const SLOW_FOR_TIMES: u64 = 20;
-const SLOW_FOR_MAX_MS: u64 = 1_000;
 
 /// Groups up to this size are written inline by the appending thread: 64 KiB.
 const SMALL_BYTES: Capacity<u64> = Capacity::new(64 << 10, 300);
@@ -76,11 +67,8 @@ impl Journal {
 
     /// Writes the next group inline if it is small, which is faster than waking the writer. Returns false if another
     /// thread is writing, and so will handle the queue.
-    ///
-    /// After a slow write, everything is left to the writer for a while, so that the caller does not block on the disk.
     pub(crate) fn write_small_group(&self) -> bool {
-        let now = || self.shared.clock.monotonic_ms();
-        if self.shared.queue.bytes() == 0 || now() < self.slow_until_ms.load(Ordering::Relaxed) {
+        if self.shared.queue.bytes() == 0 {
             return true;
         }
         let Some(mut journal) = self.file.try_lock() else { return false };
@@ -89,14 +77,7 @@ impl Journal {
         if journal.file.is_some()
             && let Some(group) = self.shared.queue.take_small(journal.at.file, room)
         {
-            let began = now();
             self.write_group(&mut journal, group);
-            let ended = now();
-            let took = ended.saturating_sub(began);
-            if took >= SLOW_MS {
-                let pause = took.saturating_mul(SLOW_FOR_TIMES).min(SLOW_FOR_MAX_MS);
-                self.slow_until_ms.store(ended + pause, Ordering::Relaxed);
-            }
         }
         true
     }
@@ -106,8 +87,11 @@ impl Journal {
             self.fail_group(group);
             return;
         }
+        let (has_direct, is_mixed) = (!group.directs.is_empty(), is_mixed(&group));
         let written = loop {
-            match self.try_write(journal, &group) {
+            // A retry has no batches.
+            let direct = if has_direct { self.write_direct(&mut group) } else { Ok(()) };
+            match direct.and_then(|()| self.write_entries(journal, &group)) {
                 Err((_, e)) if self.makes_room_for(&group, &e) => {}
                 written => break written,
             }
@@ -127,7 +111,12 @@ impl Journal {
         };
         count(&self.shared.counters.groups, 1);
         let now = self.shared.clock.monotonic_ms();
-        self.mixed_load.note(&group, now);
+        self.shared.policy.observe_write(group.batch_bytes, is_mixed, now);
+        if has_direct && !group.is_urgent {
+            // The end of that flush resumes the writes.
+            self.flush.request(group.last_sequence);
+            self.shared.queue.defer(self.shared.policy.deferred_bytes());
+        }
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);
         let progress: Vec<LogProgress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
@@ -214,36 +203,12 @@ impl Journal {
         Ok(OpenedJournalFile { file, length: 0 })
     }
 
-    /// Writes a group. Returns the journal position of its first entry.
-    fn try_write(
+    /// Writes a group's entries. Returns the journal position of the first.
+    fn write_entries(
         &self,
         journal: &mut JournalFile,
         group: &AppendGroup<PartitionLog>,
-    ) -> Result<u64, (String, io::Error)> {
-        // Write contiguous batches with one call.
-        for run in group.directs.chunk_by(DirectWrite::is_followed_by) {
-            let Some(first) = run.first() else { continue };
-            let Some(part) = group.parts.get(first.part as usize) else { continue };
-            let (partition, segment) = (&part.partition, first.segment);
-            let failed =
-                |what: &str, e: io::Error| (format!("{what} segment {segment} of {}", partition.key()), e);
-            let file = match partition.segment_file(segment, OpenMode::Create) {
-                Ok(file) => file,
-                // The directory may just have been removed, and these batches are no longer needed.
-                Err(_) if partition.lock().deleted => continue,
-                Err(e) => return Err(failed("opening", e)),
-            };
-            let mut slices = Vec::with_capacity(2 * run.len());
-            for direct in run {
-                slices.push(IoSlice::new(&direct.prefix));
-                slices.push(IoSlice::new(direct.body.get(16..).unwrap_or_default()));
-            }
-            file.write_at(&mut slices, first.position).map_err(|e| failed("writing to", e))?;
-            let bytes: u64 = run.iter().map(|direct| direct.body.len() as u64).sum();
-            count(&self.shared.counters.segment_bytes, bytes);
-            count(&self.replay_since_checkpoint, bytes / DIRECT_WEIGHT);
-            self.flush.note_direct(partition, segment, &file, bytes, first.is_copied);
-        }
+    ) -> Result<u64, WriteFailure> {
         let failed = |e: io::Error| (format!("writing journal file {}", group.file), e);
         if journal.file.is_none() || journal.at.file != group.file {
             let OpenedJournalFile { file, length } = match self.reuse_journal(group.file) {
@@ -334,4 +299,15 @@ impl Journal {
         }
         total
     }
+}
+
+/// Returns whether a group has direct batches, and entries of a topic without any. A bulk producer also sends an
+/// occasional small batch, so its own topic does not count.
+fn is_mixed(group: &AppendGroup<PartitionLog>) -> bool {
+    if group.directs.is_empty() || group.parts.len() < 2 {
+        return false;
+    }
+    let parts = group.directs.iter().filter_map(|direct| group.parts.get(direct.part as usize));
+    let in_bulk: HashSet<_> = parts.map(|part| part.partition.key().topic_id).collect();
+    group.parts.iter().any(|part| !in_bulk.contains(&part.partition.key().topic_id))
 }

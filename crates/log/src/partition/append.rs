@@ -9,6 +9,7 @@ use chronik_records::{Batch, BatchHeader, TimestampType};
 
 use super::transactions::marker_in;
 use super::{LogState, PartitionLog};
+use crate::entry::MAX_PAYLOAD;
 use crate::error::{AppendError, OffsetOutOfRange};
 use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
@@ -30,6 +31,13 @@ pub struct LogAppendInfo {
 }
 
 impl PartitionLog {
+    /// States whether the following appends are acknowledged only after an fsync, as with `acks=all`. If so, the caller
+    /// requests that fsync, and writing them may take as long as the disk does.
+    #[inline]
+    pub fn expect_fsync(&self, is_expected: bool) {
+        self.expects_fsync.store(is_expected, Ordering::Relaxed);
+    }
+
     /// Appends one validated record batch (format v2), assigning its offsets and the leader epoch. Never blocks on the
     /// disk; call order is log order. `now_ms` is wall clock time. Use [`PartitionLog::append_transactional`] for a
     /// batch that opens a transaction.
@@ -262,13 +270,23 @@ impl PartitionLog {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
         let location = state.location(header, size, now_ms);
+        // Estimated from this batch's bytes per offset.
+        let unflushed = || {
+            let offsets =
+                u64::try_from(header.base_offset.saturating_sub(self.flushed_offset())).unwrap_or(0);
+            offsets.saturating_mul(size) / (u64::from(header.last_offset_delta.unsigned_abs()) + 1)
+        };
         // Recovery reads the contents of control batches from the journal.
-        let way = if is_history && !header.attributes.is_control() {
-            WritePath::Copied
-        } else if bytes.len() >= self.shared.direct_bytes() {
-            WritePath::Direct
-        } else {
+        let way = if header.attributes.is_control() && bytes.len() < MAX_PAYLOAD / 2 {
             WritePath::Journal
+        } else if is_history {
+            WritePath::Copied
+        } else if !self.shared.policy.is_direct(size, unflushed, &mut state.load) {
+            WritePath::Journal
+        } else if self.expects_fsync.load(Ordering::Relaxed) {
+            WritePath::Awaited
+        } else {
+            WritePath::Direct
         };
         self.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
         state.advance(header, location, size, now_ms);

@@ -25,7 +25,7 @@ mod truncate;
 mod verify;
 
 use std::any::Any;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -72,6 +72,8 @@ pub struct PartitionLog {
     awaited_marker: AtomicI64,
     /// The partition's slot in the pending flush list, guarded by that list's lock.
     flush_mark: AtomicU64,
+    /// See [`PartitionLog::expect_fsync`].
+    expects_fsync: AtomicBool,
     /// Held during a truncation or reset. Acquired before `io`.
     truncations: Mutex<()>,
     /// Held while the partition's files are written or replaced. Acquired before `state`.
@@ -109,6 +111,7 @@ impl PartitionLog {
             first_unstable: AtomicI64::new(i64::MAX),
             awaited_marker: AtomicI64::new(i64::MAX),
             flush_mark: AtomicU64::new(0),
+            expects_fsync: AtomicBool::new(false),
             truncations: Mutex::new(()),
             io: Mutex::new(()),
             state: Mutex::new(state),

@@ -180,14 +180,18 @@ impl PartitionLog {
         at_least_one: bool,
     ) -> Result<(ReadLocation, u64), LogError> {
         {
-            let state = self.lock();
+            let mut state = self.lock();
             state.usable()?;
             if offset >= state.stored.end || state.tail.front().is_some_and(|b| b.base_offset <= offset) {
                 let batches = state.tail_from(offset, max_bytes, limit, at_least_one);
+                if batches.first().is_some_and(|batch| batch.bytes.is_empty()) {
+                    state.note_file_read(offset);
+                }
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.version));
             }
+            state.note_file_read(offset);
             if offset >= state.stored.segment && state.stored.position > 0 {
                 let segment = state.stored_active();
                 return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
@@ -457,7 +461,7 @@ impl LogState {
             bytes += batch.size as usize;
             taken += 1;
         }
-        self.tail.iter().skip(first).take(taken).cloned().collect()
+        self.tail.iter().skip(first).take(taken).map(TailBatch::for_reader).collect()
     }
 
     /// Returns the position at which an earlier read ended, if it matches `offset`.

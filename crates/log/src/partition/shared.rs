@@ -14,6 +14,7 @@ use crate::error::LogError;
 use crate::files::FileCache;
 use crate::ids::PartitionKey;
 use crate::options::LogOptions;
+use crate::policy::FlushPolicy;
 use crate::queue::JournalQueue;
 use crate::requests::CheckpointerRequests;
 
@@ -46,6 +47,7 @@ pub(crate) struct LogShared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) options: LogOptions,
+    pub(crate) policy: FlushPolicy,
     pub(crate) queue: JournalQueue<PartitionLog>,
     pub(crate) counters: LogCounters,
     /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
@@ -68,6 +70,7 @@ impl LogShared {
         housekeeper: Weak<dyn Housekeeper>,
     ) -> Self {
         Self {
+            policy: FlushPolicy::new(&options),
             queue,
             counters: LogCounters::default(),
             max_producer_ids: AtomicU64::new(u64::MAX),
@@ -81,11 +84,6 @@ impl LogShared {
             clock,
             options,
         }
-    }
-
-    /// Returns the size from which a batch is written directly to its segment, with only a marker in the journal.
-    pub(super) fn direct_bytes(&self) -> usize {
-        self.options.direct_bytes.clamp(256, crate::entry::MAX_PAYLOAD / 2)
     }
 
     /// Returns the housekeeper. Fails once the log is closed and the housekeeper is dropped.

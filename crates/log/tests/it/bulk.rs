@@ -23,7 +23,7 @@ struct Stalled {
 }
 
 fn options() -> LogOptions {
-    LogOptions { direct_bytes: 3_000, flush_ms: 60_000, ..LogOptions::default() }
+    LogOptions { direct_bytes: 3_000, flush_ms: 60_000, without: BY_SIZE, ..LogOptions::default() }
 }
 
 fn stalled() -> Stalled {
@@ -37,8 +37,7 @@ fn stalled() -> Stalled {
     }
     manager.kick();
     let stalled = Stalled { disk, manager, listener, bulk, small };
-    // Append everything before requesting a flush, or it would be flushed in parts small enough to be fsynced with the
-    // journal.
+    // Append everything before requesting a flush, or it would be flushed in parts too small to stall.
     assert!(stalled.listener.wait(key(0), |h| h.written == BULK), "never written");
     // The second flush starts while the first bulk flush is still in progress.
     for end in 1..=2 {
@@ -106,7 +105,6 @@ fn appends_do_not_wait_for_copied_history() {
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let stalled = Stalled { disk, manager, listener, bulk, small };
     stalled.disk.stall_flushes(Some(50_000));
-    // This little is fsynced with the journal if a request waits for it.
     stalled.bulk.append_sent(copies(100, 1_000), i32::MAX, true).unwrap();
     stalled.manager.kick();
     assert!(stalled.listener.wait(key(0), |h| h.written == 100));

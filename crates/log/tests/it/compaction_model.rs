@@ -96,6 +96,7 @@ impl Replica {
         let copies = Arc::new(Copies(AtomicI64::new(i64::MAX)));
         let options = LogOptions {
             direct_bytes: 700,
+            without: BY_SIZE,
             journal_segment_bytes: 256 << 10,
             flush_ms: 60_000,
             checkpoint_interval_ms: 600_000,

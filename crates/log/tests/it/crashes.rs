@@ -38,6 +38,7 @@ const PARTITIONS: i32 = 3;
 fn options() -> LogOptions {
     LogOptions {
         direct_bytes: 1_500,
+        without: BY_SIZE,
         journal_segment_bytes: 300 << 10,
         journal_memory_bytes: 128 << 10,
         checkpoint_interval_ms: 60_000,
@@ -57,7 +58,9 @@ fn partition_options() -> Arc<PartitionOptions> {
 /// One run of the node on `disk`: random work until the disk stops or the work is done. With `copies`, most batches
 /// arrive as on a lagging replica.
 fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u64, copies: bool) {
-    let (manager, _, _) = match try_open_on(Arc::new(disk.clone()), Path::new("/data"), options()) {
+    // Deciding by volume makes most of these batches direct, so only a third of the runs do.
+    let options = LogOptions { without: BY_SIZE.filter(|_| !steps.is_multiple_of(3)), ..options() };
+    let (manager, _, _) = match try_open_on(Arc::new(disk.clone()), Path::new("/data"), options) {
         Ok(opened) => opened,
         Err(e) => {
             assert!(disk.is_stopped(), "{e}");
@@ -79,6 +82,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
         let p = random.below(PARTITIONS as u64) as usize;
         match random.below(100) {
             0..=79 => {
+                logs[p].expect_fsync(!tag.is_multiple_of(3));
                 for _ in 0..1 + random.below(6) {
                     tag += 1;
                     let size =

@@ -22,6 +22,7 @@ const BATCHES: usize = 40;
 fn open(disk: &SimulatedDisk) -> (Arc<LogManager>, RecoverySummary) {
     let options = LogOptions {
         direct_bytes: 3_000,
+        without: BY_SIZE,
         journal_segment_bytes: 256 << 10,
         flush_ms: 60_000,
         checkpoint_interval_ms: 600_000,

@@ -103,20 +103,17 @@ fn killed(start: i64) -> SimulatedDisk {
     append(&manager, &listener, &log, 5_000);
     append(&manager, &listener, &log, 500);
     log.delete_records(start).unwrap();
-    flush(&manager, &listener, &log);
-    // A flush mark is only written with the next write, so flush once more. The previous flush is then complete.
     append(&manager, &listener, &log, 500);
-    flush(&manager, &listener, &log);
+    flush(&log);
     append(&manager, &listener, &log, 5_000);
     append(&manager, &listener, &log, 500);
     assert_eq!(log.log_end_offset(), WRITTEN);
     disk.crash(Crash::Kill)
 }
 
-fn flush(manager: &LogManager, listener: &Listener, log: &PartitionLog) {
-    manager.request_flush();
-    manager.kick();
-    assert!(listener.wait(key(0), |reported| reported.flushed == log.log_end_offset()));
+/// Returns once the next write will carry a flush mark.
+fn flush(log: &Arc<PartitionLog>) {
+    assert_eq!(PartitionLog::flush_log_starts(std::slice::from_ref(log)), []);
 }
 
 fn segments(disk: &SimulatedDisk) -> Vec<(std::path::PathBuf, usize)> {

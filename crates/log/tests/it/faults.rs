@@ -16,6 +16,7 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 fn options() -> LogOptions {
     LogOptions {
         direct_bytes: 3_000,
+        without: BY_SIZE,
         journal_segment_bytes: 256 << 10,
         flush_ms: 60_000,
         checkpoint_interval_ms: 600_000,
@@ -457,7 +458,8 @@ fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
 #[test]
 fn a_checkpoint_keeps_no_flush_of_the_journal_waiting_for_long() {
     let disk = SimulatedDisk::new(5);
-    let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), LogOptions::default());
+    let options = LogOptions { without: BY_SIZE, direct_io: false, ..LogOptions::default() };
+    let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
     for i in 0..400 {
         log.append_leader(batch(2, 5_000, i), 1, 0).unwrap();

@@ -27,6 +27,7 @@ fn open(disk: &SimulatedDisk) -> Arc<LogManager> {
         checkpoint_interval_ms: 600_000,
         journal_segment_bytes: 256 << 10,
         direct_bytes: 50_000,
+        without: BY_SIZE,
         ..small_options()
     };
     let (manager, summary, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);

@@ -16,7 +16,7 @@ fn little_is_written_before_the_call_returns() {
     log.append_leader(batch(1, 100, 0), 0, 0).unwrap();
     manager.kick();
     assert!(listener.wait(key(0), |reported| reported.written == 1));
-    // The writer may still hold the journal for a moment, and a slow write disables inline writes for a while.
+    // The writer may still hold the journal for a moment.
     let until = Instant::now() + Duration::from_secs(30);
     for tag in 1.. {
         log.append_leader(batch(1, 100, tag), 0, 0).unwrap();

@@ -11,6 +11,7 @@ mod compaction_model;
 mod crashes;
 mod damage;
 mod decisions;
+mod direct_io;
 mod faults;
 mod follower;
 mod full_disk;

@@ -39,10 +39,10 @@ impl Met {
         Self { disk, manager, listener, bulk, small }
     }
 
-    /// Returns whether a megabyte in the queue counts as a backlog, and then writes it.
+    /// Returns whether two megabytes in the queue count as a backlog, and then writes them.
     fn has_backlog(&self) -> bool {
         let held = hold_writer(&self.disk);
-        self.bulk.append_leader(batch(1, 1_000_000, 0), 0, 0).unwrap();
+        self.bulk.append_leader(batch(1, 2_000_000, 0), 0, 0).unwrap();
         let has_backlog = self.manager.has_backlog();
         drop(held);
         self.manager.kick();
@@ -73,7 +73,7 @@ fn a_single_producer_is_not_a_mixed_load() {
 }
 
 #[test]
-fn small_appends_never_wait_for_a_segment_flush_under_mixed_load() {
+fn small_appends_never_wait_for_a_segment_flush() {
     let met = Met::new(OTHER);
     met.disk.stall_flushes(Some(50_000));
     met.manager.request_flush();

@@ -12,6 +12,7 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 fn options() -> LogOptions {
     LogOptions {
         direct_bytes: 3_000,
+        without: BY_SIZE,
         journal_segment_bytes: 256 << 10,
         flush_ms: 60_000,
         checkpoint_interval_ms: 600_000,

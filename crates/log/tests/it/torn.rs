@@ -26,6 +26,7 @@ fn options(flush: FlushMode) -> LogOptions {
     LogOptions {
         flush,
         direct_bytes: 3_000,
+        without: BY_SIZE,
         journal_segment_bytes: FILE,
         flush_ms: 60_000,
         checkpoint_interval_ms: 600_000,
@@ -57,10 +58,9 @@ fn append(manager: &LogManager, log: &Arc<PartitionLog>, batches: u64) {
     until("written", || log.written_offset() == log.log_end_offset());
 }
 
-fn flush(manager: &LogManager, log: &PartitionLog) {
-    manager.request_flush();
-    manager.kick();
-    until("flushed", || log.flushed_offset() == log.log_end_offset());
+/// Returns once the next write will carry a flush mark.
+fn flush(log: &Arc<PartitionLog>) {
+    assert_eq!(PartitionLog::flush_log_starts(std::slice::from_ref(log)), []);
 }
 
 fn journals(disk: &SimulatedDisk) -> Vec<(PathBuf, usize)> {
@@ -82,7 +82,7 @@ fn two_files(flush_mode: FlushMode) -> SimulatedDisk {
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options(flush_mode));
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
     append(&manager, &log, FLUSHED);
-    flush(&manager, &log);
+    flush(&log);
     while journals(&disk).len() < 2 {
         append(&manager, &log, 1);
     }
@@ -102,7 +102,7 @@ fn is_truncated_at(disk: &SimulatedDisk, end: u64) {
     assert_eq!(log.log_end_offset(), end as i64, "{summary:?}");
     assert_eq!(read_all(&log, 5_000).len() as u64, end);
     append(&manager, &log, 5);
-    flush(&manager, &log);
+    flush(&log);
     append(&manager, &log, 5);
     drop((manager, log));
     let (manager, summary) = open(&disk.crash(Crash::Kill));
@@ -175,7 +175,7 @@ fn corruption_in_the_flushed_tail_is_detected_from_the_next_file() {
             // Fills one file, flushes it, and continues in the next.
             append(&manager, &log, 1);
             while journals(&disk).len() < 2 {
-                flush(&manager, &log);
+                flush(&log);
                 append(&manager, &log, 1);
             }
             log.log_end_offset() as u64 - 2

@@ -186,6 +186,7 @@ impl Replica {
     fn open(disk: SimulatedDisk, compact: bool) -> Self {
         let options = LogOptions {
             direct_bytes: 500,
+            without: BY_SIZE,
             journal_segment_bytes: 256 << 10,
             flush_ms: 60_000,
             checkpoint_interval_ms: 600_000,

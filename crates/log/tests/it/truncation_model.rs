@@ -85,6 +85,7 @@ struct History {
 fn options() -> LogOptions {
     LogOptions {
         direct_bytes: 1_500,
+        without: BY_SIZE,
         journal_segment_bytes: 64 << 10,
         flush_ms: 60_000,
         checkpoint_interval_ms: 600_000,
@@ -148,6 +149,7 @@ impl History {
         assert!(summary.offline.is_empty(), "{summary:?}");
         self.logs =
             (0..LOGS).map(|n| manager.create_partition(key(n), partition_options()).unwrap()).collect();
+        self.logs[0].expect_fsync(true);
         self.manager = Some(manager);
     }
 

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use chronik_base::{Chunk, Clock, Uuid};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    CleanerOptions, DataDir, LogError, LogListener, LogManager, LogOptions, LogProgress, PartitionKey,
-    PartitionLog, PartitionOptions, ReadError, RecoverySummary,
+    CleanerOptions, DataDir, FlushHeuristic, LogError, LogListener, LogManager, LogOptions, LogProgress,
+    PartitionKey, PartitionLog, PartitionOptions, ReadError, RecoverySummary,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -145,9 +145,13 @@ pub fn idempotent(producer_id: i64, epoch: i16, sequence: i32, count: i32) -> By
     builder.finish().unwrap()
 }
 
+/// For tests that need to know which batches are in the journal: only a batch's own size makes it direct.
+pub const BY_SIZE: Option<FlushHeuristic> = Some(FlushHeuristic::DirectByVolume);
+
 pub fn small_options() -> LogOptions {
     LogOptions {
         direct_bytes: 4096,
+        without: BY_SIZE,
         journal_segment_bytes: 1 << 20,
         flush_ms: 60_000,
         ..LogOptions::default()

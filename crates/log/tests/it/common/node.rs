@@ -8,7 +8,7 @@ use chronik_log::{
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use super::{topic, try_open_on, until};
+use super::{BY_SIZE, topic, try_open_on, until};
 
 /// Sizes of a record that goes through the journal, and of one that is written directly.
 pub const SMALL: usize = 5_000;
@@ -26,6 +26,7 @@ impl Node {
     pub fn start(disk: &SimulatedDisk) -> Result<(Self, RecoverySummary), LogError> {
         let options = LogOptions {
             direct_bytes: 6_000,
+            without: BY_SIZE,
             journal_segment_bytes: 256 << 10,
             journal_memory_bytes: 0,
             flush_ms: 600_000,

@@ -53,19 +53,25 @@ pub(crate) struct GroupCommit {
     found: u64,
     /// Moving average of the records per fsync.
     records: f64,
+    never_delays: bool,
+    never_spaces: bool,
 }
 
 impl GroupCommit {
+    pub(super) fn new(delays: bool, spaces: bool) -> Self {
+        Self { never_delays: !delays, never_spaces: !spaces, ..Self::default() }
+    }
+
     /// Returns the commit delay, if any, for an fsync of `waiting` entries when the last one started `since_last` ago.
     pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<CommitDelay> {
         if waiting >= ENOUGH {
-            let many = self.records >= MANY_RECORDS;
+            let many = self.records >= MANY_RECORDS && !self.never_spaces;
             let distance = many.then(|| (self.flush * DISTANCE).min(DISTANCE_MAX))?;
             let at_most = distance.checked_sub(since_last)?;
             return (!at_most.is_zero()).then_some(CommitDelay { at_most, entries: u64::MAX });
         }
         let entries = if self.window == 0 { ENOUGH } else { self.expected };
-        if waiting >= entries {
+        if waiting >= entries || self.never_delays {
             return None;
         }
         let at_most = (self.flush * SHARE).min(SPACING_MAX).checked_sub(since_last)?;
