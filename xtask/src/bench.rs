@@ -6,11 +6,14 @@
 
 mod awake;
 mod certificates;
+mod cpus;
 mod growth;
 mod interference;
 mod kafka;
 mod matrix;
 mod measures;
+mod replay;
+mod replay_table;
 mod results;
 #[path = "../../tools/load-generator/src/run_queue.rs"]
 mod run_queue;
@@ -18,6 +21,7 @@ mod runner;
 mod security;
 mod servers;
 mod transactions;
+mod warmup;
 
 use crate::apache_kafka::KafkaDistribution;
 use crate::shell;
@@ -36,6 +40,13 @@ pub struct Args {
     /// Runs part of the matrix for a second each, as a smoke test. The report goes to the target directory.
     #[arg(long)]
     quick: bool,
+    /// Runs the `chronik-bench replay` rows instead of the matrix, with the broker on one core, and prints tables
+    /// of MB/s and CPU per MB. The results go to the target directory.
+    #[arg(long, conflicts_with_all = ["fresh", "report_only", "minutes", "baseline"])]
+    replay: bool,
+    /// With --replay: an earlier broker binary to compare with.
+    #[arg(long, requires = "replay", value_name = "PATH")]
+    previous: Option<PathBuf>,
     /// Runs only the rows whose names start with NAME (see --list).
     #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
     rows: Vec<String>,
@@ -111,6 +122,15 @@ const CLOSING: &[&str] = &[
 
 /// Performs the runs that have no result yet, and writes the report.
 pub fn run(args: &Args) -> Result<()> {
+    let plan = Plan {
+        seconds: if args.quick { args.seconds.min(1) } else { args.seconds },
+        warmup_seconds: if args.quick { args.warmup.min(0.5) } else { args.warmup },
+        quick: args.quick,
+        keep_awake: args.keep_awake,
+    };
+    if args.replay {
+        return replay::run(args, plan);
+    }
     let sections = sections();
     if args.list {
         for section in &sections {
@@ -133,12 +153,6 @@ pub fn run(args: &Args) -> Result<()> {
         Some(directory) => directory.clone(),
         None if args.quick => home.join("results"),
         None => kept.clone(),
-    };
-    let plan = Plan {
-        seconds: if args.quick { args.seconds.min(1) } else { args.seconds },
-        warmup_seconds: if args.quick { args.warmup.min(0.5) } else { args.warmup },
-        quick: args.quick,
-        keep_awake: args.keep_awake,
     };
     // A smoke test checks the current code, so earlier results are discarded.
     let is_trial = args.quick && !args.report_only;
@@ -188,16 +202,22 @@ fn report(generator: &Path, directory: &Path, docs: &Path, page: &Path) -> Resul
     shell::run(&mut command)
 }
 
-fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: &Path) -> Result<()> {
-    let is_needed = |server, side: &str| {
-        !args.without.contains(&server)
-            && rows.iter().flat_map(|row| row.sides).any(|name| name.starts_with(side))
-    };
+/// Returns the broker to measure, and builds it unless `--broker` names one.
+fn broker_binary(args: &Args) -> Result<PathBuf> {
     let chronik = match &args.broker {
         Some(given) => given.clone(),
         None => shell::build_release(&["chronik-cli"])?.join("chronik"),
     };
     ensure!(chronik.is_file(), "broker binary {} does not exist (--broker)", chronik.display());
+    Ok(chronik)
+}
+
+fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: &Path) -> Result<()> {
+    let is_needed = |server, side: &str| {
+        !args.without.contains(&server)
+            && rows.iter().flat_map(|row| row.sides).any(|name| name.starts_with(side))
+    };
+    let chronik = broker_binary(args)?;
     let kafka =
         is_needed(OptionalServer::Kafka, "kafka").then(|| KafkaDistribution::fetch(args.kafka.as_deref()));
     let kafka = kafka.transpose().context("Apache Kafka is unavailable (--without kafka skips it)")?;

@@ -4,6 +4,7 @@
 //! server that waits most often for a disk or socket. Each CPU therefore runs a spin loop under Linux's
 //! `SCHED_IDLE` policy, which yields to any other work immediately.
 
+use super::cpus;
 use crate::shell;
 use anyhow::{Context, Result};
 use std::process::Command;
@@ -11,9 +12,7 @@ use std::sync::mpsc;
 
 /// Starts the spin loops. They run until this process exits.
 pub fn keep_awake() -> Result<()> {
-    let status = std::fs::read_to_string("/proc/self/status").context("--keep-awake needs Linux")?;
-    let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
-    for core in list.and_then(cores).context("/proc/self/status has no valid Cpus_allowed_list")? {
+    for core in cpus::allowed().context("--keep-awake")? {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             let lowered = pin_at_idle_priority(core);
@@ -31,31 +30,9 @@ pub fn keep_awake() -> Result<()> {
 
 /// Pins this thread to a CPU, at the lowest priority.
 fn pin_at_idle_priority(core: u32) -> Result<()> {
-    let path = std::fs::read_link("/proc/thread-self")?;
-    let thread = path.file_name().context("/proc/thread-self has no thread id")?;
-    shell::output(Command::new("taskset").args(["--cpu-list", "--pid", &core.to_string()]).arg(thread))?;
+    cpus::pin(core)?;
+    let thread = cpus::thread_id()?;
     // Account the time as `nice` in /proc/stat, so that chronik-bench does not report a busy machine.
-    shell::output(Command::new("renice").args(["-n", "19", "-p"]).arg(thread))?;
+    shell::output(Command::new("renice").args(["-n", "19", "-p"]).arg(&thread))?;
     shell::output(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread)).map(drop)
-}
-
-/// Parses a CPU list such as `0-3,8`.
-fn cores(list: &str) -> Option<Vec<u32>> {
-    let mut cores = Vec::new();
-    for range in list.trim().split(',') {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        cores.extend(first.parse::<u32>().ok()?..=last.parse().ok()?);
-    }
-    Some(cores)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cores_are_read_as_linux_lists_them() {
-        assert_eq!(cores("\t0-2,8\n"), Some(vec![0, 1, 2, 8]));
-        assert_eq!(cores(""), None);
-    }
 }

@@ -1,6 +1,6 @@
 //! Measures how other clients affect one that sends small requests over open connections.
 
-use super::matrix::Row;
+use super::matrix::{Row, RowKind};
 use super::measures::{Tools, printed};
 use super::results::Plan;
 use super::servers::Server;
@@ -27,12 +27,26 @@ pub struct Interference<'a> {
     pub row: &'a Row,
     pub server: &'a dyn Server,
     pub plan: Plan,
-    pub round: u32,
+    /// Distinguishes the topics of this run from those of others.
+    pub run: &'a str,
 }
 
 impl Interference<'_> {
+    /// Measures the row's figures.
+    pub fn measure(&self) -> Result<Vec<(&'static str, f64)>> {
+        let values = if self.row.kind == RowKind::Greedy { self.greedy() } else { self.handshakes() }?;
+        self.server.discard_data()?;
+        Ok(values)
+    }
+
+    /// Runs the row as a warm-up, and returns the rate of its unthrottled load.
+    pub fn peak_rate(&self) -> Result<Option<f64>> {
+        let is_peak = |name: &str| matches!(name, "most_per_second" | "free_megabytes");
+        Ok(self.measure()?.into_iter().find(|(name, _)| is_peak(name)).map(|(_, rate)| rate))
+    }
+
     /// Measures the maximum handshake rate, then the observed client alone and during handshakes.
-    pub fn handshakes(&self) -> Result<Vec<(&'static str, f64)>> {
+    fn handshakes(&self) -> Result<Vec<(&'static str, f64)>> {
         let most = self.connect(&self.seconds(), &[])?;
         let most = printed(most)?;
         let alone = self.quiet("alone")?;
@@ -51,7 +65,7 @@ impl Interference<'_> {
     }
 
     /// Measures the observed client alone, then next to a greedy client with and without a quota.
-    pub fn greedy(&self) -> Result<Vec<(&'static str, f64)>> {
+    fn greedy(&self) -> Result<Vec<(&'static str, f64)>> {
         let mut quota = self.tools.client("quota", self.row, self.server);
         shell::output(quota.args(["held", QUOTA]))?;
         let alone = self.quiet("alone")?;
@@ -78,7 +92,7 @@ impl Interference<'_> {
 
     /// Returns a unique topic name, because the previous topic may still be being deleted.
     fn topic(&self, name: &str) -> String {
-        format!("{}-{name}-{}", self.row.name, self.round)
+        format!("{}-{name}-{}", self.row.name, self.run)
     }
 
     /// Runs the observed client and returns its p99 latency in milliseconds.

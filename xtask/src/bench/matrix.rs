@@ -1,5 +1,6 @@
 //! The benchmark matrix: the sections of the report and their rows.
 
+use super::measures::{FAILOVER_PARTITIONS, STEADY_RATE};
 use super::{growth, security, transactions};
 use std::fmt::Display;
 
@@ -586,26 +587,20 @@ fn restart() -> Section {
 }
 
 impl Row {
-    /// Returns why the runner's warm-up is insufficient for Apache Kafka in this row, if it is. The report marks
-    /// such rows and excludes them from its counts of wins.
-    pub fn kafka_warmup_caveat(&self) -> Option<&'static str> {
-        let has = |option: &str| self.arguments.iter().any(|argument| argument == option);
-        let partitions = self.arguments.iter().skip_while(|argument| *argument != "--partitions").nth(1);
-        let partitions = partitions.and_then(|count| count.parse::<u32>().ok()).unwrap_or_default();
-        // A cold JVM is what these rows measure.
-        let measures_startup = matches!(self.kind, RowKind::Start | RowKind::Restart | RowKind::Idle);
-        if measures_startup || !self.sides.contains(&"kafka") {
-            None
-        } else if matches!(self.kind, RowKind::Failover { .. } | RowKind::CatchUp) {
-            Some("each round starts a new cluster and skips the warm-up")
-        } else if self.setup == Setup::ThreeNodes {
-            Some("three JVMs that share the CPUs need a longer warm-up than the runner provides")
-        } else if partitions >= 1000 {
-            Some("with 1,000 partitions or more, it needs a longer warm-up than the runner provides")
-        } else if has("--transactional") && !has("consume") {
-            Some("the runner's warm-up contains no transactions")
-        } else {
-            None
+    /// Returns the row whose runs warm up Apache Kafka for this one: its own load, without a fault. Returns `None`
+    /// if the row measures a new process.
+    pub fn warmup_load(&self) -> Option<Row> {
+        let load = |arguments: &str| Some(row(self.setup, &self.name, &self.title, arguments));
+        match self.kind {
+            RowKind::Start | RowKind::Restart | RowKind::Idle | RowKind::Growth { .. } => None,
+            RowKind::Failover { .. } => {
+                load(&format!("produce --acks all --rate {STEADY_RATE} --partitions {FAILOVER_PARTITIONS}"))
+            }
+            RowKind::CatchUp => load("produce --acks all --queue --linger 20ms --message-size 4096"),
+            RowKind::Killed | RowKind::Beside { .. } => Some(Row { kind: RowKind::Load, ..self.clone() }),
+            RowKind::Load | RowKind::PartOf { .. } | RowKind::Handshakes | RowKind::Greedy => {
+                Some(self.clone())
+            }
         }
     }
 
@@ -684,18 +679,12 @@ mod tests {
     }
 
     #[test]
-    fn rows_with_a_cold_kafka_are_marked() {
-        let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
-        let is_marked =
-            |name: &str| rows.iter().find(|row| row.name == name).unwrap().kafka_warmup_caveat().is_some();
-        for name in
-            ["three-acks-all-linger-1", "failover", "thousand-warm", "partitions-1000", "transactions-one"]
-        {
-            assert!(is_marked(name), "{name}");
-        }
-        for name in ["standalone-acks-all-linger-0", "partitions-100", "start-three", "growth-three"] {
-            assert!(!is_marked(name), "{name}");
-        }
+    fn kafka_is_warmed_up_for_every_row_that_does_not_measure_a_new_process() {
+        let rows = sections().into_iter().flat_map(|section| section.rows);
+        let cold = rows.filter(|row| row.sides.contains(&"kafka") && row.warmup_load().is_none());
+        let mut names: Vec<String> = cold.map(|row| row.name).collect();
+        names.sort();
+        assert_eq!(names, ["idle-standalone", "idle-three", "restart", "start-standalone", "start-three"]);
     }
 
     #[test]

@@ -19,7 +19,9 @@ const CAUGHT_UP: u64 = 131_072;
 /// Number of 4 KiB messages: 5 GB.
 const BEFORE_RESTART: u64 = 1_250_000;
 /// Messages per second during a failover.
-const STEADY_RATE: u32 = 2_000;
+pub const STEADY_RATE: u32 = 2_000;
+/// Partitions of the load during a failover.
+pub const FAILOVER_PARTITIONS: u32 = 100;
 const WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -54,7 +56,7 @@ impl Tools {
         command
     }
 
-    /// Measures a row on a stopped server, which may be left running.
+    /// Measures a row on a new server, which is running if the row has a warm-up load. It may be left running.
     pub fn measure(
         &self,
         row: &Row,
@@ -88,7 +90,6 @@ impl Tools {
             }
             RowKind::CatchUp => self.catch_up(row, server),
             RowKind::Failover { beside } => {
-                server.start(false)?;
                 self.make_large_topics(row, server, beside)?;
                 self.failover(row, server, round)
             }
@@ -143,7 +144,6 @@ impl Tools {
     /// Wipes one node and measures how fast it replicates the data again.
     fn catch_up(&self, row: &Row, server: &mut dyn Server) -> Result<Vec<(&'static str, f64)>> {
         let messages = if self.quick { CAUGHT_UP / 16 } else { CAUGHT_UP };
-        server.start(false)?;
         self.fill(row, server, 6, messages)?;
         server.kill_node(FOLLOWER)?;
         self.wait_for_isr(row, server, "the killed node leaves the ISR", |isr| !isr.contains(&FOLLOWER))?;
@@ -170,12 +170,11 @@ impl Tools {
 
     /// Kills a different node in each round, under a steady load on 100 partitions.
     fn failover(&self, row: &Row, server: &mut dyn Server, round: u32) -> Result<Vec<(&'static str, f64)>> {
-        const PARTITIONS: u32 = 100;
         const KILL_AFTER: Duration = Duration::from_millis(1500);
         // A gap is capped at the duration of the load. Apache Kafka waits 9 s for a heartbeat before it
         // elects a new leader.
         let seconds = if server.side() == "kafka" { 20 } else { 6 };
-        self.fill(row, server, PARTITIONS, PARTITIONS.into())?;
+        self.fill(row, server, FAILOVER_PARTITIONS, FAILOVER_PARTITIONS.into())?;
         // Run a first load, so that one-time initialization is not measured as part of the gap.
         printed(self.steady(row, server, 1)?)?;
         self.wait_for_isr(row, server, "every node is in sync before the kill", |isr| isr.len() == 3)?;
@@ -264,7 +263,7 @@ fn collect_isrs(printed: &Value, found: &mut Vec<Vec<usize>>) {
 }
 
 /// Returns the size of the log segments under a directory, excluding internal topics.
-fn log_bytes(directory: &Path) -> u64 {
+pub fn log_bytes(directory: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
     let sizes = entries.flatten().map(|entry| {
         let name = entry.file_name();

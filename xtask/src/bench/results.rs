@@ -14,6 +14,8 @@ const MEASURE_SCHEMA: &str = "chronik-measure/1";
 const PLAN_SCHEMA: &str = "chronik-benchmark-plan/1";
 const PLAN: &str = "plan.json";
 const LAYOUT: &str = "layout.json";
+/// The field of a result file that states why its server had not warmed up.
+const NOT_WARMED_UP: &str = "not_warmed_up";
 
 /// All results of one benchmark.
 pub struct Results {
@@ -87,6 +89,24 @@ impl Results {
     pub fn record_error(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
         let measure = json!({"schema": MEASURE_SCHEMA, "started_at": now()?, "error": why});
         write(&self.path(&row.name, side, round), &measure)
+    }
+
+    /// Records in an existing result why its server had not warmed up.
+    pub fn mark_not_warmed_up(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
+        let path = self.path(&row.name, side, round);
+        let Some(Value::Object(mut result)) = read(&path) else {
+            bail!("{} is not a result", path.display())
+        };
+        result.insert(NOT_WARMED_UP.to_owned(), why.into());
+        let text = serde_json::to_string(&result)? + "\n";
+        std::fs::write(&path, text).with_context(|| format!("writing {}", path.display()))
+    }
+
+    /// Returns why Apache Kafka had not warmed up in some round of a row. The report marks such rows and excludes
+    /// them from its counts of wins.
+    fn kafka_warmup_caveat(&self, row: &Row) -> Option<String> {
+        let mut rounds = (1..).map_while(|round| read(&self.path(&row.name, "kafka", round)));
+        rounds.find_map(|result| Some(result.get(NOT_WARMED_UP)?.as_str()?.to_owned()))
     }
 
     /// Returns the median knee that a saturation row found on a side.
@@ -176,15 +196,15 @@ impl Results {
             "title": section.title,
             "text": text,
             "x_title": section.x_title,
-            "rows": section.rows.iter().map(row).collect::<Vec<_>>(),
+            "rows": section.rows.iter().map(|known| row(known, self.kafka_warmup_caveat(known))).collect::<Vec<_>>(),
         })
     }
 }
 
-fn row(row: &Row) -> Value {
+fn row(row: &Row, kafka_warmup_caveat: Option<String>) -> Value {
     let sides: BTreeMap<&str, &str> = row.sides.iter().map(|side| (*side, meaning(row, side))).collect();
-    let not_warmed_up: BTreeMap<&str, &str> =
-        row.kafka_warmup_caveat().map(|reason| ("kafka", reason)).into_iter().collect();
+    let not_warmed_up: BTreeMap<&str, String> =
+        kafka_warmup_caveat.map(|reason| ("kafka", reason)).into_iter().collect();
     let judged = row.figures().iter().filter_map(|(name, _)| Some((*name, is_more_better(name)?)));
     json!({
         "name": row.name,
@@ -288,6 +308,22 @@ mod tests {
         assert!(Results::open(&directory, Some(Plan { seconds: 2, ..plan }), false).is_err());
         let fresh = Results::open(&directory, Some(Plan { seconds: 2, ..plan }), true).unwrap();
         assert!(!is_complete(&fresh.path(&row.name, "chronik", 1)));
+        std::fs::remove_dir_all(&directory).unwrap();
+    }
+
+    #[test]
+    fn one_round_with_a_cold_kafka_marks_its_row() {
+        let directory = std::env::temp_dir().join(format!("xtask-bench-cold-{}", std::process::id()));
+        let results = Results::open(&directory, None, true).unwrap();
+        let section = sections().remove(0);
+        let marks = || results.section(&section)["rows"][0]["not_warmed_up"].clone();
+        for round in 1..=3 {
+            results.measured(&section.rows[0], "kafka", round, &[]).unwrap();
+        }
+        assert_eq!(marks(), json!({}));
+        results.mark_not_warmed_up(&section.rows[0], "kafka", 2, "why").unwrap();
+        assert_eq!(marks(), json!({"kafka": "why"}));
+        assert!(is_complete(&results.path(&section.rows[0].name, "kafka", 2)));
         std::fs::remove_dir_all(&directory).unwrap();
     }
 

@@ -3,10 +3,11 @@
 use super::certificates::Certificates;
 use super::interference::Interference;
 use super::matrix::{Row, RowKind, Setup};
-use super::measures::{Tools, idle_connection};
+use super::measures::{Tools, idle_connection, printed};
 use super::results::{Plan, Results};
 use super::run_queue::{LoadOutcome, LoadProcess, RunQueue};
 use super::servers::{Nodes, QUOTA_WINDOWS, Server};
+use super::warmup::{NOT_STEADY, Warmup, figure_of_load};
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
 use anyhow::{Context, Result, bail};
@@ -18,6 +19,8 @@ use std::time::Duration;
 pub struct Side {
     server: Box<dyn Server>,
     is_up: bool,
+    /// The row that the running processes were last warmed up for, and whether its runs agreed.
+    warmed_up: Option<(String, bool)>,
 }
 
 /// The servers that are available to measure.
@@ -68,7 +71,7 @@ impl AvailableServers {
 
 impl Side {
     fn new(server: Box<dyn Server>) -> Self {
-        Self { server, is_up: false }
+        Self { server, is_up: false, warmed_up: None }
     }
 
     fn takes(&self, row: &Row) -> bool {
@@ -77,6 +80,7 @@ impl Side {
 
     fn stop(&mut self) -> Result<()> {
         self.is_up = false;
+        self.warmed_up = None;
         self.server.stop()
     }
 }
@@ -115,11 +119,8 @@ impl Runner<'_> {
     fn run_once(&mut self, queue: &mut RunQueue, row: &Row, side: &mut Side, round: u32) -> Result<()> {
         let name = side.server.side();
         let label = format!("{:28} {name:12} round {round}", row.name);
-        let outcome = queue.execute(&label, &self.results.path(&row.name, name, round), || match row.kind {
-            RowKind::Handshakes | RowKind::Greedy => self.interference(row, side, round),
-            _ if row.figures().is_empty() => self.load(row, side, round),
-            _ => self.figures(row, side, round),
-        });
+        let path = self.results.path(&row.name, name, round);
+        let outcome = queue.execute(&label, &path, || self.warm_up_and_measure(row, side, round));
         if let Err(error) = outcome {
             self.missed += usize::from(name.starts_with("chronik"));
             let reason = format!("{error:#}");
@@ -130,25 +131,36 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Takes a measurement that needs a dedicated server.
-    fn figures(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
-        side.stop()?;
-        let values = self.tools.measure(row, &mut *side.server, round)?;
-        side.stop()?;
-        self.keep(row, side, round, &values)
+    fn warm_up_and_measure(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
+        let needs_new_server = !matches!(
+            row.kind,
+            RowKind::Load | RowKind::Killed | RowKind::PartOf { .. } | RowKind::Handshakes | RowKind::Greedy
+        );
+        if needs_new_server {
+            side.stop()?;
+        }
+        let is_steady = row.warmup_load().map_or(Ok(true), |load| self.up(&load, side))?;
+        let summary = match row.kind {
+            RowKind::Handshakes | RowKind::Greedy => {
+                let values = self.interference(row, &*side.server, &round.to_string()).measure()?;
+                self.keep(row, side, round, &values)?
+            }
+            _ if row.figures().is_empty() => self.load(row, side, round)?,
+            _ => {
+                let values = self.tools.measure(row, &mut *side.server, round)?;
+                side.stop()?;
+                self.keep(row, side, round, &values)?
+            }
+        };
+        if is_steady {
+            return Ok(summary);
+        }
+        self.results.mark_not_warmed_up(row, side.server.side(), round, NOT_STEADY)?;
+        Ok(format!("{summary}; {NOT_STEADY}"))
     }
 
-    /// Measures several concurrent loads on a warm server.
-    fn interference(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
-        self.up(row, side)?;
-        let interference =
-            Interference { tools: &self.tools, row, server: &*side.server, plan: self.plan, round };
-        let values = match row.kind {
-            RowKind::Greedy => interference.greedy()?,
-            _ => interference.handshakes()?,
-        };
-        side.server.discard_data()?;
-        self.keep(row, side, round, &values)
+    fn interference<'a>(&'a self, row: &'a Row, server: &'a dyn Server, run: &'a str) -> Interference<'a> {
+        Interference { tools: &self.tools, row, server, plan: self.plan, run }
     }
 
     /// Writes the figures and returns a summary.
@@ -158,48 +170,49 @@ impl Runner<'_> {
         Ok(said.join(", "))
     }
 
-    /// Starts a server on an empty directory, unless it is running. Warms up Kafka, because a cold JVM is not
-    /// representative.
-    fn up(&self, row: &Row, side: &mut Side) -> Result<()> {
-        if side.is_up {
-            return Ok(());
+    /// Starts a server on an empty directory, unless it is running, and warms up Kafka with the load. Returns false
+    /// if the warm-up runs never agreed.
+    fn up(&self, load: &Row, side: &mut Side) -> Result<bool> {
+        if !side.is_up {
+            side.server.start(false)?;
+            side.is_up = true;
         }
-        side.server.start(false)?;
-        side.is_up = true;
-        if side.server.side() == "kafka" {
-            let seconds = if self.plan.quick { 2 } else { 20 };
-            // The first secured row uses plaintext, but the TLS path must be warm too.
-            let loads = [("1", false), ("all", row.setup == Setup::Secured)];
-            for (acks, tls) in loads {
-                let row = Row { tls, ..row.clone() };
-                let mut command = self.tools.command("produce", &row, &*side.server);
-                command.args(["--acks", acks, "--warmup", "0s", "--duration", &format!("{seconds}s")]);
-                shell::output(&mut command).context("warming up Apache Kafka")?;
-            }
-            if row.setup == Setup::Secured {
-                let row = Row { tls: true, ..row.clone() };
-                let mut command = self.tools.client("connect", &row, &*side.server);
-                command.args(["--warmup", "0s", "--duration", &format!("{}s", seconds / 2)]);
-                shell::output(command.args(["--concurrency", "4", "--no-disk-probe"]))
-                    .context("warming up Apache Kafka's TLS handshakes")?;
-            }
+        let new_jvms = match &side.warmed_up {
+            _ if side.server.side() != "kafka" => return Ok(true),
+            Some((name, is_steady)) if *name == load.name => return Ok(*is_steady),
+            Some(_) => 0,
+            None => load.setup.nodes(),
+        };
+        let is_steady = Warmup::new(new_jvms, self.plan.quick)
+            .until_steady(|number| self.warmup_run(load, &*side.server, &format!("warm-up-{number}")))
+            .context("warming up Apache Kafka")?;
+        side.warmed_up = Some((load.name.clone(), is_steady));
+        Ok(is_steady)
+    }
+
+    /// Runs a load without keeping its result, and returns the figure that two runs must agree on.
+    fn warmup_run(&self, load: &Row, server: &dyn Server, run: &str) -> Result<Option<f64>> {
+        if matches!(load.kind, RowKind::Handshakes | RowKind::Greedy) {
+            return self.interference(load, server, run).peak_rate();
         }
-        Ok(())
+        let mut command = self.command(load, server, run)?;
+        command.stdin(Stdio::null()).stdout(Stdio::piped());
+        let result = printed(command.spawn().context("starting chronik-bench")?)?;
+        server.discard_data()?;
+        shell::output(&mut Command::new("sync"))?;
+        Ok(figure_of_load(&result))
     }
 
     /// Runs one chronik-bench load.
     fn load(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         let mut idle = Vec::new();
         if let RowKind::Beside { partitions, connections } = row.kind {
-            side.stop()?;
-            self.up(row, side)?;
             if partitions > 0 {
                 self.tools.fill(row, &*side.server, partitions, partitions.into())?;
             }
             let address = side.server.bootstrap();
             idle = (0..connections).map(|_| idle_connection(&address)).collect::<Result<_>>()?;
         }
-        self.up(row, side)?;
         if row.kind == RowKind::Killed {
             // Make the server create the state that its first consumer group needs.
             let mut command = self.tools.command("consume", row, &*side.server);
@@ -208,7 +221,10 @@ impl Runner<'_> {
         }
         let name = side.server.side();
         let output = self.results.path(&row.name, name, round);
-        let mut command = self.command(row, &*side.server, round)?;
+        let mut command = self.command(row, &*side.server, &round.to_string())?;
+        if let Some(rate) = self.ceiling(row, round) {
+            command.args(["--generator-ceiling", &format!("{rate:.0}")]);
+        }
         let load = LoadProcess::start(command.stderr(Stdio::piped()), &output)?;
         if row.kind == RowKind::Killed {
             // Kill during the measurement, allowing time to set up topics, groups and connections.
@@ -223,6 +239,7 @@ impl Runner<'_> {
             RowKind::Killed => {
                 side.server.kill()?;
                 side.server.start(true)?;
+                side.warmed_up = None;
             }
             RowKind::Beside { .. } => side.stop()?,
             _ => side.server.discard_data()?,
@@ -239,7 +256,7 @@ impl Runner<'_> {
     }
 
     /// Returns the command for a row's load on a running server.
-    fn command(&self, row: &Row, server: &dyn Server, round: u32) -> Result<Command> {
+    fn command(&self, row: &Row, server: &dyn Server, run: &str) -> Result<Command> {
         let side = server.side();
         let (name, options) = row.arguments.split_first().context("the row has no command")?;
         let mut command = self.tools.command(name, row, server);
@@ -259,15 +276,12 @@ impl Runner<'_> {
             command.args(["--rate", &format!("{:.0}", knee * f64::from(percent) / 100.0)]);
         }
         // Each run has its own topic, because the previous one may still be being deleted.
-        command.args(["--topic", &format!("{}-{side}-{round}", row.name)]);
+        command.args(["--topic", &format!("{}-{side}-{run}", row.name)]);
         command.args(["--label", &format!("{}, {side}", row.title)]);
         // The resource usage of a killed process cannot be read.
         let pids = if row.kind == RowKind::Killed { Vec::new() } else { server.pids() };
         for pid in pids {
             command.args(["--server-pids", &pid.to_string()]);
-        }
-        if let Some(rate) = self.ceiling(row, round) {
-            command.args(["--generator-ceiling", &format!("{rate:.0}")]);
         }
         Ok(command)
     }
