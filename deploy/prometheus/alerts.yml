@@ -43,6 +43,12 @@ groups:
         annotations:
           summary: "A disk write or fsync failed on {{ $labels.instance }}"
           description: "The node acknowledges no writes until it is restarted."
+      - alert: ChronikLogDirUnwritable
+        expr: chronik_log_dir_state{state!="writable"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Log directory {{ $labels.dir }} of {{ $labels.instance }} is {{ $labels.state }}"
+          description: "Its replicas reject writes. The node's other directories continue."
       - alert: ChronikDamagedLog
         expr: chronik_log_corrupt_partitions > 0
         for: 1m
@@ -155,6 +161,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has less than 10% free space"
           description: "Writes are rejected once the disk is full."
+      - alert: ChronikLogDirNearlyFull
+        expr: chronik_log_dir_free_bytes / chronik_log_dir_size_bytes < 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Log directory {{ $labels.dir }} of {{ $labels.instance }} has less than 10% free space"
+          description: "Move replicas to another directory, or reduce retention."
       - alert: ChronikCoordinatorLimit
         expr: chronik_coordinator_usage / chronik_coordinator_limit > 0.9
         for: 5m

@@ -73,6 +73,29 @@ tests:
               summary: "2 partitions have a corrupt log on b"
               description: "The logs have not been restored from another replica. The node's log lists the affected files."
 
+  - name: one of two disks is full
+    interval: 30s
+    input_series:
+      - {series: 'chronik_log_dir_state{instance="a",dir="/a",state="writable"}', values: '1x20'}
+      - {series: 'chronik_log_dir_state{instance="a",dir="/b",state="full"}', values: '1x20'}
+      - {series: 'chronik_log_dir_free_bytes{instance="a",dir="/b"}', values: '1x20'}
+      - {series: 'chronik_log_dir_size_bytes{instance="a",dir="/b"}', values: '100x20'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronikLogDirUnwritable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, dir: /b, state: full}
+            exp_annotations:
+              summary: "Log directory /b of a is full"
+              description: "Its replicas reject writes. The node's other directories continue."
+      - eval_time: 8m
+        alertname: ChronikLogDirNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, dir: /b}
+            exp_annotations:
+              summary: "Log directory /b of a has less than 10% free space"
+              description: "Move replicas to another directory, or reduce retention."
+
   - name: a full disk and an unclean leader election
     interval: 30s
     input_series:

@@ -10,7 +10,7 @@ use chronik_access::{Operation, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
-use chronik_log::{DataDir, RecoverySummary};
+use chronik_log::{DirOwner, FoundDirs, RecoverySummary};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
@@ -60,8 +60,8 @@ pub struct Broker {
 pub struct BrokerOptions {
     /// All settings, with their sources.
     pub settings: Settings,
-    /// The data directory, locked.
-    pub data_dir: DataDir,
+    /// The log directories, locked.
+    pub log_dirs: FoundDirs,
     /// The listener's bound address.
     pub address: SocketAddr,
     /// The advertised host and port (setting `advertise`), if different from the address that clients connect to.
@@ -88,6 +88,9 @@ pub enum BrokerError {
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] chronik_log::LogError),
+    /// The log directories cannot be used.
+    #[error(transparent)]
+    Dirs(chronik_log::DirError),
     /// The metadata cannot be read or written.
     #[error(transparent)]
     Metadata(#[from] QuorumError),
@@ -103,14 +106,19 @@ impl Broker {
     /// The disk cannot be read or written, or holds data in a format that this version does not support.
     pub async fn start(options: BrokerOptions) -> Result<(Arc<Self>, RecoverySummary), BrokerError> {
         let BrokerOptions {
-            data_dir, clock, membership, peers, peer_handler, administrator, bearers, ..
+            log_dirs, clock, membership, peers, peer_handler, administrator, bearers, ..
         } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
         let registration = &membership.registration;
         let (id, incarnation, data_path) =
-            (registration.node_id, registration.incarnation, data_dir.path().to_owned());
+            (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
         let node = Arc::new(Node::new(id, incarnation, options.address, data_path, clock.clone()));
-        let (log, recovery) = OpenLog::open(data_dir, &settings.fixed, clock.clone())?;
+        let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };
+        let (log, recovery) =
+            OpenLog::open(log_dirs, owner, &settings.fixed, clock.clone()).map_err(|error| match error {
+                chronik_log::DirError::Log(error) => BrokerError::Log(error),
+                error => BrokerError::Dirs(error),
+            })?;
         let is_standalone = membership.replicate_everything;
         let cluster_options = ClusterOptions {
             advertised: options.advertised,
@@ -360,7 +368,7 @@ impl Broker {
         &self.parts.peers
     }
 
-    /// Returns the data directory.
+    /// Returns the first log directory.
     pub fn data_path(&self) -> &Path {
         &self.parts.node.data_path
     }

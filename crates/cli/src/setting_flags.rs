@@ -61,6 +61,7 @@ fn value_name(setting: &Setting) -> &'static str {
         ("listeners" | "advertised.listeners", _) => "NAME://HOST:PORT,...",
         ("listener.security.protocol.map", _) => "NAME:PROTOCOL,...",
         ("data.dir", _) => "DIR",
+        ("log.dirs", _) => "DIR,...",
         (_, ValueType::Bool) => "BOOL",
         (
             _,

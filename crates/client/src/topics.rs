@@ -205,7 +205,7 @@ impl Client {
         for broker in &metadata.brokers {
             let Ok(response) = self.send(To::Broker(broker.node_id), &request).await else { continue };
             for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
-                for partition in topic.partitions {
+                for partition in topic.partitions.into_iter().filter(|partition| !partition.is_future_key) {
                     let of_nodes =
                         sizes.entry((topic.name.to_string(), partition.partition_index)).or_default();
                     of_nodes.insert(broker.node_id, partition.partition_size);

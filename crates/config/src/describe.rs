@@ -220,7 +220,7 @@ fn describe_with_kafka_names(settings: &Settings) -> impl Iterator<Item = Descri
             "advertise",
             named(|listener| listener.advertise.as_ref().unwrap_or(&listener.listen)),
         ),
-        ("log.dirs", "data.dir", get("data.dir")),
+        ("log.dirs", "data.dir", Some(settings.log_dirs().join(",")).filter(|dirs| !dirs.is_empty())),
     ];
     entries.into_iter().filter_map(|(name, here, value)| {
         let setting = node::settings().iter().find(|setting| setting.name == here)?;

@@ -289,7 +289,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "There is one data directory, with a journal (write-ahead log) in front of it.",
+        why: "Each log directory has a journal (write-ahead log) in front of it.",
         running: &[
             (
                 "log.cleaner.io.buffer.load.factor",

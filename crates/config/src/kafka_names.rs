@@ -15,12 +15,11 @@ pub(crate) struct Renamed {
 pub(crate) static RENAMED: &[Renamed] = &[
     Renamed { kafka: "broker.id", here: "node.id", note: "", value: str::to_owned },
     Renamed {
-        kafka: "log.dirs",
+        kafka: "log.dir",
         here: "data.dir",
-        note: "A single, empty directory: Chronik cannot read Kafka's files.",
+        note: "An empty directory: Chronik cannot read Kafka's files. For several, use `log.dirs`.",
         value: directory,
     },
-    Renamed { kafka: "log.dir", here: "data.dir", note: "Same as `log.dirs`.", value: directory },
     Renamed {
         kafka: "controller.quorum.voters",
         here: "peers",
@@ -318,7 +317,7 @@ mod tests {
     fn names_of_kafka_lead_to_ours() {
         for (name, value, write) in [
             ("broker.id", "3", "use node.id = 3"),
-            ("log.dirs", "/a, /b", "use data.dir = \"/a\""),
+            ("log.dir", "/a, /b", "use data.dir = \"/a\""),
             ("sasl.jaas.config", "x", "chronik user"),
             ("process.roles", "broker", "`chronik standalone`"),
             ("zookeeper.connect", "x", "ZooKeeper is not used"),

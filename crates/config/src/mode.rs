@@ -176,6 +176,18 @@ impl Settings {
                 warnings.push(format!("{} ({source}) has no effect: {why}", setting.name));
             }
         }
+        if let Some(first) = config.log_dirs.first() {
+            let mut layers =
+                self.layers("data.dir").iter().filter(|layer| layer.source != SettingSource::Default);
+            if let Some(other) = layers.find(|layer| layer.value.to_string() != *first) {
+                warnings.push(format!(
+                    "data.dir ({}) is not the first of log.dirs ({}), and the node uses {}: remove one of the two",
+                    other.source,
+                    self.source("log.dirs"),
+                    self.log_dirs().join(", ")
+                ));
+            }
+        }
         if config.data_dir.is_empty() {
             warnings.push(format!(
                 "data.dir ({}) is empty, so the data is in the working directory: name a directory",

@@ -64,8 +64,12 @@ node_settings! {
     /// The address advertised to clients, as HOST:PORT. Defaults to the local address of each client's connection.
     /// Required behind address translation (containers, proxies, port forwarding).
     advertise: Option<String> = "advertise", ValueType::Text, None, None, AtStart, Node;
-    /// The directory for all of the node's data.
+    /// The directory for the node's data. With `log.dirs`, it is the first of those.
     data_dir: String = "data.dir", ValueType::Text, None, Some("./chronik-data"), AtStart, Node;
+    /// Several directories for partitions, usually one per disk, instead of `data.dir`. The first also holds the
+    /// metadata. They get equal shares of `journal.memory.bytes`, `max.open.files`, `max.producer.ids.per.node`, and
+    /// of the limits of the cleaner and the scrubber.
+    log_dirs: Vec<String> = "log.dirs", ValueType::List(&[]), None, Some(""), AtStart, Node;
     /// This node's rack or availability zone. Replicas are spread across racks, and consumers in the same rack fetch
     /// from this node (KIP-392). Alias: `--rack`.
     broker_rack: Option<String> = "broker.rack", ValueType::Text, None, None, AtStart, Node;
@@ -119,7 +123,7 @@ node_settings! {
     auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", ValueType::Bool, None, Some("true"), Running, Cluster;
     /// How often the metadata leader checks for partitions that are not on their preferred leader.
     leader_imbalance_check_interval_seconds: u64 = "leader.imbalance.check.interval.seconds", ValueType::long_from(1), Seconds, Some("300"), AtStart, Cluster;
-    /// Cordons a node, so that it gets no new replicas (KIP-1066): `*`, or its data directory. Effective only as a
+    /// The log directories that get no new replicas (KIP-1066), as absolute paths; `*` cordons the node. Effective only as a
     /// dynamic per-broker setting, which `chronik cluster cordon` sets.
     cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", ValueType::List(&[]), None, Some(""), Running, Cluster;
     /// Keeps partition leadership off a node, even across restarts. Its replicas stay in place. Effective only as a
@@ -168,7 +172,7 @@ node_settings! {
     /// Accepted because Kafka's tools set it along with `leader.replication.throttled.rate`. Only the leader's limit
     /// throttles replication.
     follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", ValueType::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
-    /// Accepted for Kafka's tools. A node has one data directory, so replicas never move between directories.
+    /// The maximum bytes per second at which the node moves replicas between its log directories.
     replica_alter_log_dirs_io_max_bytes_per_second: u64 = "replica.alter.log.dirs.io.max.bytes.per.second", ValueType::long_from(0), Bytes, Some("9223372036854775807"), Running, Replication;
     /// Which replica a consumer fetches from: `rack` directs a consumer that sets `client.rack` to an in-sync replica
     /// with the same `broker.rack`; `leader` directs all consumers to the leader. Kafka's class names for both are

@@ -177,11 +177,11 @@ mod tests {
 
     #[test]
     fn kafkas_lines_in_a_toml_file_are_translated() {
-        let text = "# the node\nbroker.id=3\nnum.io.threads=8\nlog.dirs=/tmp/kafka-logs\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
+        let text = "# the node\nbroker.id=3\nnum.io.threads=8\nlog.dir=/tmp/kafka-logs\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
         let found = lines("chronik.toml", text);
         assert_eq!(found.len(), 3, "{found:#?}");
         assert!(found[0].starts_with("chronik.toml:2: ") && found[0].ends_with("use node.id = 3"));
-        assert!(found[1].contains("use data.dir = \"/tmp/kafka-logs\". A single, empty directory"));
+        assert!(found[1].contains("use data.dir = \"/tmp/kafka-logs\". An empty directory"));
         assert!(!found[2].contains("9093"), "nothing listens on a controller's port: {}", found[2]);
     }
 

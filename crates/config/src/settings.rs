@@ -213,6 +213,11 @@ impl Settings {
             migration::translate(&mut loaded, kafka, sources.read_file);
             loaded.file_warnings = loaded.report_warnings();
         }
+        if let Some(first) = listeners::list(&loaded, "log.dirs").first() {
+            let layer =
+                Layer { source: loaded.source("log.dirs").clone(), value: Value::Text(first.clone()) };
+            loaded.put("data.dir", layer);
+        }
         errors.extend(loaded.ordering_conflict());
         // An unparsable list counts as empty, and its error has already been reported.
         if !errors.is_empty() || loaded.rejections().next().is_some() {
@@ -233,6 +238,13 @@ impl Settings {
         &self.ignored_variables
     }
 
+    /// Returns the log directories: `log.dirs`, unless it is empty or a different `data.dir` takes precedence.
+    pub fn log_dirs(&self) -> Vec<String> {
+        let first = self.get("data.dir").map(ToString::to_string).unwrap_or_default();
+        let listed = listeners::list(self, "log.dirs");
+        if listed.first() == Some(&first) { listed.to_vec() } else { vec![first] }
+    }
+
     /// Replaces the value of each setting that names a file or a directory with what `rewrite` returns for it.
     ///
     /// # Errors
@@ -246,10 +258,18 @@ impl Settings {
         let of_listeners = self.of_listeners.iter_mut().map(|own| (own.setting, &mut own.layer));
         let mut errors = Vec::new();
         for (setting, layer) in of_node.chain(of_listeners).filter(|(setting, _)| is_path(setting)) {
-            let Value::Text(path) = &mut layer.value else { continue };
-            match rewrite(path) {
-                Ok(rewritten) => *path = rewritten,
-                Err(problem) => errors.push(ConfigError::bad_value(setting, path, &layer.source, &problem)),
+            let paths = match &mut layer.value {
+                Value::Text(path) => std::slice::from_mut(path),
+                Value::List(paths) => paths.as_mut_slice(),
+                _ => continue,
+            };
+            for path in paths {
+                match rewrite(path) {
+                    Ok(rewritten) => *path = rewritten,
+                    Err(problem) => {
+                        errors.push(ConfigError::bad_value(setting, path, &layer.source, &problem))
+                    }
+                }
             }
         }
         if errors.is_empty() { Ok(()) } else { Err(ConfigErrors(errors)) }
@@ -444,7 +464,7 @@ impl Settings {
 
 /// Whether a setting names a file or a directory.
 fn is_path(setting: &Setting) -> bool {
-    matches!(setting.name, "tls.certificate" | "tls.key")
+    matches!(setting.name, "tls.certificate" | "tls.key" | "log.dirs")
         || [".dir", ".file", ".location"].iter().any(|suffix| setting.name.ends_with(suffix))
 }
 
@@ -648,7 +668,7 @@ mod tests {
         );
         assert_eq!(errors(&[("lisen", "x")], &[], ""), "unknown flag --lisen (did you mean --listen?)");
         assert!(errors(&[], &[("CHRONIK_DATADIR", "x")], "").contains("did you mean CHRONIK_DATA_DIR?"));
-        let loaded = Settings::load(&sources(&[], &[("CHRONIK_LOG_DIRS", "x")], "")).unwrap();
+        let loaded = Settings::load(&sources(&[], &[("CHRONIK_DATA_PATH", "x")], "")).unwrap();
         assert_eq!(loaded.ignored_variables()[0].near.as_deref(), Some("CHRONIK_DATA_DIR"));
         let others =
             [("CHRONIK_SERVICE_HOST", "10.0.0.1"), ("CHRONIK_BIN", "x"), ("CHRONIK_CLIENTS_DIR", "x")];

@@ -14,11 +14,13 @@
 //! - `journal`: writes and flushes the queue
 //! - `housekeeping`: owns the logs; checkpoints, retention and compaction
 //! - `recovery`: startup
-//! - `manager`: the public entry point
+//! - `manager`: the entry point to one directory
+//! - `directories`: all directories of a node
 
 mod checkpoint;
 mod counters;
 mod decision;
+mod directories;
 pub mod disk;
 mod entry;
 mod error;
@@ -48,6 +50,9 @@ mod storage;
 mod summary;
 mod swap;
 
+pub use directories::{
+    Absence, DirChoice, DirError, DirOptions, DirOwner, FoundDirs, LogDir, LogDirs, LogMove, MoveError,
+};
 pub use error::{AppendError, LogError, OffsetOutOfRange, ReadError};
 pub use housekeeping::{CleanerOptions, ScrubberOptions};
 pub use ids::PartitionKey;

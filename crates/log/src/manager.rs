@@ -276,6 +276,26 @@ impl LogManager {
         }
         self.stop_background();
     }
+
+    /// Returns whether a log is in this directory.
+    pub fn holds(&self, log: &PartitionLog) -> bool {
+        Arc::ptr_eq(log.shared(), &self.house.shared)
+    }
+
+    /// Returns whether a partition has no log here, and no crash can bring one back.
+    pub(crate) fn is_gone(&self, key: &PartitionKey) -> bool {
+        self.partition(key).is_none() && !self.house.partitions.deleted().contains(key)
+    }
+
+    /// Flushes everything appended so far, and waits for it. Returns false on failure.
+    pub(crate) fn flush_and_wait(&self) -> bool {
+        self.house.journal.flush_and_wait()
+    }
+
+    /// Rejects all further writes.
+    pub(crate) fn fail(&self, what: &str) {
+        self.house.journal.poison(what);
+    }
 }
 
 impl Drop for LogManager {

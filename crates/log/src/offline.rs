@@ -1,5 +1,6 @@
 //! Read-only inspection of a stopped node's data directory. Recovery runs in memory and changes no files.
 
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use chronik_base::{Chunk, Clock, ManualClock};
 use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, RecordsError};
 
+use crate::directories::{DirError, FoundDirs};
 use crate::error::{LogError, ReadError};
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
@@ -23,11 +25,15 @@ use crate::summary::RecoverySummary;
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// The logs of a data directory.
+/// The logs of a node's directories.
 pub struct OfflineLogs {
-    house: Arc<Housekeeping>,
-    /// Holds the directory's lock, so that no node starts meanwhile.
-    _dir: DataDir,
+    logs: BTreeMap<PartitionKey, Arc<PartitionLog>>,
+    /// Holds the directories' locks, so that no node starts meanwhile.
+    _dirs: Vec<(Arc<Housekeeping>, DataDir)>,
+    /// Why directories cannot be read. Their partitions are omitted.
+    pub offline_dirs: Vec<String>,
+    /// The partitions whose directory is offline or lost.
+    pub absent: Vec<PartitionKey>,
 }
 
 /// Why a data directory cannot be inspected.
@@ -42,6 +48,9 @@ pub enum OfflineError {
     /// The directory cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// The log directories do not belong together.
+    #[error(transparent)]
+    Dirs(#[from] DirError),
     /// A partition can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -98,6 +107,15 @@ impl OfflineLogs {
     /// # Errors
     /// The directory is missing, in use, written by a newer version, or unreadable.
     pub fn open(path: &Path) -> Result<(Self, RecoverySummary), OfflineError> {
+        Self::open_all(path, &[])
+    }
+
+    /// Like [`OfflineLogs::open`], with the paths of the node's other log directories if they have changed.
+    ///
+    /// # Errors
+    /// As [`OfflineLogs::open`], or the directories do not belong together.
+    pub fn open_all(path: &Path, others: &[PathBuf]) -> Result<(Self, RecoverySummary), OfflineError> {
+        FoundDirs::check_paths(&[&[path.to_owned()], others].concat())?;
         if let Err(source) = std::fs::metadata(path) {
             return Err(LayoutError::Io { action: "open", path: path.to_owned(), source }.into());
         }
@@ -106,17 +124,32 @@ impl OfflineLogs {
         if !["format", "journal"].iter().any(|name| path.join(name).exists()) {
             return Err(OfflineError::NoDataDir(path.to_owned()));
         }
-        let dir = DataDir::look(path)?;
+        let found = FoundDirs::look(DataDir::look(path)?, others)?;
+        let mut absent = found.listed();
+        let (readable, offline_dirs) = found.into_readable();
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(0));
-        let disk = Arc::new(OverlayDisk::default());
-        let (house, summary) =
-            recovery::open(&dir, disk, clock, LogOptions::default(), Arc::new(NoopListener))?;
-        Ok((Self { house, _dir: dir }, summary))
+        let (mut logs, mut dirs) = (BTreeMap::new(), Vec::new());
+        let mut total: Option<RecoverySummary> = None;
+        for (dir, is_authoritative) in readable {
+            let disk = Arc::new(OverlayDisk::default());
+            let (house, mut summary) =
+                recovery::open(&dir, disk, clock.clone(), LogOptions::default(), Arc::new(NoopListener))?;
+            let found = house.partitions.all().into_iter().map(|log| (log.key(), log));
+            logs.extend(found.filter(|(key, _)| is_authoritative(*key)));
+            summary.offline.retain(|(key, _)| is_authoritative(*key));
+            match &mut total {
+                Some(total) => total.add(summary),
+                None => total = Some(summary),
+            }
+            dirs.push((house, dir));
+        }
+        absent.retain(|key| !logs.contains_key(key));
+        Ok((Self { logs, _dirs: dirs, offline_dirs, absent }, total.unwrap_or_default()))
     }
 
     /// Returns the partitions that have a log, in order.
     pub fn partitions(&self) -> Vec<PartitionKey> {
-        self.house.partitions.all().iter().map(|p| p.key()).collect()
+        self.logs.keys().copied().collect()
     }
 
     /// Returns the log of a partition, for reading.
@@ -124,7 +157,7 @@ impl OfflineLogs {
     /// # Errors
     /// The partition has no log.
     pub fn log(&self, key: &PartitionKey) -> Result<Arc<PartitionLog>, OfflineError> {
-        self.house.partitions.get(key).ok_or(OfflineError::NoPartition(*key))
+        self.logs.get(key).cloned().ok_or(OfflineError::NoPartition(*key))
     }
 
     /// Calls `visit` for every batch with offsets in `range`, in order, after checking its CRC. Stops early and returns

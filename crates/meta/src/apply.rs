@@ -56,6 +56,7 @@ impl Image {
             Command::UnfenceBroker { id, epoch }
             | Command::FenceBroker { id, epoch }
             | Command::BeginShutdown { id, epoch }
+            | Command::YieldPartitions { id, epoch, .. }
             | Command::YieldLeaderships { id, epoch } => self.check_broker_epoch(*id, *epoch),
             Command::AlterPartition(proposal) => self.check_alter(proposal),
             Command::ElectLeader { topic, partition, unclean } => {
@@ -178,6 +179,9 @@ impl Image {
             Command::FenceBroker { id, .. } => self.fence(*id),
             Command::BeginShutdown { id, .. } => self.begin_shutdown(*id),
             Command::YieldLeaderships { id, .. } => self.yield_leaderships(*id),
+            Command::YieldPartitions { id, fault, partitions, .. } => {
+                self.yield_partitions(*id, *fault, partitions);
+            }
             Command::AlterPartition(proposal) => self.alter(proposal),
             Command::ElectLeader { topic, partition, unclean } => self.elect(topic, *partition, *unclean),
             Command::Reassign { topic, partition, target } => {

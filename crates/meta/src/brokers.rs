@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronik_base::{NodeId, Uuid};
+use chronik_base::{NodeId, TopicId, Uuid};
 
-use crate::command::Reply;
+use crate::command::{ReplicaFault, Reply};
 use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image, Topic};
 
@@ -139,6 +139,28 @@ impl Image {
             |partition| partition.leader == id,
             |rules, partition, tally| rules.yield_leadership(partition, id, tally),
         );
+    }
+
+    pub(crate) fn yield_partitions(
+        &mut self,
+        id: NodeId,
+        fault: ReplicaFault,
+        partitions: &[(TopicId, i32)],
+    ) {
+        for (topic, index) in partitions {
+            if !self.known_partition(topic, *index).is_ok_and(|partition| partition.replicas.contains(&id)) {
+                continue;
+            }
+            self.change_partition(topic, *index, |rules, partition, tally| match fault {
+                ReplicaFault::Unwritable if partition.leader == id => {
+                    rules.yield_leadership(partition, id, tally)
+                }
+                ReplicaFault::Unwritable => {}
+                ReplicaFault::Offline | ReplicaFault::Lost => {
+                    rules.without(id).fence(partition, id, fault == ReplicaFault::Lost, tally);
+                }
+            });
+        }
     }
 
     pub(crate) fn unregister(&mut self, id: NodeId) {

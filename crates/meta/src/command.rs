@@ -78,6 +78,18 @@ pub enum Command {
         /// The broker epoch. The command is rejected if it is stale.
         epoch: i64,
     },
+    /// Takes a broker out of some partitions, because their logs or their log directory are unusable. Unknown
+    /// partitions, and those without a replica on the broker, are ignored.
+    YieldPartitions {
+        /// The broker id.
+        id: NodeId,
+        /// The broker epoch. The command is rejected if it is stale.
+        epoch: i64,
+        /// What is wrong with the replicas.
+        fault: ReplicaFault,
+        /// Each partition's topic and index.
+        partitions: Vec<(TopicId, i32)>,
+    },
     /// Unregisters a broker that hosts no partitions.
     UnregisterBroker {
         /// The broker id.
@@ -229,6 +241,17 @@ pub enum Command {
     /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
     /// for its check of the partition epoch.
     ChangePartition(PartitionChange),
+}
+
+/// The state of the replicas in [`Command::YieldPartitions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaFault {
+    /// They reject writes. The effect is that of [`Command::YieldLeaderships`].
+    Unwritable = 0,
+    /// They cannot be opened, but may return with all records. The effect is that of [`Command::FenceBroker`].
+    Offline = 1,
+    /// Their records are gone. They also leave every ISR and stop being eligible leaders, even as the last ones.
+    Lost = 2,
 }
 
 /// An ISR change proposed by a leader. Rejected unless the leader's view of the partition is current and every member

@@ -4,7 +4,7 @@
 use chronik_base::Uuid;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange};
+use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault};
 use crate::image::{Configs, Endpoint};
 use crate::level::FeatureLevel;
 use crate::resource_configs::ConfigResourceKind;
@@ -43,6 +43,7 @@ const DELETE_TOKENS: u8 = 26;
 const BEGIN_EPOCH: u8 = 27;
 const RAISE_EPOCHS: u8 = 28;
 const ALTER_RESOURCE_CONFIGS: u8 = 29;
+const YIELD_PARTITIONS: u8 = 30;
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -76,6 +77,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         BEGIN_EPOCH => ("BeginEpoch", 0),
         RAISE_EPOCHS => ("RaiseEpochs", 0),
         ALTER_RESOURCE_CONFIGS => ("AlterResourceConfigs", 0),
+        YIELD_PARTITIONS => ("YieldPartitions", 0),
         _ => return None,
     })
 }
@@ -101,6 +103,15 @@ impl Command {
             | Command::YieldLeaderships { id, epoch } => {
                 out.signed(i64::from(*id));
                 out.signed(*epoch);
+            }
+            Command::YieldPartitions { id, epoch, fault, partitions } => {
+                out.signed(i64::from(*id));
+                out.signed(*epoch);
+                out.u8(*fault as u8);
+                out.list(partitions.iter(), |out, (topic, index)| {
+                    out.uuid(topic);
+                    out.signed(i64::from(*index));
+                });
             }
             Command::UnregisterBroker { id } => out.signed(i64::from(*id)),
             Command::CreateTopic { name, id, created, assignments, configs } => {
@@ -196,6 +207,19 @@ impl Command {
                     _ => Command::BeginShutdown { id, epoch },
                 }
             }
+            YIELD_PARTITIONS => Command::YieldPartitions {
+                id: input.number("a broker id")?,
+                epoch: input.signed("a broker epoch")?,
+                fault: match input.u8("a replica fault")? {
+                    0 => ReplicaFault::Unwritable,
+                    1 => ReplicaFault::Offline,
+                    2 => ReplicaFault::Lost,
+                    _ => return Err(CodecError::Malformed("a replica fault")),
+                },
+                partitions: input.list("partitions", |input| {
+                    Ok((input.uuid("a topic id")?, input.number("a partition")?))
+                })?,
+            },
             UNREGISTER_BROKER => Command::UnregisterBroker { id: input.number("a broker id")? },
             CREATE_TOPIC => Command::CreateTopic {
                 name: input.text("a topic's name")?.to_owned(),
@@ -289,6 +313,7 @@ impl Command {
             Command::FenceBroker { .. } => FENCE_BROKER,
             Command::BeginShutdown { .. } => BEGIN_SHUTDOWN,
             Command::YieldLeaderships { .. } => YIELD_LEADERSHIPS,
+            Command::YieldPartitions { .. } => YIELD_PARTITIONS,
             Command::AlterPartition(_) => ALTER_PARTITION,
             Command::ElectLeader { .. } => ELECT_LEADER,
             Command::Reassign { .. } => REASSIGN,

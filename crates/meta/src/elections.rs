@@ -32,6 +32,8 @@ pub(crate) struct ElectionRules<'a> {
     brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
     min_in_sync: usize,
     unclean: bool,
+    /// A broker that counts as fenced, because its replica is unusable.
+    excluded: Option<NodeId>,
 }
 
 impl<'a> ElectionRules<'a> {
@@ -41,20 +43,29 @@ impl<'a> ElectionRules<'a> {
         topic: &Topic,
     ) -> Self {
         let unclean = setting(topic, defaults, UNCLEAN).is_some_and(|text| text.trim() == "true");
-        Self { brokers, min_in_sync: min_in_sync(topic, defaults), unclean }
+        Self { brokers, min_in_sync: min_in_sync(topic, defaults), unclean, excluded: None }
+    }
+
+    /// Returns the rules for a partition whose replica on `broker` is unusable.
+    pub(crate) fn without(&self, broker: NodeId) -> Self {
+        Self { excluded: Some(broker), ..*self }
     }
 
     pub(crate) fn may_lead(&self, id: NodeId) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| broker.may_lead())
+        self.excluded != Some(id) && self.brokers.get(&id).is_some_and(|broker| broker.may_lead())
     }
 
     fn is_unfenced(&self, id: NodeId) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| !broker.fenced)
+        self.excluded != Some(id) && self.brokers.get(&id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// The first replica among `members` that may lead.
+    /// The first replica among `members` that may lead. The search begins after an excluded broker, or two unusable
+    /// replicas would elect each other forever.
     fn first_of(&self, partition: &Partition, members: &[NodeId]) -> Option<NodeId> {
-        partition.replicas.iter().copied().find(|id| members.contains(id) && self.may_lead(*id))
+        let replicas = &partition.replicas;
+        let begin = replicas.iter().position(|id| Some(*id) == self.excluded).unwrap_or(0);
+        let mut in_turn = replicas.iter().skip(begin).chain(replicas.iter().take(begin)).copied();
+        in_turn.find(|id| members.contains(id) && self.may_lead(*id))
     }
 
     /// Creates a partition. The live replicas form the ISR, and the first of them leads. Returns `None` if none is

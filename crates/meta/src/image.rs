@@ -96,12 +96,24 @@ impl Broker {
     pub fn is_controller_only(&self) -> bool {
         self.endpoint(CONTROLLER_ONLY).is_some()
     }
+
+    /// Returns the absolute paths of the node's log directories, or none if it has only ever had one.
+    pub fn log_dirs(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.iter().filter_map(|endpoint| endpoint.listener.strip_prefix(LOG_DIR))
+    }
 }
 
 /// The listener name of [`Endpoint::controller_only`].
 const CONTROLLER_ONLY: &str = "controller-only";
+/// The prefix of the listener name of [`Endpoint::log_dir`].
+const LOG_DIR: &str = "log.dir:";
 
 impl Endpoint {
+    /// Returns the endpoint that registers a log directory. It is not an address.
+    pub fn log_dir(path: &str) -> Self {
+        Self { listener: format!("{LOG_DIR}{path}"), host: String::new(), port: 0 }
+    }
+
     /// Returns the endpoint that marks a registration as that of a dedicated controller. Like those of features, it is
     /// not an address.
     pub fn controller_only() -> Self {

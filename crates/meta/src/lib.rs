@@ -41,7 +41,9 @@ mod tokens;
 mod writer;
 
 pub use codec::CodecError;
-pub use command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, Reply};
+pub use command::{
+    AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault, Reply,
+};
 pub use diff::TopicChange;
 pub use error::MetaError;
 pub use features::{FEATURES, Feature, METADATA_LEVEL, feature_endpoints};

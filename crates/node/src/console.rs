@@ -144,9 +144,6 @@ pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> J
 
 fn figures(broker: &Broker) -> MetricsSample {
     let Traffic { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us } = broker.traffic();
-    let disk = rustix::fs::statvfs(broker.data_path()).map_or((0, 0), |disk| {
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        (bytes(disk.f_blocks.saturating_sub(disk.f_bavail)), bytes(disk.f_blocks))
-    });
+    let disk = broker.replicas().disk_usage();
     MetricsSample { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us, disk }
 }

@@ -238,6 +238,7 @@ pub(crate) fn read_peers(data_dir: &Path) -> Result<Vec<(NodeId, String)>, Start
 /// Returns whether the data directory contains partition logs.
 fn has_logs(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir.join("partitions")).is_ok_and(|mut logs| logs.next().is_some())
+        || chronik_log::FoundDirs::has_other_replicas(data_dir)
 }
 
 /// Returns whether the data directory has the cluster's metadata, which includes the other nodes' addresses.

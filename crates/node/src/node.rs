@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use chronik_base::Uuid;
 use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership};
 use chronik_config::{Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings};
-use chronik_log::{DataDir, RecoverySummary};
-use chronik_meta::NodeIdentity;
+use chronik_log::disk::OsDisk;
+use chronik_log::{DataDir, FoundDirs, RecoverySummary};
+use chronik_meta::{Endpoint, NodeIdentity};
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
 use chronik_search::Search;
@@ -118,6 +119,9 @@ impl Node {
         };
         let path =
             temp_dir.as_ref().map_or_else(|| PathBuf::from(&config.data_dir), |dir| dir.path().to_owned());
+        let others = settings.log_dirs().into_iter().skip(1).filter(|_| temp_dir.is_none());
+        let paths: Vec<PathBuf> = [path.clone()].into_iter().chain(others.map(PathBuf::from)).collect();
+        FoundDirs::check_paths(&paths)?;
         not_kafkas(&path)?;
         let durable = !config.ephemeral;
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
@@ -130,6 +134,12 @@ impl Node {
         if node_membership.is_bound() && secret.rejects_all_peers() {
             return Err(cluster_secret::missing());
         }
+        let (cluster, others) = (node_membership.identity.cluster_id.unwrap_or_default(), paths.get(1..));
+        let log_dirs = FoundDirs::find(data_dir, others.unwrap_or_default(), cluster, &OsDisk, &|path| {
+            DataDir::open(path)
+        })?;
+        let dir_endpoints: Vec<Endpoint> =
+            log_dirs.paths().iter().map(|path| Endpoint::log_dir(&path.to_string_lossy())).collect();
         let address_record = addresses::load(&path, &node_membership)?;
         let peer_handler = Arc::new(BrokerPeerHandler::default());
         let incarnation = random_uuid();
@@ -164,7 +174,8 @@ impl Node {
             .first()
             .cloned()
             .or_else(|| node_membership.peers.first().map(|(_, address)| address.clone()));
-        let endpoints = |node| endpoints(&config, node, &listeners, towards.as_deref());
+        let endpoints =
+            |node| [endpoints(&config, node, &listeners, towards.as_deref()), dir_endpoints.clone()].concat();
         if node_membership.join.is_some() {
             let wanted = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
             let addresses: Vec<String> = config.join.iter().map(ToString::to_string).collect();
@@ -193,7 +204,7 @@ impl Node {
         let followers: Vec<String> = config.replication_followers.iter().map(ToString::to_string).collect();
         let (broker, recovery) = Broker::start(BrokerOptions {
             settings: settings.clone(),
-            data_dir,
+            log_dirs,
             address,
             advertised,
             clock,

@@ -1,9 +1,9 @@
-//! Changes to the data directory of a node that is not running: `chronik cluster recover` and `new-id`.
+//! Changes to the data directory of a node that is not running: `chronik cluster recover`, `new-id` and `forget-dir`.
 
 use std::path::Path;
 
 use chronik_base::{Clock, Uuid};
-use chronik_log::DataDir;
+use chronik_log::{DataDir, FoundDirs};
 use chronik_meta::{IdentityRole, NodeIdentity};
 use chronik_quorum::{RecoveryOptions, StoredMetadata, read_metadata};
 
@@ -29,6 +29,7 @@ impl StoppedNode {
     /// A node runs on it, a newer version or Apache Kafka wrote it, or it has no identity or no metadata.
     pub fn open(path: &Path) -> Result<Self, StartError> {
         not_kafkas(path)?;
+        FoundDirs::check_paths(&[path.to_owned()])?;
         // Checked first, because the lock would leave a file in a wrong directory.
         identity_of(path)?;
         chronik_broker::check_log_exists(path).map_err(StartError::Unusable)?;
@@ -62,6 +63,14 @@ impl StoppedNode {
         chronik_quorum::recover(&chronik_quorum::QuorumDataDir::at(directory.path()), recovery)?;
         identity.role = IdentityRole::Voter;
         Ok(identity.write(directory.path(), true)?)
+    }
+
+    /// Gives up a log directory, and returns the number of replicas that are lost with it.
+    ///
+    /// # Errors
+    /// The node has no such directory, or the first cannot be written.
+    pub fn forget_dir(self, path: &Path) -> Result<usize, StartError> {
+        Ok(FoundDirs::forget(&self.directory, path)?)
     }
 
     /// Changes the cluster id and returns it. If no id is given, completes an interrupted change, or otherwise chooses

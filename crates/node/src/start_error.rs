@@ -5,7 +5,7 @@ use std::io;
 
 use chronik_broker::BrokerError;
 use chronik_files::FileError;
-use chronik_log::{LayoutError, LogError};
+use chronik_log::{DirError, LayoutError, LogError};
 use chronik_meta::IdentityError;
 use chronik_quorum::QuorumError;
 
@@ -149,6 +149,21 @@ impl From<LayoutError> for StartError {
     }
 }
 
+impl From<DirError> for StartError {
+    fn from(error: DirError) -> Self {
+        match error {
+            DirError::Layout(error) => error.into(),
+            DirError::Log(error) => BrokerError::Log(error).into(),
+            DirError::Invalid(_) | DirError::NotFirst(_) | DirError::Removed { .. } => {
+                StartError::Config(error.to_string())
+            }
+            DirError::Foreign { .. } | DirError::Conflict { .. } | DirError::CorruptTable(_) => {
+                StartError::Unusable(error.to_string())
+            }
+        }
+    }
+}
+
 impl From<FileError> for StartError {
     fn from(error: FileError) -> Self {
         LayoutError::from(error).into()
@@ -172,7 +187,11 @@ impl From<QuorumError> for StartError {
 
 impl From<BrokerError> for StartError {
     fn from(error: BrokerError) -> Self {
+        if let BrokerError::Dirs(error) = error {
+            return error.into();
+        }
         let is_newer = match &error {
+            BrokerError::Dirs(_) => false,
             BrokerError::Log(error) => matches!(error, LogError::Newer { .. }),
             BrokerError::Metadata(error) => error.is_newer(),
             BrokerError::Topics(_) => false,

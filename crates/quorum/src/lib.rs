@@ -65,7 +65,7 @@ pub use options::{
     ConnectionEvent, OnChange, OnRestart, QuorumMode, QuorumOptions, QuorumTiming, RegistrationOptions,
     Restart,
 };
-pub use plan::{is_cordoned, is_in_maintenance};
+pub use plan::{is_cordoned, is_dir_cordoned, is_in_maintenance};
 pub use quorum::{Quorum, QuorumError};
 pub use status::{ObserverFetchStatus, QuorumCounters, QuorumStatus, RaftNumbers, VoterReplicationStatus};
 pub use wire::WireError;

@@ -21,6 +21,7 @@ pub(crate) fn must_happen_once(command: &Command) -> bool {
             | Command::FenceBroker { .. }
             | Command::BeginShutdown { .. }
             | Command::YieldLeaderships { .. }
+            | Command::YieldPartitions { .. }
             | Command::AllocateProducerIds { .. }
             | Command::AlterPartition(_)
             | Command::ChangePartition(_)

@@ -1,17 +1,35 @@
 //! Plans the metadata leader's automatic changes: preferred leader elections and, for a standalone node with followers,
 //! a replica of every partition on every broker. These functions depend only on the image.
 
+use std::path::Path;
+
 use chronik_base::NodeId;
 use chronik_meta::{Command, Image, Partition, Topic};
 
 /// The maximum number of partitions changed per submission. More would delay later submissions.
 pub(crate) const PARTITIONS_MAX: usize = 200;
 
-/// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066). A node has one data directory, so any
-/// entry cordons all of it. A dedicated controller is always cordoned.
+/// Whether a broker must get no new replicas, because all of its log directories are cordoned (`cordoned.log.dirs`,
+/// KIP-1066). A dedicated controller is always cordoned.
 pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
-    image.broker(node).is_some_and(|broker| broker.is_controller_only())
-        || broker_setting(image, node, "cordoned.log.dirs").split(',').any(|entry| !entry.trim().is_empty())
+    let broker = image.broker(node);
+    // With one directory, which is not registered, any entry names it.
+    let mut dirs = broker.iter().flat_map(|broker| broker.log_dirs());
+    broker.is_some_and(|broker| broker.is_controller_only())
+        || cordoned_entries(image, node).next().is_some()
+            && dirs.all(|dir| is_dir_cordoned(image, node, Path::new(dir)))
+}
+
+/// Whether `cordoned.log.dirs` names the log directory with this absolute path.
+pub fn is_dir_cordoned(image: &Image, node: NodeId, dir: &Path) -> bool {
+    cordoned_entries(image, node).any(|entry| entry == "*" || Path::new(entry) == dir)
+}
+
+fn cordoned_entries(image: &Image, node: NodeId) -> impl Iterator<Item = &str> {
+    broker_setting(image, node, "cordoned.log.dirs")
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
 }
 
 /// Whether a broker must not lead partitions that another replica can lead (`maintenance.mode`).

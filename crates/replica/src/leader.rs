@@ -530,6 +530,11 @@ impl<T> Leader<T> {
         self.followers.iter_mut().for_each(|member| member.on_truncated(log_end));
     }
 
+    /// Returns the offset after the last append that has not been reported as failed.
+    pub fn appended_end(&self) -> i64 {
+        self.appended
+    }
+
     /// Returns true if the partition has other replicas.
     pub fn has_followers(&self) -> bool {
         !self.followers.is_empty()

@@ -32,6 +32,6 @@ pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, Partiti
 pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
 pub use stop::StopCheck;
-pub use storage::{DAMAGED_MAX, DamagedLog, StorageStatus};
+pub use storage::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;

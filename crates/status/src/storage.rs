@@ -20,6 +20,21 @@ pub struct StorageStatus {
     pub damaged: Vec<DamagedLog>,
     /// The number of omitted entries.
     pub damaged_left_out: u64,
+    /// The log directories, if there are several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<LogDirStatus>,
+}
+
+/// One of several log directories.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LogDirStatus {
+    /// The absolute path.
+    pub path: String,
+    /// Why the directory rejects writes; `None` if it accepts them.
+    pub problem: Option<String>,
+    /// The remedy for the problem.
+    pub remedy: Option<String>,
 }
 
 /// Corruption in the log of one replica.
@@ -41,9 +56,19 @@ pub struct DamagedLog {
 }
 
 impl StorageStatus {
-    /// Returns the problems for corrupt logs on `node`.
+    /// Returns the problems for corrupt logs and unusable log directories on `node`.
     pub(crate) fn damage(&self, node: NodeId) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.damaged.iter().map(|log| log.problem(node)).collect();
+        // With a remedy, the whole node is reported.
+        for dir in self.directories.iter().filter(|_| self.remedy.is_none()) {
+            problems.extend(dir.problem.as_ref().map(|problem| Problem {
+                severity: Severity::Failing,
+                kind: ProblemKind::NotReady,
+                what: format!("log directory {} of node {node} rejects writes: {problem}", dir.path),
+                action: dir.remedy.clone().unwrap_or_default(),
+                advice: Advice::RepairDisk,
+            }));
+        }
         if self.damaged_left_out > 0 {
             problems.push(Problem {
                 severity: Severity::AtRisk,

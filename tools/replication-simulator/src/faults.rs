@@ -1,7 +1,7 @@
 //! Injects and ends faults.
 
 use chronik_base::NodeId;
-use chronik_meta::Command;
+use chronik_meta::{Command, ReplicaFault};
 use chronik_replica::EpochLog;
 
 use crate::event::{Event, Origin, Process, Tp};
@@ -31,6 +31,7 @@ impl World {
                 let node = self.node_mut(*node);
                 node.disk += 1;
                 node.logs.clear();
+                node.absent.clear();
                 node.checkpoints.clear();
                 node.image = Default::default();
                 node.term = 0;
@@ -90,6 +91,24 @@ impl World {
                         QuorumRequest::Other,
                         vec![Command::YieldLeaderships { id: *node, epoch }],
                     );
+                }
+                ends(self, *ms);
+            }
+            Fault::FailedDir { node, partitions, fault: ReplicaFault::Unwritable, .. } => {
+                if !self.node(*node).paused {
+                    self.yield_partitions(*node, QuorumRequest::Other, ReplicaFault::Unwritable, partitions);
+                }
+            }
+            Fault::FailedDir { node, partitions, fault, ms } => {
+                self.stop(*node, false, true, 200);
+                let node = self.node_mut(*node);
+                for tp in partitions {
+                    if *fault == ReplicaFault::Lost {
+                        node.logs.remove(tp);
+                        node.checkpoints.remove(tp);
+                        node.absent.insert(*tp, *fault);
+                    }
+                    node.absent.entry(*tp).or_insert(*fault);
                 }
                 ends(self, *ms);
             }
@@ -154,6 +173,7 @@ impl World {
                 self.disturb(*node);
             }
             Fault::FullDisk { node, .. } => self.node_mut(*node).disk_full = false,
+            Fault::FailedDir { node, fault: ReplicaFault::Offline, .. } => self.mount_dirs(*node),
             _ => {}
         }
     }
@@ -169,6 +189,7 @@ impl World {
         self.quorum.late.clear();
         self.quorum_up(true);
         for id in 1..=self.plan.nodes {
+            self.mount_dirs(id);
             let node = self.node_mut(id);
             node.disk_slow = false;
             node.disk_full = false;
@@ -177,6 +198,32 @@ impl World {
             }
             self.disturb(id);
             self.start(id);
+        }
+    }
+
+    /// Restarts a node with its offline directories, if it has any.
+    fn mount_dirs(&mut self, id: NodeId) {
+        if self.node(id).absent.values().any(|fault| *fault == ReplicaFault::Offline) {
+            self.stop(id, true, false, 100);
+            self.node_mut(id).absent.retain(|_, fault| *fault == ReplicaFault::Lost);
+        }
+    }
+
+    /// Submits [`Command::YieldPartitions`], if the node is registered.
+    pub(crate) fn yield_partitions(
+        &mut self,
+        id: NodeId,
+        what: QuorumRequest,
+        fault: ReplicaFault,
+        tps: &[Tp],
+    ) {
+        if let Some(epoch) = self.node(id).broker_epoch {
+            let partitions = tps.iter().map(|tp| (topic_id(tp.topic), tp.index)).collect();
+            self.request_from_quorum(
+                id,
+                what,
+                vec![Command::YieldPartitions { id, epoch, fault, partitions }],
+            );
         }
     }
 

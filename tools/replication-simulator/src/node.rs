@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_coordinator::{GroupCoordinator, WriteToken};
-use chronik_meta::{BrokerHeartbeat, Command, Image, Partition, Reply as MetaReply, Results};
+use chronik_meta::{BrokerHeartbeat, Command, Image, Partition, ReplicaFault, Reply as MetaReply, Results};
 use chronik_replica::{Follower, Leader, ProposalFailure, StreamId};
 
 use crate::event::{ClientAttempt, Connection, Event, NodeEvent, Origin, Process, Tp};
@@ -72,8 +72,14 @@ pub(crate) struct Following {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum QuorumRequest {
     Register,
-    Isr { tp: Tp, epoch: i32, partition_epoch: i32 },
+    Isr {
+        tp: Tp,
+        epoch: i32,
+        partition_epoch: i32,
+    },
     ProducerId,
+    /// Reports a replica whose log directory is offline or lost.
+    Absent(Tp, ReplicaFault),
     Other,
 }
 
@@ -101,6 +107,8 @@ pub(crate) struct Node {
     pub(crate) checkpoints: BTreeMap<Tp, i64>,
     /// Incremented when the disk is lost.
     pub(crate) disk: u32,
+    /// The replicas whose log directory is offline or lost.
+    pub(crate) absent: BTreeMap<Tp, ReplicaFault>,
     pub(crate) disk_slow: bool,
     pub(crate) disk_full: bool,
     pub(crate) clock_jump_ms: i64,
@@ -141,6 +149,7 @@ impl Node {
             logs: BTreeMap::new(),
             checkpoints: BTreeMap::new(),
             disk: 0,
+            absent: BTreeMap::new(),
             disk_slow: false,
             disk_full: false,
             clock_jump_ms: 0,
@@ -260,6 +269,7 @@ impl World {
         let process = self.process(id);
         self.schedule.at(self.now + TICK_US, Event::Node(process, NodeEvent::Tick));
         self.keep_session(id);
+        self.report_absent(id);
         let now = self.now;
         let pending = &mut self.node_mut(id).pending;
         let late: Vec<u64> =
@@ -306,6 +316,22 @@ impl World {
         }
     }
 
+    /// Keeps the metadata from relying on replicas whose log directory is offline or lost.
+    fn report_absent(&mut self, id: NodeId) {
+        for (tp, fault) in self.node(id).absent.clone() {
+            let node = self.node(id);
+            let is_relied_on =
+                node.partition(tp).is_some_and(|state| state.leader != -1 && state.isr.contains(&id));
+            let is_pending = node
+                .pending
+                .values()
+                .any(|(pending, _)| matches!(pending, QuorumRequest::Absent(of, _) if *of == tp));
+            if !is_pending && (is_relied_on || fault == ReplicaFault::Lost) {
+                self.yield_partitions(id, QuorumRequest::Absent(tp, fault), fault, &[tp]);
+            }
+        }
+    }
+
     fn keep_session(&mut self, id: NodeId) {
         let process = self.process(id);
         let node = self.node_mut(id);
@@ -323,7 +349,7 @@ impl World {
             let command = Command::RegisterBroker {
                 id,
                 rack: None,
-                endpoints: Vec::new(),
+                endpoints: chronik_meta::feature_endpoints().take(1).collect(),
                 incarnation: Uuid(incarnation),
                 directory: Uuid(directory),
             };
@@ -379,6 +405,10 @@ impl World {
                 }
                 (QuorumRequest::ProducerId, Some(Ok(MetaReply::ProducerIds { first, .. }))) => {
                     self.on_new_producer_id(id, Ok(*first));
+                }
+                (QuorumRequest::Absent(tp, ReplicaFault::Lost), Some(Ok(_))) => {
+                    self.node_mut(id).absent.remove(&tp);
+                    self.follow_metadata(id, tp);
                 }
                 (QuorumRequest::Isr { .. }, Some(Err(_))) => {
                     self.proposal_failed(id, pending, ProposalFailure::Refused);

@@ -2,6 +2,7 @@
 //! fewer faults.
 
 use chronik_base::NodeId;
+use chronik_meta::ReplicaFault;
 
 use crate::event::Tp;
 use crate::rng::Rng;
@@ -112,6 +113,17 @@ pub enum Fault {
         /// The node.
         node: NodeId,
         /// The duration, in milliseconds.
+        ms: u64,
+    },
+    /// One of a node's log directories fails. If it is offline or lost, the node restarts without it.
+    FailedDir {
+        /// The node.
+        node: NodeId,
+        /// The partitions in the directory.
+        partitions: Vec<Tp>,
+        /// What becomes of their replicas.
+        fault: ReplicaFault,
+        /// The time until the node restarts with a directory that was offline, in milliseconds.
         ms: u64,
     },
     /// The wall clock jumps.
@@ -285,6 +297,7 @@ impl Plan {
             }
             at += rng.about(pace);
         }
+        plan.fail_dirs(&mut Rng::new(seed, 10));
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
     }
@@ -302,6 +315,21 @@ impl Plan {
         }
         let count = self.topics.get(usize::from(topic)).map_or(1, Vec::len);
         Tp { topic, index: rng.below(count as u64) as i32 }
+    }
+
+    /// Fails log directories in a third of all histories.
+    fn fail_dirs(&mut self, rng: &mut Rng) {
+        for _ in 0..if rng.chance(333) { rng.between(1, 4) } else { 0 } {
+            let node = rng.between(1, self.nodes as u64) as NodeId;
+            let partitions = (0..3).map(|_| self.partition(rng)).collect();
+            let fault = match rng.below(4) {
+                0 => ReplicaFault::Unwritable,
+                1 => ReplicaFault::Lost,
+                _ => ReplicaFault::Offline,
+            };
+            let at = rng.between(1_500_000, self.heal_us - 1);
+            self.faults.push((at, Fault::FailedDir { node, partitions, fault, ms: rng.about(2_500) }));
+        }
     }
 
     fn coup(&mut self, rng: &mut Rng, at: u64) {

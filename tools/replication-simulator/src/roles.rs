@@ -24,6 +24,10 @@ impl World {
             let node = self.node_mut(id);
             node.logs.remove(&tp);
             node.checkpoints.remove(&tp);
+            node.absent.remove(&tp);
+            return;
+        }
+        if node.absent.contains_key(&tp) {
             return;
         }
         let epoch = partition.leader_epoch;

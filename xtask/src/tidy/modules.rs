@@ -115,8 +115,25 @@ const LOG: DependencyTable = &[
         ],
     ),
     (
+        "directories",
+        &[
+            "disk",
+            "error",
+            "housekeeping",
+            "ids",
+            "layout",
+            "listener",
+            "manager",
+            "options",
+            "partition",
+            "storage",
+            "summary",
+        ],
+    ),
+    (
         "offline",
         &[
+            "directories",
             "error",
             "housekeeping",
             "ids",

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use std::path::Path;
+
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{
     AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_group, validate_topic,
@@ -162,7 +164,18 @@ impl<'a> ConfigTarget<'a> {
                     ));
                 }
                 ("cordoned.log.dirs", Some(value), ConfigTarget::Node(id)) if value.trim() != "*" => {
-                    // Only the broker itself knows its directory. Kafka's clients send the request there.
+                    let dirs: Vec<&str> =
+                        image.broker(id).into_iter().flat_map(|broker| broker.log_dirs()).collect();
+                    if !dirs.is_empty() {
+                        let is_known =
+                            |entry: &str| dirs.iter().any(|dir| Path::new(dir) == Path::new(entry));
+                        if value.split(',').map(str::trim).all(|entry| entry.is_empty() || is_known(entry)) {
+                            continue;
+                        }
+                        let dirs = dirs.join(", ");
+                        return Err(format!("cordoned.log.dirs of broker {id} must be *, or among {dirs}."));
+                    }
+                    // Only the broker itself knows a single directory. Kafka's clients send the request there.
                     let node = &administration.node;
                     let own = std::path::absolute(&node.data_path).ok().filter(|_| id == node.id);
                     let is_own = |entry: &str| own.is_some() && std::path::absolute(entry).ok() == own;

@@ -209,8 +209,8 @@ serve! {
     DeleteAcls 1..=3, p31_delete_acls(administration), cluster Alter, recorded;
     DescribeConfigs 1..=4, p32_describe_configs(administration), each, unrecorded;
     AlterConfigs 0..=2, p33_alter_configs(administration), each, recorded;
-    AlterReplicaLogDirs 1..=2, p34_alter_replica_log_dirs(node, replicas), cluster Alter, unrecorded;
-    DescribeLogDirs 1..=5, p35_describe_log_dirs(node, metadata, replicas), cluster Describe, unrecorded;
+    AlterReplicaLogDirs 1..=2, p34_alter_replica_log_dirs(replicas), cluster Alter, recorded;
+    DescribeLogDirs 1..=5, p35_describe_log_dirs(metadata, replicas), cluster Describe, unrecorded;
     SaslAuthenticate 0..=2, p36_sasl_authenticate(access), anyone, unrecorded;
     CreatePartitions 0..=3, p37_create_partitions(administration, quotas), each, recorded;
     CreateDelegationToken 0..=3, p38_create_delegation_token(tokens), each, recorded;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_log::{AppendError, PartitionLog};
+use chronik_log::{AppendError, LogDirs};
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -94,7 +94,7 @@ async fn once_durable(
 ) -> DeleteRecordsResponse {
     let keys: Vec<_> = deleted.iter().map(|partition| partition.key()).collect();
     let logs: Vec<_> = deleted.iter().map(|partition| partition.log.clone()).collect();
-    let flush = tokio::task::spawn_blocking(move || PartitionLog::flush_log_starts(&logs));
+    let flush = tokio::task::spawn_blocking(move || LogDirs::flush_log_starts(logs));
     let (failed, error): (HashSet<_>, _) = match tokio::time::timeout(FLUSH_WAIT_MAX, flush).await {
         Ok(Ok(failed)) => (failed.into_iter().collect(), ErrorCode::KafkaStorageError),
         _ => (keys.iter().copied().collect(), ErrorCode::RequestTimedOut),

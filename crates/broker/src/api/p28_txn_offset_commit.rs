@@ -96,7 +96,7 @@ async fn commit_offsets(
     let producer = join.producer;
     // Offset records have no sequence number.
     let version = if joins { 2 } else { 0 };
-    let guard = shard.partition.log.begin_verification(producer.id, producer.epoch, -1, version);
+    let guard = shard.partition.begin_verification(producer.id, producer.epoch, -1, version);
     if let Some(guard) = guard {
         join.partitions = vec![TopicPartition::new(OFFSETS_TOPIC, partition)];
         let joined = transactions.join(join, joins).await;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
-use chronik_log::PartitionKey;
+use chronik_log::{PartitionKey, StorageState};
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
@@ -19,7 +19,7 @@ const WARM_UP_INTERVALS: f64 = 2.0;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct NodeUsage {
-    /// The size of the file system; 0 if it is unknown.
+    /// The size of the file systems; 0 if it is unknown.
     pub(super) disk_bytes: u64,
     pub(super) disk_used_bytes: u64,
     pub(super) rejects_writes: bool,
@@ -93,11 +93,8 @@ impl Meters {
                 topics.push((topic.id.0, usages));
             }
         }
-        let (disk_bytes, available) = rustix::fs::statvfs(&node.data_path).map_or((0, 0), |disk| {
-            (disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize))
-        });
-        let (disk_used_bytes, rejects_writes) =
-            (disk_bytes.saturating_sub(available), !replicas.storage.takes_writes());
+        let (disk_used_bytes, disk_bytes) = replicas.disk_usage();
+        let rejects_writes = replicas.storage_state() != StorageState::Writable;
         NodeUsage { disk_bytes, disk_used_bytes, rejects_writes, topics }
     }
 }

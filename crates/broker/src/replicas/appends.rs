@@ -176,6 +176,19 @@ impl Partition {
         })
     }
 
+    /// See [`chronik_log::PartitionLog::begin_verification`]. The role's lock keeps the guard from being left in a log
+    /// that is being replaced.
+    pub(crate) fn begin_verification(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        sequence: i32,
+        version: i16,
+    ) -> Option<VerificationGuard> {
+        let _role = self.role.lock();
+        self.log.begin_verification(producer_id, producer_epoch, sequence, version)
+    }
+
     /// Like [`Partition::append`], for a transactional batch. A transaction's first batch here needs a verification
     /// guard: see [`chronik_log::PartitionLog::begin_verification`].
     pub(crate) fn append_transactional(
@@ -245,7 +258,7 @@ impl Partition {
     ) -> Result<T, PartitionAppendError> {
         // Write completions take the same lock, so an append is never acknowledged or failed before its waiter is
         // queued.
-        let mut state = self.role.lock();
+        let mut state = self.lock_for_log();
         let led = match &mut state.role {
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
                 // This includes `acks=1`: the record would be truncated when this node learns of its successor.

@@ -1,7 +1,7 @@
 //! Replica metrics. The handles are typed, so the hot path never looks anything up by name.
 
 use chronik_base::NodeId;
-use chronik_log::{LogStats, StorageState};
+use chronik_log::{LogDir, LogDirs, LogStats, StorageState};
 use chronik_meta::TopicChange;
 use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_replica::WaitCause;
@@ -100,7 +100,7 @@ impl ReplicaCounters {
     }
 
     /// Writes these counters and the log's current statistics.
-    pub(super) fn write(&self, log: &LogStats, storage: Option<&StorageState>, page: &mut MetricsPage) {
+    pub(super) fn write(&self, log: &LogStats, storage: &StorageState, page: &mut MetricsPage) {
         for (family, counter) in [
             (&families::APPENDED_BATCHES, &self.appended_batches),
             (&families::APPENDED_RECORDS, &self.appended_records),
@@ -126,7 +126,7 @@ impl ReplicaCounters {
     }
 }
 
-fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut MetricsPage) {
+fn write_log(log: &LogStats, storage: &StorageState, page: &mut MetricsPage) {
     let seconds = |us: u64| us as f64 / 1e6;
     page.value(&families::LOG_JOURNAL, log.journal_bytes);
     page.value(&families::LOG_SEGMENTS, log.segment_bytes);
@@ -145,13 +145,38 @@ fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut MetricsP
     page.value(&families::LOG_SCRUBBED, log.scrubbed_bytes);
     page.value(&families::LOG_SCRUB_PASSES, log.scrub_passes);
     page.value(&families::LOG_SCRUB_DAMAGE, log.scrub_damaged_ranges);
+    page.lines(&families::STORAGE_STATE, states(storage).map(|(state, value)| ([state], value)));
+}
+
+fn states(storage: &StorageState) -> [(&'static str, f64); 3] {
     let now = match storage {
-        None | Some(StorageState::Writable) => "writable",
-        Some(StorageState::Full) => "full",
-        Some(StorageState::Poisoned(_)) => "failed",
+        StorageState::Writable => "writable",
+        StorageState::Full => "full",
+        StorageState::Poisoned(_) => "failed",
     };
-    let states = ["writable", "full", "failed"].map(|state| ([state], f64::from(u8::from(state == now))));
-    page.lines(&families::STORAGE_STATE, states);
+    ["writable", "full", "failed"].map(|state| (state, f64::from(u8::from(state == now))))
+}
+
+/// Writes the series of each log directory, if there are several.
+pub(super) fn write_dirs(log: &LogDirs, page: &mut MetricsPage) {
+    let dirs = if log.all().len() > 1 { log.all() } else { &[] };
+    let name = |dir: &LogDir| dir.path().display().to_string();
+    let of_dir =
+        |dir| states(&LogDir::state(dir)).map(|(state, value)| ([name(dir), state.to_owned()], value));
+    page.lines(&families::LOG_DIR_STATE, dirs.iter().flat_map(of_dir));
+    let mut each = |family, value: fn(&LogDir, &LogStats) -> Option<f64>| {
+        page.lines(
+            family,
+            dirs.iter().filter_map(|dir| Some(([name(dir)], value(dir, &dir.manager()?.stats())?))),
+        );
+    };
+    each(&families::LOG_DIR_SIZE, |dir, _| dir.space().map(|(_, size, _)| size as f64));
+    each(&families::LOG_DIR_FREE, |dir, _| dir.space().map(|(.., free)| free as f64));
+    each(&families::LOG_DIR_LOGS, |_, stats| Some(stats.partitions as f64));
+    each(&families::LOG_DIR_APPENDED, |_, stats| Some(stats.appended_bytes as f64));
+    each(&families::LOG_DIR_FLUSHES, |_, stats| Some(stats.flushes as f64));
+    each(&families::LOG_DIR_FLUSH_TIME, |_, stats| Some(stats.flush_us as f64 / 1e6));
+    page.value(&families::LOG_DIR_MOVES, log.moves().len());
 }
 
 /// Returns how many partitions led by `node` had their ISR shrink, and how many had it expand.

@@ -43,6 +43,7 @@ impl Replicas {
         let mut logs = self.log.partitions();
         logs.retain(|log| log.log_end_offset() > 0);
         logs.iter().for_each(|log| self.lost.suspect(log.key()));
+        self.log.absent().into_iter().for_each(|key| self.lost.suspect(key));
         self.checkpoint_high_watermarks()?;
         tracing::warn!(
             replicas = logs.len(),

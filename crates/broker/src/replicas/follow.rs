@@ -44,8 +44,8 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
         match partition.on_subscription_response(stream, response, &mut wakers) {
             Ok(FollowerAction::Stream) => {
                 if partition.log.flushed_offset() < partition.log.log_end_offset() {
-                    replicas.log.request_flush();
-                    replicas.log.kick();
+                    replicas.request_flush();
+                    replicas.write();
                 }
                 partition.acknowledge_flushed(replicas);
             }
@@ -178,7 +178,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
     match partition.append_from_leader(&append, batches, &mut wakers) {
         // No request waits for these. The frame that reaches the high watermark fsyncs all of them.
         Ok(()) if append.is_history() => {}
-        Ok(()) if head.flush => replicas.log.request_flush(),
+        Ok(()) if head.flush => replicas.request_flush(),
         Ok(()) if !partition.watchers.is_empty() && partition.has_unflushed() => {
             replicas.request_leader_flush(&partition);
         }
@@ -207,10 +207,10 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
 pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     let mut wakers = Wakers::default();
     let mut later = Vec::new();
-    let is_full = replicas.storage.is_full();
+    let has_trouble = replicas.storage.has_trouble();
     for marks in wire::decode_marks(payload)? {
         let Some(partition) = replicas.hosted(marks.key) else { continue };
-        if is_full && partition.delete_while_idle(&marks) {
+        if has_trouble && replicas.is_full(&partition) && partition.delete_while_idle(&marks) {
             continue;
         }
         // Updates from a stream that has ended are ignored.
@@ -227,7 +227,7 @@ pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<()
 /// Handles the leader's request to fsync the records that it sent.
 pub(super) fn on_flush(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     wire::decode_stream_keys(wire::FLUSH, payload)?;
-    replicas.log.request_flush();
+    replicas.request_flush();
     Ok(())
 }
 
@@ -330,7 +330,7 @@ impl Partition {
         response: SubscriptionResponse,
         wakers: &mut Wakers,
     ) -> Result<FollowerAction, FollowerError> {
-        let (action, _) = self.change(wakers, |state, _| {
+        let (action, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
@@ -385,7 +385,7 @@ impl Partition {
         batches: Bytes,
         wakers: &mut Wakers,
     ) -> Result<(), FollowError> {
-        let (taken, _) = self.change(wakers, |state, _| {
+        let (taken, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
             follower.on_append(append)?;
             // Large batches are sent from files. If the leader is replaced and truncates its log before they are sent,

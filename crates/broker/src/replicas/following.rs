@@ -110,8 +110,7 @@ impl Subscriptions {
             return pending;
         };
         // If a leader added this replica to the ISR, its producers would wait for a disk that rejects writes.
-        let takes_writes = replicas.storage.takes_writes();
-        let is_unable = |partition: Arc<Partition>| !(takes_writes || partition.log.is_using_reserve());
+        let is_unable = |partition: Arc<Partition>| !replicas.can_write(&partition);
         let (mut later, pending): (Vec<_>, Vec<_>) =
             pending.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
         if !later.is_empty() {

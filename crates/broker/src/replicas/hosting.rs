@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
-use chronik_log::{LogError, PartitionKey};
+use chronik_log::{DirChoice, LogError, PartitionKey};
 use chronik_meta::{Image, TopicChange};
 use chronik_protocol::Str;
 
@@ -111,15 +111,20 @@ impl Replicas {
                 let image = replicas.metadata.hold_still();
                 let Some(state) = image.topic_by_id(&topic) else { return };
                 let missing: Vec<i32> = missing.into_iter().map(|(index, _)| index).collect();
-                let still = replicas.host(&image, state, &missing);
-                if is_internal(&state.name) && still.len() < missing.len() {
-                    replicas.notify_internal_topic_changed();
-                }
-                if !still.is_empty() {
-                    replicas.open_later(topic, still);
-                }
+                replicas.host_again(&image, state, &missing);
             });
         });
+    }
+
+    /// Opens partitions without a metadata change. The caller holds the applied image still.
+    pub(super) fn host_again(self: &Arc<Self>, image: &Image, topic: &chronik_meta::Topic, indexes: &[i32]) {
+        let missing = self.host(image, topic, indexes);
+        if is_internal(&topic.name) && missing.len() < indexes.len() {
+            self.notify_internal_topic_changed();
+        }
+        if !missing.is_empty() {
+            self.open_later(topic.id, missing);
+        }
     }
 
     /// Reconciles the `changed` partitions of a topic with the metadata: opens, leads, follows or drops them. Returns
@@ -136,23 +141,34 @@ impl Replicas {
         let mut partitions: Vec<Option<Arc<Partition>>> =
             (0..count).map(|index| known.as_ref().and_then(|known| known.hosted(index)).cloned()).collect();
         let (mut roles, mut left, mut missing) = (Vec::new(), Vec::new(), Vec::new());
-        let mut shared = None;
+        let (mut shared, cordoned) = (None, self.cordoned_dirs(image));
         for (index, state) in changed.iter().filter_map(|&index| Some((index, topic.partitions.get(index)?)))
         {
             let Some(place) = usize::try_from(index).ok().and_then(|index| partitions.get_mut(index)) else {
                 continue;
             };
+            let key = PartitionKey { topic_id: topic.id, partition: index };
             if !state.replicas.contains(&self.node.id) {
+                if self.absent.remove(&key) {
+                    self.forget_log(&key);
+                }
                 left.extend(place.take());
                 continue;
             }
             let partition = match place {
                 Some(partition) => partition.clone(),
                 None => {
+                    if let Some(absence) = self.log.absence(&key) {
+                        self.absent.note(key, absence);
+                        continue;
+                    }
                     let settings = shared.clone().unwrap_or_else(|| self.settings_of(topic));
                     shared = (!settings.has_jitter).then(|| settings.clone());
-                    let key = PartitionKey { topic_id: topic.id, partition: index };
-                    let log = match self.log.create_partition(key, settings.log_options.clone()) {
+                    let choice = DirChoice {
+                        preferred: self.moves.preferred.lock().remove(&key),
+                        cordoned: &cordoned,
+                    };
+                    let log = match self.log.create_partition(key, settings.log_options.clone(), choice) {
                         Ok(log) => log,
                         Err(error) => {
                             missing.push((index, error));
@@ -170,6 +186,16 @@ impl Replicas {
                 }
             };
             roles.push((partition, state));
+        }
+        if let Err((keys, error)) = self.log.persist_new() {
+            for (partition, _) in roles.extract_if(.., |(partition, _)| keys.contains(&partition.key())) {
+                if let Some(place) =
+                    usize::try_from(partition.index).ok().and_then(|at| partitions.get_mut(at))
+                {
+                    *place = None;
+                }
+                missing.push((partition.index, LogError::Refused(error.clone())));
+            }
         }
         self.topics.put(Topic::new(name, topic.id, partitions));
         let context = self.role_context(image);
@@ -201,8 +227,8 @@ impl Replicas {
                 let is_connected = |node| self.peers.inbound_link(node).is_some();
                 partition.look_for_followers(self.node.now_ms(), is_connected);
                 if partition.has_unflushed() {
-                    self.log.request_flush();
-                    self.log.kick();
+                    self.request_flush();
+                    self.write();
                 }
             }
             RoleChange::Follows => self.following.want(partition.key()),
@@ -258,6 +284,8 @@ impl Replicas {
 
     fn drop_topic(&self, id: TopicId) {
         let Some(topic) = self.topics.remove(id) else { return };
+        self.absent.of_topic(id).iter().for_each(|key| self.forget_log(key));
+        self.moves.preferred.lock().retain(|key, _| key.topic_id != id);
         let mut wakers = Wakers::default();
         for partition in topic.partitions() {
             if let Err(error) = self.log.delete_partition(&partition.key()) {
@@ -280,14 +308,11 @@ impl Replicas {
         let work = tokio::task::spawn_blocking(move || {
             let _no_change_meanwhile = self.metadata.hold_still();
             let image = self.metadata.image();
-            for log in self.log.partitions() {
-                let key = log.key();
+            for key in self.log.partitions().iter().map(|log| log.key()).chain(self.log.absent()) {
                 let partition =
                     image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
-                if !partition.is_some_and(|partition| partition.replicas.contains(&self.node.id))
-                    && let Err(error) = self.log.delete_partition(&key)
-                {
-                    tracing::error!(%key, %error, "failed to delete stray log");
+                if !partition.is_some_and(|partition| partition.replicas.contains(&self.node.id)) {
+                    self.forget_log(&key);
                 }
             }
         });

@@ -234,6 +234,9 @@ impl Replicas {
                 next.insert(key, mark);
             }
         }
+        for key in self.log.absent() {
+            next.extend(self.lost.marks.lock().get(&key).map(|mark| (key, *mark)));
+        }
         if next != *written {
             // An fsync would delay those of the log, and only a suspect must not be forgotten.
             let fsync = next.values().any(|mark| mark.is_suspect);

@@ -4,10 +4,12 @@
 //! machines of `chronik_replica`, the connections of `chronik_peer` and the storage of `chronik_log`. Other components
 //! use it through [`Replicas`], [`TopicRegistry`] and [`Partition`].
 
+mod absent;
 mod appends;
 mod balancing;
 mod committed;
 mod counters;
+mod current_log;
 mod diverged;
 mod feed;
 mod fetch_wait;
@@ -21,6 +23,7 @@ mod marks;
 #[cfg(test)]
 mod message_tests;
 mod messages;
+mod moves;
 mod partition;
 #[cfg(test)]
 mod partition_tests;
@@ -37,7 +40,7 @@ mod waits;
 mod wire;
 mod yielding;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -47,16 +50,18 @@ use chronik_base::Clock;
 use chronik_config::{Flush, NodeConfig};
 use chronik_log::disk::OsDisk;
 use chronik_log::{
-    AppendError, CleanerOptions, DataDir, FlushMode, LogError, LogManager, LogOptions, ProducerInfo,
-    RecoverySummary, ScrubberOptions, Shortage,
+    AppendError, CleanerOptions, DirError, DirOptions, DirOwner, FlushMode, FoundDirs, LogDirs, LogError,
+    LogManager, LogOptions, ProducerInfo, RecoverySummary, ScrubberOptions, Shortage,
 };
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::settings::{Dynamic, NodeSettings};
+use crate::util::random;
+use absent::AbsentReplicas;
 use balancing::Balancing;
 use feed::Feed;
 use following::Subscriptions;
@@ -64,6 +69,7 @@ use isr::IsrChanges;
 use lost::LostRecords;
 pub use lost::check_log_exists;
 use marks::OffsetPropagator;
+use moves::Moves;
 use repair::Repairs;
 use storage::Storage;
 use throttle::ReplicationThrottle;
@@ -91,12 +97,14 @@ pub struct Replicas {
     pub(crate) counters: ReplicaCounters,
     pub(crate) consumer_reader: Arc<LogReader>,
     follower_reader: Arc<LogReader>,
-    pub(crate) storage: Arc<Storage>,
+    pub(crate) log: LogDirs,
+    storage: Arc<Storage>,
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
     peers: Peers,
-    log: Arc<LogManager>,
+    absent: AbsentReplicas,
+    moves: Moves,
     following: Subscriptions,
     isr: IsrChanges,
     throttle: ReplicationThrottle,
@@ -108,8 +116,8 @@ pub struct Replicas {
     /// Set while the metadata is replayed from the beginning alongside existing logs. An old image must not delete a
     /// log that the current one assigns here, so no replica is opened before the image has this process's registration.
     awaits_registration: AtomicBool,
-    /// Held while leaderships are yielded because of a corrupt log, and for a pause afterwards.
-    yielding: Arc<tokio::sync::Mutex<()>>,
+    /// The log directories that have a task that yields their leaderships.
+    yielding_dirs: Mutex<BTreeSet<usize>>,
     /// The followers' feeds, by connection id.
     feeds: RwLock<HashMap<u64, Arc<Feed>>>,
     watchers: RwLock<Vec<Weak<dyn TopicWatcher>>>,
@@ -127,17 +135,18 @@ pub(crate) trait TopicWatcher: Send + Sync {
 
 /// The node's log, opened and recovered.
 pub(crate) struct OpenLog {
-    log: Arc<LogManager>,
+    log: LogDirs,
     storage: Arc<Storage>,
 }
 
 impl OpenLog {
-    /// Opens and recovers the log in the data directory.
+    /// Opens and recovers the logs in all directories.
     pub(crate) fn open(
-        data_dir: DataDir,
+        dirs: FoundDirs,
+        owner: DirOwner,
         config: &NodeConfig,
         clock: Arc<dyn Clock>,
-    ) -> Result<(Self, RecoverySummary), LogError> {
+    ) -> Result<(Self, RecoverySummary), DirError> {
         let storage = Arc::new(Storage::default());
         let options = LogOptions {
             flush: match config.flush {
@@ -157,10 +166,20 @@ impl OpenLog {
             keeps_reserve: true,
             ..LogOptions::default()
         };
-        let (log, recovery) = LogManager::open(data_dir, Arc::new(OsDisk), clock, options, storage.clone())?;
-        log.set_cleaner(cleaner_options(config));
+        let (log, recovery) = LogDirs::open(
+            dirs,
+            DirOptions {
+                disk: Arc::new(OsDisk),
+                clock,
+                log: options,
+                listener: storage.clone(),
+                owner,
+                new_id: &random::uuid,
+            },
+        )?;
+        log.set_cleaner(&cleaner_options(config));
         log.set_max_producer_ids(config.max_producer_ids_per_node);
-        log.set_scrubber(scrubber_options(config));
+        log.set_scrubber(&scrubber_options(config));
         Ok((Self { log, storage }, recovery))
     }
 }
@@ -175,7 +194,8 @@ impl Replicas {
         peers: Peers,
     ) -> Arc<Self> {
         let is_replaying = metadata.quorum().is_repairing()
-            || metadata.image().offset() == 0 && !opened.log.partitions().is_empty();
+            || metadata.image().offset() == 0
+                && !(opened.log.partitions().is_empty() && opened.log.absent().is_empty());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
             awaits_registration: is_replaying.into(),
@@ -186,6 +206,8 @@ impl Replicas {
             storage: opened.storage,
             balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
             throttle: ReplicationThrottle::new(throttle_rate(&settings.fixed)),
+            absent: AbsentReplicas::default(),
+            moves: Moves::new(move_rate(&settings.fixed)),
             node,
             settings,
             metadata,
@@ -196,7 +218,7 @@ impl Replicas {
             marks: OffsetPropagator::default(),
             waits: Waits::default(),
             repairs: Repairs::default(),
-            yielding: Arc::default(),
+            yielding_dirs: Mutex::default(),
             feeds: RwLock::default(),
             watchers: RwLock::default(),
             runtime: tokio::runtime::Handle::current(),
@@ -212,13 +234,15 @@ impl Replicas {
         self.runtime.spawn(OffsetPropagator::run(Arc::downgrade(self)));
         self.runtime.spawn(Waits::run(Arc::downgrade(self)));
         self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
+        self.runtime.spawn(AbsentReplicas::run(Arc::downgrade(self)));
+        self.runtime.spawn(Moves::run(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());
         }
         // The log reported this before there was a listener.
-        if self.storage.is_full() {
-            self.yield_while_full();
+        if self.storage.has_trouble() {
+            self.yield_while_unwritable();
         }
     }
 
@@ -237,63 +261,72 @@ impl Replicas {
         let now = self.settings.now();
         self.balancing.throttle.set_rate(now.config.balancer_throttle_bytes_per_sec);
         self.throttle.set_rate(throttle_rate(&now.config));
+        self.moves.throttle.set_rate(move_rate(&now.config));
         self.log.set_max_producer_ids(now.config.max_producer_ids_per_node);
         if cleaner_options(&now.config) != cleaner_options(&before.config) {
-            self.log.set_cleaner(cleaner_options(&now.config));
+            self.log.set_cleaner(&cleaner_options(&now.config));
         }
-        self.log.set_scrubber(scrubber_options(&now.config));
+        self.log.set_scrubber(&scrubber_options(&now.config));
     }
 
-    /// Returns the resource that the full disk has run out of.
+    /// Returns the resource that the first full disk has run out of.
     pub(crate) fn shortage(&self) -> Shortage {
-        self.log.shortage().unwrap_or_default()
+        self.log.managers().iter().find_map(|log| log.shortage()).unwrap_or_default()
     }
 
     /// Starts writing all pending appends. Call it once for all requests of one socket read.
     pub(crate) fn write(&self) {
-        self.log.kick();
+        self.log.managers().iter().for_each(|log| log.kick());
     }
 
     /// Like `write`, for callers that hold no lock: a small amount is written inline. A single-threaded runtime never
     /// writes inline, since a write may block on disk.
     pub(crate) fn write_little(&self) {
-        if self.runtime.metrics().num_workers() > 1 { self.log.write_little() } else { self.log.kick() }
+        if self.runtime.metrics().num_workers() > 1 {
+            self.log.managers().iter().for_each(|log| log.write_little())
+        } else {
+            self.write()
+        }
     }
 
     /// Makes the next [`Replicas::write`] request an fsync.
     pub(crate) fn request_flush(&self) {
-        self.log.request_flush();
+        self.log.managers().iter().for_each(|log| log.request_flush());
     }
 
     /// Returns true while unwritten data fills the memory budget. Connections then stop reading, as backpressure.
     pub(crate) fn pressured(&self) -> bool {
-        self.log.pressure()
+        self.any_dir(LogManager::pressure)
+    }
+
+    fn any_dir(&self, holds: impl Fn(&LogManager) -> bool) -> bool {
+        self.log.managers().iter().any(|log| holds(log))
     }
 
     /// Completes when [`Replicas::pressured`] may have become false.
     pub(crate) async fn pressure_relieved(&self) {
         let relieved = self.storage.pressure_relieved.notified();
-        if self.log.pressure() {
+        if self.pressured() {
             relieved.await;
         }
     }
 
     /// Returns whether the log has a large write backlog.
     pub(crate) fn has_backlog(&self) -> bool {
-        self.log.has_backlog()
+        self.any_dir(LogManager::has_backlog)
     }
 
     /// Completes when the log has written part of its backlog, or has none.
     pub(crate) async fn backlog_shrunk(&self) {
         let relieved = self.storage.pressure_relieved.notified();
-        if self.log.has_backlog() {
+        if self.has_backlog() {
             relieved.await;
         }
     }
 
     /// Polls whether storage can accept replicated records. If not, the task is woken when that may have changed.
     pub(crate) fn poll_unpressured(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_behind = || self.log.pressure() || self.log.copy_pressure();
+        let is_behind = || self.pressured() || self.any_dir(LogManager::copy_pressure);
         if !is_behind() {
             return Poll::Ready(());
         }
@@ -310,7 +343,8 @@ impl Replicas {
         let readers = [("consumer", &self.consumer_reader), ("follower", &self.follower_reader)];
         let loads = readers.map(|(name, reader)| ([name], reader.started.get() as f64));
         page.lines(&crate::metric_families::COLD_READS, loads);
-        self.counters.write(&self.log.stats(), self.storage.state().as_ref(), page);
+        self.counters.write(&self.log.stats(), &self.storage_state(), page);
+        counters::write_dirs(&self.log, page);
     }
 
     /// Syncs and checkpoints the log. Blocks on disk I/O.
@@ -347,7 +381,7 @@ impl Replicas {
             self.waits.add(partition);
         }
         if acks != Acks::All && !partition.watchers.is_empty() {
-            self.log.request_flush();
+            self.request_flush();
         }
     }
 
@@ -372,8 +406,8 @@ impl Replicas {
                     partition.request_follower_flush();
                 }
             }
-            self.log.request_flush();
-            self.log.kick();
+            self.request_flush();
+            self.write();
             tokio::select! {
                 () = WatermarkAdvanced(wait.clone()) => {}
                 () = &mut timeout => return,
@@ -384,7 +418,9 @@ impl Replicas {
     /// Advances a partition's log start offset (see [`chronik_log::PartitionLog::delete_records`]). Followers are
     /// notified shortly afterwards.
     pub(crate) fn delete_records(&self, partition: &Arc<Partition>, before: i64) -> Result<i64, AppendError> {
+        let role = partition.lock_for_log();
         let start = partition.log.delete_records(before)?;
+        drop(role);
         self.marks.moved(partition);
         Ok(start)
     }
@@ -425,6 +461,14 @@ fn scrubber_options(config: &NodeConfig) -> ScrubberOptions {
     ScrubberOptions {
         io_bytes_per_second: config.log_scrubber_io_max_bytes_per_second,
         interval_ms: config.log_scrubber_interval_ms,
+    }
+}
+
+/// Returns the rate of moves between log directories in bytes per second, or 0 for unlimited.
+fn move_rate(config: &NodeConfig) -> u64 {
+    match config.replica_alter_log_dirs_io_max_bytes_per_second {
+        NO_LIMIT.. => 0,
+        rate => rate.max(1),
     }
 }
 

@@ -10,8 +10,9 @@ use std::sync::{Arc, Weak};
 use chronik_base::ErrorCode;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_protocol::Str;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
+use super::current_log::CurrentLog;
 use super::feed::Feed;
 use super::fetch_wait::Watchers;
 use super::produce_wait::Wakers;
@@ -30,13 +31,17 @@ pub(super) struct FeedOf {
 pub(crate) struct Partition {
     pub(crate) topic: Str,
     pub(crate) index: i32,
-    pub(crate) log: Arc<PartitionLog>,
+    pub(crate) log: CurrentLog,
     /// Fetches that wait for the high watermark to advance.
     pub(crate) watchers: Watchers,
     /// Bytes that consumers have fetched from this replica while the balancer was enabled.
     pub(crate) fetched_bytes: AtomicU64,
     settings: RwLock<Arc<TopicSettings>>,
     pub(super) role: Mutex<RoleState>,
+    /// Signals the end of a switch to another log directory.
+    pub(super) switched: Condvar,
+    /// The offset that a move to another log directory has reached, or `i64::MAX` without one.
+    pub(super) moved_to: AtomicI64,
     published: PublishedRole,
     /// Failed subscriptions in the current leader epoch.
     pub(super) failed_subscriptions: AtomicU32,
@@ -70,11 +75,13 @@ impl Partition {
         let partition = Arc::new(Self {
             topic,
             index,
-            log,
+            log: CurrentLog::new(log),
             watchers: Watchers::default(),
             fetched_bytes: AtomicU64::new(0),
             settings: RwLock::new(settings),
             role: Mutex::default(),
+            switched: Condvar::new(),
+            moved_to: AtomicI64::new(i64::MAX),
             published: PublishedRole {
                 leader_epoch: AtomicI32::new(-1),
                 is_leader: AtomicBool::new(false),
@@ -118,7 +125,16 @@ impl Partition {
         wakers: &mut Wakers,
         change: impl FnOnce(&mut RoleState, &mut Wakers) -> T,
     ) -> (T, bool) {
-        let mut state = self.role.lock();
+        self.change_locked(self.role.lock(), wakers, change)
+    }
+
+    /// Like [`Partition::change`], with the role's lock already held.
+    pub(super) fn change_locked<T>(
+        &self,
+        mut state: MutexGuard<'_, RoleState>,
+        wakers: &mut Wakers,
+        change: impl FnOnce(&mut RoleState, &mut Wakers) -> T,
+    ) -> (T, bool) {
         let before = self.high_watermark();
         let outcome = change(&mut state, wakers);
         self.publish(&state.role);

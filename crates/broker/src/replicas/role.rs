@@ -7,6 +7,7 @@ use chronik_log::PartitionLog;
 use chronik_replica::{EpochLog, Follower, Leader, LeaderStart, PartitionUpdate};
 
 use super::appends::code_of;
+use super::moves::LogSwitch;
 use super::partition::Partition;
 use super::produce_wait::{ProduceShare, Wakers};
 use super::stages::Timed;
@@ -29,6 +30,7 @@ pub(super) struct RoleState {
     /// Whether the log is being truncated to the leader's divergence point. The role does not change until that is
     /// done.
     pub(super) is_truncating: bool,
+    pub(super) switch: LogSwitch,
     /// The metadata update that arrived meanwhile.
     pub(super) next: Option<Box<chronik_meta::Partition>>,
     /// A leader epoch whose stream delivered records of a later epoch, which were rejected. If the leader grants

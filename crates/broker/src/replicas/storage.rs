@@ -2,11 +2,12 @@
 //! after all events of a call are handled.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
 use chronik_base::{LogLimiter, NodeId};
-use chronik_log::{LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
+use chronik_log::{LogDir, LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
 use chronik_replica::StreamId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,7 +27,8 @@ pub(crate) struct Storage {
     pressed: Mutex<Vec<Waker>>,
     /// The replicas to notify, once they exist.
     replicas: OnceLock<Weak<Replicas>>,
-    state: Mutex<Option<StorageState>>,
+    /// Whether any log directory has rejected writes since startup.
+    has_trouble: AtomicBool,
     failed_appends: LogLimiter,
 }
 
@@ -40,14 +42,32 @@ impl Storage {
         self.replicas.get().and_then(Weak::upgrade)
     }
 
-    /// Returns whether the log accepts writes, according to its last report.
-    pub(crate) fn takes_writes(&self) -> bool {
-        matches!(self.state(), None | Some(StorageState::Writable))
+    /// Returns whether any log directory may be rejecting writes. Cheaper than looking at a directory.
+    pub(super) fn has_trouble(&self) -> bool {
+        self.has_trouble.load(Ordering::Acquire)
     }
 
-    /// Returns whether the log has reported a full disk.
-    pub(super) fn is_full(&self) -> bool {
-        self.state() == Some(StorageState::Full)
+    /// Passes an fsync on to the partitions. The caller wakes the tasks.
+    pub(super) fn deliver_flushed(&self, progress: &[LogProgress], wakers: &mut Wakers) {
+        let replicas = self.replicas();
+        let mut acknowledged = false;
+        for (log, end) in progress {
+            let Some(partition) = partition_of(log) else { continue };
+            match (partition.on_flushed(*end, wakers), &replicas) {
+                (Flushed::Advanced, Some(replicas)) => {
+                    replicas.marks.moved(&partition);
+                }
+                (Flushed::Follower { leader, ack }, Some(replicas)) => {
+                    let ack = PartitionAck { key: partition.key(), ack };
+                    replicas.following.acknowledge(leader, ack);
+                    acknowledged = true;
+                }
+                _ => {}
+            }
+        }
+        if let Some(replicas) = replicas.filter(|_| acknowledged) {
+            replicas.following.send_acks(&replicas.peers);
+        }
     }
 
     /// Wakes a task once backpressure is relieved.
@@ -57,15 +77,47 @@ impl Storage {
             pressed.push(waker.clone());
         }
     }
+}
 
-    /// Returns the last state that the log reported. `None` means writable, because it reports only changes.
-    pub(crate) fn state(&self) -> Option<StorageState> {
-        self.state.lock().clone()
+impl Replicas {
+    /// Returns the state of the node's storage as a whole: that of its healthiest log directory.
+    pub(crate) fn storage_state(&self) -> StorageState {
+        let rank = |state: &StorageState| match state {
+            StorageState::Writable => 0,
+            StorageState::Full => 1,
+            StorageState::Poisoned(_) => 2,
+        };
+        self.log.all().iter().map(LogDir::state).min_by_key(rank).unwrap_or(StorageState::Writable)
+    }
+
+    /// Returns whether a partition's log accepts appends.
+    pub(super) fn can_write(&self, partition: &Partition) -> bool {
+        !self.storage.has_trouble()
+            || self.log.dir_of(&partition.log).is_some_and(|(_, dir)| dir.is_writable())
+            || partition.log.is_using_reserve()
+    }
+
+    /// Returns whether a partition's disk is full.
+    pub(super) fn is_full(&self, partition: &Partition) -> bool {
+        self.log.dir_of(&partition.log).is_some_and(|(_, dir)| dir.state() == StorageState::Full)
+    }
+
+    /// Returns the used and the total bytes of the file systems of the log directories that have not failed.
+    pub fn disk_usage(&self) -> (u64, u64) {
+        let dirs = self.log.all();
+        let usable =
+            dirs.iter().filter(|dir| dirs.len() == 1 || !matches!(dir.state(), StorageState::Poisoned(_)));
+        let disks: HashMap<_, _> =
+            usable.filter_map(LogDir::space).map(|(id, total, free)| (id, (total, free))).collect();
+        disks.values().fold((0, 0), |(used, all): (u64, u64), (total, free)| {
+            (used.saturating_add(total.saturating_sub(*free)), all.saturating_add(*total))
+        })
     }
 }
 
+/// Returns the partition that uses a log. The source of a completed move has none.
 fn partition_of(log: &Arc<PartitionLog>) -> Option<Arc<Partition>> {
-    log.owner()?.downcast::<Partition>().ok()
+    log.owner()?.downcast::<Partition>().ok().filter(|partition| Arc::ptr_eq(&partition.log, log))
 }
 
 impl LogListener for Storage {
@@ -81,25 +133,7 @@ impl LogListener for Storage {
 
     fn on_flushed(&self, progress: &[LogProgress]) {
         let mut wakers = Wakers::default();
-        let replicas = self.replicas();
-        let mut acknowledged = false;
-        for (log, end) in progress {
-            let Some(partition) = partition_of(log) else { continue };
-            match (partition.on_flushed(*end, &mut wakers), &replicas) {
-                (Flushed::Advanced, Some(replicas)) => {
-                    replicas.marks.moved(&partition);
-                }
-                (Flushed::Follower { leader, ack }, Some(replicas)) => {
-                    let ack = PartitionAck { key: partition.key(), ack };
-                    replicas.following.acknowledge(leader, ack);
-                    acknowledged = true;
-                }
-                _ => {}
-            }
-        }
-        if let Some(replicas) = replicas.filter(|_| acknowledged) {
-            replicas.following.send_acks(&replicas.peers);
-        }
+        self.deliver_flushed(progress, &mut wakers);
         wakers.wake_all();
     }
 
@@ -134,7 +168,9 @@ impl LogListener for Storage {
 
     fn copied_from(&self, log: &Arc<PartitionLog>) -> i64 {
         let Some(replicas) = self.replicas() else { return i64::MIN };
-        partition_of(log).map_or(i64::MIN, |partition| partition.copied_from(replicas.node.now_ms()))
+        partition_of(log).map_or(i64::MIN, |partition| {
+            partition.copied_from(replicas.node.now_ms()).min(partition.moved_to.load(Ordering::Acquire))
+        })
     }
 
     fn on_pressure_relieved(&self) {
@@ -152,13 +188,11 @@ impl LogListener for Storage {
 
     /// Handles a storage state change, which the log has already logged.
     fn on_state(&self, state: &StorageState) {
-        *self.state.lock() = Some(state.clone());
-        let Some(replicas) = self.replicas() else { return };
-        match state {
-            // This process can no longer write, so other nodes must lead.
-            StorageState::Poisoned(_) => replicas.hand_over(),
-            StorageState::Full => replicas.yield_while_full(),
-            StorageState::Writable => {}
+        if *state != StorageState::Writable {
+            self.has_trouble.store(true, Ordering::Release);
+            if let Some(replicas) = self.replicas() {
+                replicas.yield_while_unwritable();
+            }
         }
     }
 }

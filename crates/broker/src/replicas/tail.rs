@@ -37,7 +37,7 @@ pub(super) fn on_flush_requested(replicas: &Arc<Replicas>, payload: Bytes) -> Re
             && partition.has_unflushed()
         {
             partition.request_follower_flush();
-            replicas.log.request_flush();
+            replicas.request_flush();
         }
     }
     Ok(())

@@ -1,11 +1,11 @@
 //! Yields leadership when this node's storage is failed, full or corrupt, and in maintenance mode.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::NodeId;
-use chronik_log::PartitionKey;
-use chronik_meta::{Command, Image};
+use chronik_log::{LogDir, PartitionKey, StorageState};
+use chronik_meta::{Command, Image, ReplicaFault};
 use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::Replicas;
@@ -15,6 +15,8 @@ use super::partition::Partition;
 const YIELD_AFTER: Duration = Duration::from_millis(500);
 /// How often a node with a full disk or a corrupt log checks whether it was elected again.
 const YIELD_AGAIN: Duration = Duration::from_secs(5);
+/// The maximum number of partitions per command.
+const YIELDS_MAX: usize = 1_000;
 /// How often a node in maintenance checks whether it was elected.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -54,37 +56,66 @@ impl Replicas {
         })
     }
 
-    /// Transfers all leaderships to other nodes, because this one can no longer write.
-    pub(super) fn hand_over(self: &Arc<Self>) {
+    /// Yields the leaderships in each log directory that rejects writes, for as long as it does. A full one resumes
+    /// automatically once there is space.
+    pub(super) fn yield_while_unwritable(self: &Arc<Self>) {
+        // The log's threads may hold the lock of a directory's state.
         let replicas = self.clone();
         self.runtime.spawn(async move {
-            if replicas.metadata.image().brokers().any(|other| other.id != replicas.node.id && !other.fenced)
-            {
-                tracing::error!("storage failed; transferring leaderships to other nodes. Restart this node once the disk is healthy");
-                // This ignores `controlled.shutdown.enable`, since it is not a shutdown.
-                replicas.metadata.quorum().begin_shutdown().await;
+            if matches!(replicas.storage_state(), StorageState::Poisoned(_)) {
+                return replicas.hand_over().await;
+            }
+            for (at, dir) in replicas.log.all().iter().enumerate() {
+                if dir.manager().is_some() && !dir.is_writable() && replicas.yielding_dirs.lock().insert(at) {
+                    replicas.runtime.spawn(Self::yield_dir(Arc::downgrade(&replicas), at, dir.state()));
+                }
             }
         });
     }
 
-    /// Yields this node's leaderships while the disk is full. It resumes automatically once there is space.
-    pub(super) fn yield_while_full(self: &Arc<Self>) {
-        let weak = Arc::downgrade(self);
-        self.runtime.spawn(async move {
+    /// Transfers all leaderships to other nodes, because this process can no longer write.
+    async fn hand_over(&self) {
+        if self.metadata.image().brokers().any(|other| other.id != self.node.id && !other.fenced) {
+            tracing::error!(
+                "storage failed; transferring leaderships to other nodes. Restart this node once the disk is healthy"
+            );
+            // This ignores `controlled.shutdown.enable`, since it is not a shutdown.
+            self.metadata.quorum().begin_shutdown().await;
+        }
+    }
+
+    async fn yield_dir(weak: Weak<Self>, at: usize, state: StorageState) {
+        if state == StorageState::Full {
             tokio::time::sleep(YIELD_AFTER).await;
-            let mut has_yielded = false;
-            while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.storage.takes_writes()) {
-                if replicas.leads_with_others() {
-                    replicas.yield_leaderships("the disk is full").await;
-                    has_yielded = true;
+        }
+        let mut has_yielded = false;
+        while let Some(replicas) = weak.upgrade() {
+            let why = {
+                let mut yielding = replicas.yielding_dirs.lock();
+                match replicas.log.all().get(at).map(LogDir::state) {
+                    Some(StorageState::Full) => "the disk is full",
+                    Some(StorageState::Poisoned(_)) => "the disk has failed",
+                    Some(StorageState::Writable) | None => {
+                        yielding.remove(&at);
+                        break;
+                    }
                 }
-                drop(replicas);
-                tokio::time::sleep(YIELD_AGAIN).await;
+            };
+            let keys = replicas.led_with_others(at);
+            if !keys.is_empty() {
+                if replicas.log.all().len() == 1 {
+                    replicas.yield_leaderships(why).await;
+                } else {
+                    replicas.yield_partitions(&keys, ReplicaFault::Unwritable, why).await;
+                }
+                has_yielded = true;
             }
-            if has_yielded && let Some(replicas) = weak.upgrade() {
-                replicas.metadata.quorum().offer_to_lead().await;
-            }
-        });
+            drop(replicas);
+            tokio::time::sleep(YIELD_AGAIN).await;
+        }
+        if has_yielded && let Some(replicas) = weak.upgrade() {
+            replicas.metadata.quorum().offer_to_lead().await;
+        }
     }
 
     /// Applies a change of this node's `maintenance.mode` or `cordoned.log.dirs`. At startup, `before` is empty.
@@ -129,21 +160,19 @@ impl Replicas {
     }
 
     /// Transfers leadership of a partition with a corrupt local log to an in-sync replica, from which this node then
-    /// copies it. The metadata cannot yield a single leadership, so the node yields all and later regains them.
+    /// copies it.
     pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
         let weak = Arc::downgrade(self);
         self.runtime.spawn(async move {
             while let Some(replicas) = weak.upgrade() {
-                // The first task to yield does so for all corrupt partitions.
-                let turn = replicas.yielding.clone().lock_owned().await;
                 let Some(can_leave) = replicas.can_leave_damaged(key) else { return };
-                let held = can_leave.then_some(turn);
                 if can_leave {
-                    replicas.yield_leaderships(&format!("the log of partition {key} is corrupt")).await;
+                    let why = format!("the log of partition {key} is corrupt");
+                    replicas.yield_partitions(&[key], ReplicaFault::Unwritable, &why).await;
                 }
                 drop(replicas);
                 tokio::time::sleep(YIELD_AGAIN).await;
-                if let Some(replicas) = weak.upgrade().filter(|_| held.is_some()) {
+                if let Some(replicas) = weak.upgrade().filter(|_| can_leave) {
                     replicas.metadata.quorum().offer_to_lead().await;
                 }
             }
@@ -159,16 +188,61 @@ impl Replicas {
         (repair.is_leader && repair.replicas > 1).then_some(repair.can_leave_isr)
     }
 
-    /// Returns whether this node leads a partition that it cannot write to and that another node could lead.
-    fn leads_with_others(&self) -> bool {
-        self.metadata.image().topics().any(|topic| {
-            let mut partitions = topic.partitions.iter();
-            partitions.any(|(index, partition)| {
-                let hosted = || self.hosted(PartitionKey { topic_id: topic.id, partition: index });
-                let is_written = || hosted().is_some_and(|hosted| hosted.log.is_using_reserve());
-                partition.leader == self.node.id && partition.isr.len() > 1 && !is_written()
-            })
-        })
+    /// Returns the partitions in a log directory that this node leads but cannot write to, and that another node could
+    /// lead.
+    fn led_with_others(&self, dir: usize) -> Vec<PartitionKey> {
+        let mut keys = Vec::new();
+        for topic in self.metadata.image().topics() {
+            let led = topic
+                .partitions
+                .iter()
+                .filter(|(_, state)| state.leader == self.node.id && state.isr.len() > 1);
+            keys.extend(led.map(|(partition, _)| PartitionKey { topic_id: topic.id, partition }));
+        }
+        keys.retain(|key| match self.hosted(*key) {
+            Some(hosted) => {
+                self.log.dir_of(&hosted.log).is_some_and(|(at, _)| at == dir) && !self.can_write(&hosted)
+            }
+            // Its log could not be created.
+            None => self.storage_state() != StorageState::Writable,
+        });
+        keys
+    }
+
+    /// Takes this node out of some partitions, and returns whether the metadata has recorded that. While other nodes are
+    /// too old for the command, it yields all of its leaderships if it leads one of these.
+    pub(super) async fn yield_partitions(
+        &self,
+        keys: &[PartitionKey],
+        fault: ReplicaFault,
+        why: &str,
+    ) -> bool {
+        let id = self.node.id;
+        for some in keys.chunks(YIELDS_MAX) {
+            let Some(epoch) = self.metadata.broker_epoch() else { return false };
+            let partitions = some.iter().map(|key| (key.topic_id, key.partition)).collect();
+            let (command, image) =
+                (Command::YieldPartitions { id, epoch, fault, partitions }, self.metadata.image());
+            if image.check_level(&command).is_err() {
+                let mut states = keys
+                    .iter()
+                    .filter_map(|key| image.topic_by_id(&key.topic_id)?.partitions.get(key.partition));
+                if states.any(|state| state.leader == id && state.isr.len() > 1) {
+                    self.yield_leaderships(why).await;
+                }
+                return false;
+            }
+            if let Some(Err(error)) = self.metadata.commit(vec![command]).await.into_iter().next() {
+                tracing::debug!(%error, "failed to yield partitions");
+                return false;
+            }
+            tracing::warn!(
+                partitions = some.len(),
+                reason = why,
+                "yielded partitions to their other replicas"
+            );
+        }
+        true
     }
 
     async fn yield_leaderships(&self, why: &str) {

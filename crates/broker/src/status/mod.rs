@@ -7,10 +7,10 @@ mod rolling;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_log::StorageState;
+use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use chronik_status::{DAMAGED_MAX, DamagedLog, StorageStatus};
+use chronik_status::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
@@ -45,27 +45,27 @@ impl StatusReporter {
         if self.node.is_closing() {
             return Some("the node is shutting down".to_owned());
         }
-        match self.replicas.storage.state() {
-            None | Some(StorageState::Writable) => self.metadata.quorum().not_ready(),
-            Some(StorageState::Full) => Some(format!(
+        match self.replicas.storage_state() {
+            StorageState::Writable => self.metadata.quorum().not_ready(),
+            StorageState::Full => Some(format!(
                 "the disk is full ({}): writes are rejected, reads continue; consumer groups can start, \
                  rebalance and commit only until the remaining space is used up",
                 self.replicas.shortage()
             )),
-            Some(StorageState::Poisoned(error)) => Some(format!("storage failed: {error}")),
+            StorageState::Poisoned(error) => Some(format!("storage failed: {error}")),
         }
     }
 
     /// Returns the state of this node's disk and logs.
     fn storage(&self) -> StorageStatus {
-        let remedy = match self.replicas.storage.state() {
-            None | Some(StorageState::Writable) => None,
-            Some(StorageState::Full) => Some(self.replicas.shortage().remedy().to_owned()),
-            Some(StorageState::Poisoned(_)) => {
-                Some("check or replace the disk, then restart the node".to_owned())
-            }
+        let remedy = match self.replicas.storage_state() {
+            StorageState::Writable => None,
+            StorageState::Full => Some(self.replicas.shortage().remedy().to_owned()),
+            StorageState::Poisoned(_) => Some("check or replace the disk, then restart the node".to_owned()),
         };
-        let mut status = StorageStatus { remedy, ..StorageStatus::default() };
+        let dirs = self.replicas.log.all();
+        let directories = dirs.iter().filter(|_| dirs.len() > 1).map(dir_status).collect();
+        let mut status = StorageStatus { remedy, directories, ..StorageStatus::default() };
         let mut topics = self.replicas.topics.all();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {
@@ -114,4 +114,22 @@ impl StatusReporter {
     pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         metrics::write(self, page);
     }
+}
+
+fn dir_status(dir: &LogDir) -> LogDirStatus {
+    let (problem, remedy) = match dir.state() {
+        StorageState::Writable => None,
+        StorageState::Full => {
+            let shortage = dir.manager().and_then(|log| log.shortage()).unwrap_or_default();
+            let remedy = format!("move replicas to another log directory, or {}", shortage.remedy());
+            Some((format!("the disk is full ({shortage})"), remedy))
+        }
+        StorageState::Poisoned(error) => {
+            let remedy = "mount or repair the disk, and restart the node. If its data is lost, stop the node, run \
+                          `chronik cluster forget-dir`, and start it (docs/guides/disks.md)";
+            Some((error, remedy.to_owned()))
+        }
+    }
+    .unzip();
+    LogDirStatus { path: dir.path().display().to_string(), problem, remedy }
 }

@@ -40,7 +40,8 @@ impl StatusReporter {
         }
         let topics = self.replicas.topics.all();
         let mut hosted = topics.iter().flat_map(|topic| topic.partitions());
-        hosted.any(|partition| partition.log.offline().is_some()).then(|| "a log is offline".to_owned())
+        let is_offline = hosted.any(|partition| partition.log.offline().is_some());
+        (is_offline || self.replicas.absent_count() > 0).then(|| "a log is offline".to_owned())
     }
 
     /// Checks whether `node`, or else this node, can stop without making a partition or the metadata unavailable.

@@ -115,7 +115,7 @@ impl Transactions {
             (pending.transactional_id.clone(), pending.partition.clone(), pending.joins);
         let verification = {
             let mut waiting = self.kind.verifications.waiting.lock();
-            let guard = partition.log.begin_verification(producer.id, producer.epoch, sequence, version);
+            let guard = partition.begin_verification(producer.id, producer.epoch, sequence, version);
             let Some(guard) = guard else {
                 drop(waiting);
                 return pending.append(self, None);

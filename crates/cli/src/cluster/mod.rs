@@ -108,6 +108,8 @@ enum ClusterCommand {
     Recover(offline::RecoverArgs),
     /// Assign a new cluster id to a stopped node's data directory
     NewId(offline::NewIdArgs),
+    /// Give up a lost log directory of a stopped node; its replicas are then copied from other nodes
+    ForgetDir(offline::ForgetDirArgs),
 }
 
 /// Runs the command.
@@ -131,6 +133,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::Promote(args) => promote::run(connect, args).await,
             ClusterCommand::Recover(args) => offline::recover(args, connect.json),
             ClusterCommand::NewId(args) => offline::new_id(args, connect.json),
+            ClusterCommand::ForgetDir(args) => offline::forget_dir(args, connect.json),
         }
     })
 }

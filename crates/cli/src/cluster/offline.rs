@@ -20,7 +20,7 @@ const NAMED: usize = 20;
 
 #[derive(Args)]
 struct Directory {
-    /// The data directory. The node must be stopped
+    /// The data directory, or the first of log.dirs. The node must be stopped
     #[arg(long, value_name = "DIR", default_value = "./chronik-data")]
     data_dir: PathBuf,
 }
@@ -43,6 +43,33 @@ pub struct NewIdArgs {
     /// The new cluster id, which must be the same on every node [default: random]
     #[arg(long, value_name = "ID", value_parser = cluster_id, allow_hyphen_values = true)]
     cluster_id: Option<Uuid>,
+}
+
+/// Arguments of `chronik cluster forget-dir`.
+#[derive(Args)]
+pub struct ForgetDirArgs {
+    /// The lost log directory, as it was in log.dirs
+    #[arg(value_name = "LOG_DIR")]
+    lost: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
+}
+
+/// Gives up a log directory.
+pub fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let replicas = StoppedNode::open(&args.directory.data_dir)?.forget_dir(&args.lost)?;
+    if json {
+        output::json(
+            &serde_json::json!({ "log_dir": args.lost.to_string_lossy(), "lost_replicas": replicas }),
+        );
+    } else {
+        output::line(&format!(
+            "Forgot {} with {}. Empty the directory or remove it from log.dirs, then start the node.",
+            args.lost.display(),
+            chronik_status::count(replicas as u64, "replica", "replicas")
+        ));
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn cluster_id(text: &str) -> Result<Uuid, String> {
@@ -81,6 +108,8 @@ fn damaged_logs(directory: &Path) -> anyhow::Result<Vec<PartitionKey>> {
     let (logs, _) = OfflineLogs::open(directory)?;
     let mut keys = logs.partitions();
     keys.retain(|key| logs.log(key).is_ok_and(|log| log.offline().is_some()));
+    keys.extend(&logs.absent);
+    keys.sort_unstable();
     Ok(keys)
 }
 

@@ -29,9 +29,12 @@ Examples:
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub struct LogArgs {
-    /// The data directory
+    /// The data directory, or the first of log.dirs
     #[arg(long, value_name = "DIR", default_value = "./chronik-data", global = true)]
     data_dir: PathBuf,
+    /// The node's other log directories [default: where the node last found them]
+    #[arg(long, value_name = "DIR,...", value_delimiter = ',', global = true)]
+    other_dirs: Vec<PathBuf>,
     /// The topic name or id [default: all topics]
     #[arg(long, value_name = "TOPIC", global = true)]
     topic: Option<String>,
@@ -94,14 +97,16 @@ pub fn run(args: &LogArgs) -> ExitCode {
 }
 
 fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
-    let (logs, recovery) = OfflineLogs::open(&args.data_dir)?;
+    let (logs, recovery) = OfflineLogs::open_all(&args.data_dir, &args.other_dirs)?;
+    logs.offline_dirs.iter().for_each(|problem| output::error(problem));
     let topics = StoredTopics::read(&args.data_dir)?;
     let partitions = topics.select(&logs, args.topic.as_deref(), args.partition)?;
-    match &args.action {
+    let code = match &args.action {
         LogCommand::Dump { records, offsets } => dump(args, &logs, &partitions, *records, &offsets.range()),
         LogCommand::Verify => verify(args, &logs, &recovery, &partitions),
         LogCommand::Digest { offsets } => digest(args, &logs, &partitions, &offsets.range()),
-    }
+    }?;
+    Ok(if logs.offline_dirs.is_empty() { code } else { ExitCode::FAILURE })
 }
 
 /// Returns true if the reader closed the pipe.

@@ -71,7 +71,7 @@ fn a_leader_with_a_damaged_log_hands_over_copies_it_and_leads_again() {
     wait_until("it leads again", || leader(node) == Some(id));
 
     wait_until("all records", || consume(node) == lines());
-    node.expect_log("transferred leaderships to in-sync replicas reason=\"the log of partition");
+    node.expect_log("yielded partitions to their other replicas partitions=1 reason=\"the log of partition");
     wait_until("it leads with an intact copy", || leader(node) == Some(id) && has_damaged(node, 0));
     assert_eq!(consume(node), lines());
 }

@@ -21,6 +21,7 @@ mod isolation;
 mod joining;
 mod kraft_properties;
 mod listeners;
+mod log_dirs;
 mod memory_limit;
 mod offline_log;
 mod overload;

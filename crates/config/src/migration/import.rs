@@ -39,11 +39,13 @@ impl KafkaImport {
             value: None,
             note,
         };
-        let data_dir = settings.get("data.dir").map(ToString::to_string).unwrap_or_default();
-        if sources.read_file.is_some_and(|read| read(&format!("{data_dir}/meta.properties")).is_ok()) {
+        let is_kafkas = |dir: &String| {
+            sources.read_file.is_some_and(|read| read(&format!("{dir}/meta.properties")).is_ok())
+        };
+        for data_dir in settings.log_dirs().into_iter().filter(is_kafkas) {
             let note = format!(
                 "{data_dir} contains Kafka's data, which Chronik neither reads nor changes, so the node does not start: \
-                 set data.dir to a separate directory"
+                 set data.dir to a separate directory, or log.dirs to several"
             );
             report.push(general(ReportOutcome::Review, note));
         }

@@ -255,13 +255,10 @@ impl Translation<'_> {
                 Some(_) if is_found => self.no_effect(entry, "Overridden by log.dirs."),
                 Some((first, others)) => {
                     is_found = true;
-                    self.apply(entry, "data.dir", first);
-                    if !others.is_empty() {
-                        let others = others.join(", ");
-                        let note = format!(
-                            "a node has one data directory, so {first} is used and {others} is ignored"
-                        );
-                        self.review(entry, &note);
+                    if others.is_empty() {
+                        self.apply(entry, "data.dir", first);
+                    } else {
+                        self.apply(entry, "log.dirs", &entry.value);
                     }
                 }
             }

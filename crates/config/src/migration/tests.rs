@@ -148,7 +148,10 @@ fn a_quorum_of_this_node_alone_is_a_standalone_node() {
 #[test]
 fn kafkas_names_are_translated() {
     let settings = load(&file("log.dirs=/a, /b\nlog.dir=/c"));
-    assert!(NodeConfig::from_settings(&settings).data_dir == "/a" && warns(&settings, "/a is used"));
+    assert!(NodeConfig::from_settings(&settings).data_dir == "/a" && settings.log_dirs() == ["/a", "/b"]);
+    let flags = vec![("data-dir".to_owned(), "/d".to_owned())];
+    let overridden = load(&Sources { flags, ..file("log.dirs=/a, /b") });
+    assert!(overridden.log_dirs() == ["/d"] && warns(&overridden, "is not the first of log.dirs"));
     // Valid TOML by chance.
     assert_eq!(config(&file("broker.id=3")).node_id, 3);
     rejected(&file(&format!("{COMBINED}{NODE}broker.id=2")), "already set on line 2");
@@ -488,7 +491,7 @@ fn a_properties_file_may_have_another_name() {
         ..Sources::default()
     };
     assert_eq!(config(&named("server.properties.bak")).data_dir, "/a");
-    rejected(&named("chronik.toml"), "use data.dir = \"/a\"");
+    rejected(&named("chronik.toml"), "use log.dirs = ");
 }
 
 #[test]

@@ -47,9 +47,9 @@ pub(super) async fn show(
         )
         .into());
     };
-    let (report, directory, settings) = tokio::join!(
+    let (report, directories, settings) = tokio::join!(
         report_of(&console, id, &ReportRequest { node: true, ..ReportRequest::default() }),
-        within_timeout(log_directory(&requester, id)),
+        within_timeout(log_directories(&requester, id)),
         within_timeout(settings_of(&requester, id)),
     );
     let title = format!("Node {id}");
@@ -70,8 +70,8 @@ pub(super) async fn show(
                 (charts::traffic(&timeline(&[&report.samples]), "Disk usage"))
             }
             h2 { "Disk" }
-            @match &directory {
-                Ok(directory) => { (disk(&requester, directory)) }
+            @match &directories {
+                Ok(directories) => { @for directory in directories { (disk(&requester, directory)) } }
                 Err(reason) => { p.at-risk { "The replica sizes are missing: " (prose(reason)) } }
             }
             h2 { "Replication" }
@@ -97,11 +97,14 @@ async fn within_timeout<T>(request: impl Future<Output = Result<T, ClientError>>
     })
 }
 
-async fn log_directory(requester: &Requester, id: NodeId) -> Result<DescribeLogDirsResult, ClientError> {
+async fn log_directories(
+    requester: &Requester,
+    id: NodeId,
+) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
     let response =
         client_of(requester).send(To::Broker(id), &DescribeLogDirsRequest { topics: None }).await?;
     ClientError::check(response.error_code, None, || format!("node {id}"))?;
-    Ok(response.results.into_iter().next().unwrap_or_default())
+    Ok(response.results)
 }
 
 /// Returns `None` without the permission, since each refresh would add a denial to the audit log.
@@ -128,6 +131,9 @@ fn tiles(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeRepo
 }
 
 fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
+    if directory.error_code != 0 {
+        return html! { p { "Log directory " code { (wrappable(&directory.log_dir)) } " is " strong { "offline" } "." } };
+    }
     let unsigned = |size: i64| u64::try_from(size).unwrap_or(0);
     let sizes = directory.topics.iter().map(|topic| {
         let size = topic.partitions.iter().map(|partition| unsigned(partition.partition_size));
@@ -142,6 +148,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
         p {
             @if total > 0 { (disk_usage((total.saturating_sub(free), total))) " of " (bytes(total)) ". " }
             "Replicas take " (bytes(logs)) " in " code { (wrappable(&directory.log_dir)) }
+            @if directory.is_cordoned { " (cordoned)" }
         }
         @if !topics.is_empty() {
             div.scroll {

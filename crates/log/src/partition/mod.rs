@@ -128,6 +128,11 @@ impl PartitionLog {
         self.serial
     }
 
+    /// Returns the state of the log's directory.
+    pub(crate) fn shared(&self) -> &Arc<LogShared> {
+        &self.shared
+    }
+
     /// Sets the partition's owner. Only the first call has an effect.
     pub fn set_owner(&self, owner: Weak<dyn Any + Send + Sync>) {
         let _ = self.owner.set(owner);

@@ -18,6 +18,9 @@ use crate::policy::FlushPolicy;
 use crate::queue::JournalQueue;
 use crate::requests::CheckpointerRequests;
 
+/// The first serial number of the next directory, so that the copies of a moved log differ.
+static SERIAL_RANGES: AtomicU64 = AtomicU64::new(1);
+
 /// A log's interface to the journal and the checkpointer.
 pub(crate) trait Housekeeper: Send + Sync {
     /// Waits until everything queued so far is written. Returns false on failure.
@@ -78,7 +81,7 @@ impl LogShared {
             files: FileCache::new(options.max_open_files),
             settling: Mutex::default(),
             housekeeper,
-            next_serial: AtomicU64::new(1),
+            next_serial: AtomicU64::new(SERIAL_RANGES.fetch_add(1 << 40, Ordering::Relaxed)),
             root,
             disk,
             clock,

@@ -466,6 +466,12 @@ impl PartitionProducers {
         self.transactions = PartitionTransactions { guards, ..learned.transactions };
     }
 
+    /// Takes the verifications in progress and the rejected batches from another copy of the log.
+    pub(crate) fn take_pending(&mut self, other: &mut Self) {
+        self.transactions.guards = std::mem::take(&mut other.transactions.guards);
+        self.refused = std::mem::take(&mut other.refused);
+    }
+
     /// Recomputes the derived state after a restore.
     pub(super) fn open_again(&mut self) {
         let open = self.by_id.iter().filter_map(|(id, producer)| Some((producer.transaction?.first, id)));

@@ -12,6 +12,7 @@ mod crashes;
 mod damage;
 mod decisions;
 mod direct_io;
+mod directories;
 mod faults;
 mod follower;
 mod full_disk;

@@ -1,8 +1,8 @@
 //! Partition state when brokers register, are fenced and unfenced, shut down, and lose their disk.
 
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, TOPIC};
 use chronik_base::{ErrorCode, Uuid};
-use chronik_meta::{Command, Endpoint, MetaError};
+use chronik_meta::{Command, Endpoint, MetaError, ReplicaFault};
 
 const MIN_2: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 
@@ -162,6 +162,47 @@ fn a_broker_that_cannot_write_yields_leadership_and_stays_a_replica() {
     cluster.alter(&[3, 1]);
     yields(&mut cluster, 3);
     assert_eq!(cluster.state().0, 1, "it may lead again once it is in sync again");
+}
+
+fn yield_partition(cluster: &mut Cluster, id: i32, fault: ReplicaFault) {
+    let partitions = vec![(TOPIC, 0), (TOPIC, 9), (Uuid([1; 16]), 0)];
+    let command = Command::YieldPartitions { id, epoch: cluster.epoch(id), fault, partitions };
+    assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+    assert_eq!(command.level(), 5);
+    cluster.image.apply(&command);
+}
+
+#[test]
+fn an_unwritable_replica_yields_only_if_it_leads_and_another_is_in_sync() {
+    let mut cluster = Cluster::with_topic(2, &[1, 2], &[]);
+    yield_partition(&mut cluster, 2, ReplicaFault::Unwritable);
+    assert_eq!(cluster.state(), (1, 0, vec![1, 2], vec![]));
+    yield_partition(&mut cluster, 1, ReplicaFault::Unwritable);
+    yield_partition(&mut cluster, 2, ReplicaFault::Unwritable);
+    assert_eq!(cluster.state(), (2, 1, vec![2], vec![]));
+}
+
+#[test]
+fn the_last_replica_stays_electable_while_it_is_offline_but_not_once_it_is_lost() {
+    let mut cluster = Cluster::with_topic(2, &[1, 2], &[]);
+    yield_partition(&mut cluster, 2, ReplicaFault::Offline);
+    yield_partition(&mut cluster, 1, ReplicaFault::Offline);
+    assert_eq!(cluster.state(), (-1, 1, vec![1], vec![]));
+    cluster.unfence(1);
+    assert_eq!(cluster.state(), (1, 2, vec![1], vec![]));
+    yield_partition(&mut cluster, 1, ReplicaFault::Lost);
+    cluster.unfence(1);
+    assert_eq!(cluster.state(), (-1, 3, vec![], vec![]));
+}
+
+#[test]
+fn offline_replicas_do_not_elect_each_other_ahead_of_an_intact_one() {
+    let mut cluster = Cluster::with_topic(3, &[1, 2, 3], &[("min.insync.replicas", "3")]);
+    cluster.alter(&[1]);
+    yield_partition(&mut cluster, 1, ReplicaFault::Offline);
+    assert_eq!(cluster.state().0, 2);
+    yield_partition(&mut cluster, 2, ReplicaFault::Offline);
+    assert_eq!(cluster.state().0, 3);
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl TestBroker {
         };
         let mut options = BrokerOptions {
             settings,
-            data_dir: DataDir::open(directory).unwrap(),
+            log_dirs: DataDir::open(directory).unwrap().into(),
             address,
             advertised: None,
             administrator: None,

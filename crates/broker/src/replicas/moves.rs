@@ -1,0 +1,266 @@
+//! Moves replicas between log directories while they serve (KIP-113), one at a time.
+//!
+//! [`LogMove`] copies the log. For the switch, the partition's appends wait while the rest is copied and committed, which
+//! takes a few fsyncs. The partition keeps its role, epoch and waiters, so clients and followers notice nothing else.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use chronik_base::{Capacity, ErrorCode};
+use chronik_log::{LogMove, MoveError, PartitionKey, StorageState};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+use super::Replicas;
+use super::partition::Partition;
+use super::produce_wait::Wakers;
+use super::role::{ReplicaRole, RoleState};
+use super::throttle::ReplicationThrottle;
+
+/// The bytes that are copied per fsync.
+const STEP_BYTES: Capacity = Capacity::new(4 << 20, 1_000);
+/// How long an append waits for the rest of the copy. The switch is then abandoned, and attempted again later.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The delay before another attempt, and before the source is deleted, so that reads that began there can finish.
+const SETTLE: Duration = Duration::from_millis(200);
+/// The maximum number of moves of one replica in a process. Each makes access to its log slightly slower.
+const MOVES_MAX: usize = 100;
+
+/// How far a partition is in switching to a copy of its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum LogSwitch {
+    #[default]
+    None,
+    /// The rest is being copied. That needs the log's threads, which a waiting append may block, so it can be abandoned.
+    Copying,
+    /// The switch is being written to disk.
+    Committing,
+}
+
+/// The state of the node's moves, apart from their targets.
+pub(super) struct Moves {
+    /// The directories that were requested for replicas that this node does not have yet.
+    pub(super) preferred: Mutex<HashMap<PartitionKey, usize>>,
+    /// `replica.alter.log.dirs.io.max.bytes.per.second`.
+    pub(super) throttle: ReplicationThrottle,
+    requested: Arc<Notify>,
+}
+
+impl Moves {
+    pub(super) fn new(bytes_per_second: u64) -> Self {
+        let throttle = ReplicationThrottle::new(bytes_per_second);
+        Self { preferred: Mutex::default(), throttle, requested: Arc::default() }
+    }
+
+    /// Performs the requested moves. Runs until the node stops.
+    pub(super) async fn run(replicas: Weak<Replicas>) {
+        while let Some(strong) = replicas.upgrade().filter(|replicas| !replicas.node.is_closing()) {
+            let moves = strong.log.moves();
+            // After a restart, a move may be listed before the metadata assigns its replica.
+            let next = moves.iter().find_map(|(key, target)| Some((strong.hosted(*key)?, *target)));
+            if let Some((partition, target)) = next {
+                let _ = tokio::task::spawn_blocking(move || strong.perform_move(&partition, target)).await;
+                continue;
+            }
+            let requested = strong.moves.requested.clone();
+            drop(strong);
+            let recheck = if moves.is_empty() { Duration::from_secs(3_600) } else { SETTLE };
+            let _ = tokio::time::timeout(recheck, requested.notified()).await;
+        }
+    }
+}
+
+impl Partition {
+    /// Locks the role in order to change the log. Waits while the log is being replaced.
+    #[inline]
+    pub(super) fn lock_for_log(&self) -> MutexGuard<'_, RoleState> {
+        let mut state = self.role.lock();
+        if state.switch != LogSwitch::None {
+            self.wait_for_switch(&mut state);
+        }
+        state
+    }
+
+    #[cold]
+    fn wait_for_switch(&self, state: &mut MutexGuard<'_, RoleState>) {
+        let deadline = Instant::now() + PAUSE_MAX;
+        while state.switch != LogSwitch::None {
+            if state.switch == LogSwitch::Committing {
+                self.switched.wait(state);
+            } else if self.switched.wait_until(state, deadline).timed_out()
+                && state.switch == LogSwitch::Copying
+            {
+                state.switch = LogSwitch::None;
+                self.switched.notify_all();
+            }
+        }
+    }
+}
+
+impl Replicas {
+    /// Returns the indexes of this node's cordoned log directories.
+    pub(crate) fn cordoned_dirs(&self, image: &chronik_meta::Image) -> Vec<usize> {
+        let (id, dirs) = (self.node.id, self.log.all().iter().enumerate());
+        let is_all = chronik_quorum::is_cordoned(image, id);
+        dirs.filter(|(_, dir)| is_all || chronik_quorum::is_dir_cordoned(image, id, dir.path()))
+            .map(|(at, _)| at)
+            .collect()
+    }
+
+    /// Requests that partitions be in the directories with these indexes, and returns a result for each. A replica
+    /// that this node gets later is created there. Blocks on disk I/O.
+    pub(crate) fn request_moves(&self, requests: &[(PartitionKey, usize)]) -> Vec<ErrorCode> {
+        let image = self.metadata.hold_still();
+        let cordoned = self.cordoned_dirs(&image);
+        let check = |&(key, target): &(PartitionKey, usize)| {
+            let Some(partition) = self.hosted(key) else {
+                if self.log.absence(&key).is_some() {
+                    return ErrorCode::KafkaStorageError;
+                }
+                // This bounds the preferences.
+                if image
+                    .topic_by_id(&key.topic_id)
+                    .is_some_and(|topic| topic.partitions.get(key.partition).is_some())
+                {
+                    self.moves.preferred.lock().insert(key, target);
+                }
+                return ErrorCode::ReplicaNotAvailable;
+            };
+            match (self.log.dir_of(&partition.log), self.log.all().get(target)) {
+                (Some((current, _)), _) if current == target => ErrorCode::None,
+                _ if cordoned.contains(&target) => ErrorCode::InvalidReplicaAssignment,
+                _ if partition.log.replacements() >= MOVES_MAX => ErrorCode::PolicyViolation,
+                (Some((_, from)), Some(to))
+                    if to.is_writable()
+                        && !matches!(from.state(), StorageState::Poisoned(_))
+                        && !partition.log.is_damaged() =>
+                {
+                    ErrorCode::None
+                }
+                _ => ErrorCode::KafkaStorageError,
+            }
+        };
+        let mut results: Vec<ErrorCode> = requests.iter().map(check).collect();
+        let valid =
+            requests.iter().zip(&results).filter(|(_, error)| error.is_ok()).map(|(request, _)| *request);
+        if self.log.all().len() > 1
+            && let Err(error) = self.log.request_moves(&valid.collect::<Vec<_>>())
+        {
+            tracing::error!(%error, "failed to persist moves between log directories");
+            results
+                .iter_mut()
+                .filter(|error| error.is_ok())
+                .for_each(|error| *error = ErrorCode::KafkaStorageError);
+        }
+        self.moves.requested.notify_one();
+        results
+    }
+
+    /// Moves one replica, or gives up if a disk fails. Blocks until then.
+    fn perform_move(&self, partition: &Arc<Partition>, target: usize) {
+        let (topic, key) = (&partition.topic, partition.key());
+        let to = self.log.all().get(target).map(|dir| dir.path().display().to_string());
+        partition.moved_to.store(i64::MIN, Ordering::Release);
+        let moved =
+            self.log.begin_move(key).and_then(|copy| self.copy_and_switch(partition, &copy).map(|()| copy));
+        partition.moved_to.store(i64::MAX, Ordering::Release);
+        std::thread::sleep(SETTLE);
+        match moved {
+            Ok(copy) => {
+                tracing::info!(%topic, partition = key.partition, to, "moved the replica to another log directory");
+                self.log.finish_move(&copy);
+            }
+            Err(MoveError::Failed(error)) if !self.node.is_closing() => {
+                tracing::error!(%topic, partition = key.partition, to, error, "failed to move the replica to another log directory; it stays in place");
+                let _no_change_meanwhile = self.metadata.hold_still();
+                self.log.cancel_move(key, target);
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn copy_and_switch(&self, partition: &Arc<Partition>, copy: &LogMove) -> Result<(), MoveError> {
+        let mut is_checkpointed = false;
+        while !self.node.is_closing() {
+            if let Some(wait) = self.moves.throttle.wait(self.node.now_ms()) {
+                std::thread::sleep(wait.min(SETTLE));
+                // Notices a cancellation.
+                copy.copy(0)?;
+                continue;
+            }
+            let rate = self.settings.now().config.replica_alter_log_dirs_io_max_bytes_per_second;
+            let step = usize::try_from(rate).unwrap_or(usize::MAX).clamp(1, STEP_BYTES.get());
+            let copied = copy.copy(step)?;
+            self.moves.throttle.spend(copied);
+            partition.moved_to.store(copy.future().log_end_offset(), Ordering::Release);
+            if copied >= step && !copy.has_caught_up() {
+                continue;
+            }
+            if !std::mem::replace(&mut is_checkpointed, true) {
+                copy.checkpoint()?;
+                continue;
+            }
+            partition.role.lock().switch = LogSwitch::Copying;
+            let mut wakers = Wakers::default();
+            let switched = self.switch(partition, copy, &mut wakers);
+            partition.role.lock().switch = LogSwitch::None;
+            partition.switched.notify_all();
+            wakers.wake_all();
+            if switched? {
+                return Ok(());
+            }
+            std::thread::sleep(SETTLE);
+        }
+        Err(MoveError::Outdated)
+    }
+
+    /// Completes the copy of a paused partition, and replaces its log. Returns false if the attempt must be repeated.
+    fn switch(
+        &self,
+        partition: &Arc<Partition>,
+        copy: &LogMove,
+        wakers: &mut Wakers,
+    ) -> Result<bool, MoveError> {
+        copy.drain();
+        copy.copy(4 * STEP_BYTES.get())?;
+        // Excludes role changes, config changes and the deletion of the replica.
+        let _no_change_meanwhile = self.metadata.hold_still();
+        if !Arc::ptr_eq(&partition.log, copy.source()) {
+            return Err(MoveError::Outdated);
+        }
+        {
+            let mut state = partition.role.lock();
+            // A full disk has rolled appends back, and their failure must not reach appends to the copy.
+            let awaits_failure = matches!(&state.role, ReplicaRole::Leader(leader)
+                if leader.appended_end() > partition.log.log_end_offset());
+            if state.switch != LogSwitch::Copying || state.is_truncating || awaits_failure {
+                return Ok(false);
+            }
+            state.switch = LogSwitch::Committing;
+        }
+        if !self.log.commit_move(copy)? {
+            return Ok(false);
+        }
+        let (mut state, end) = (partition.role.lock(), copy.future().log_end_offset());
+        match &mut state.role {
+            ReplicaRole::Leader(leader) => copy.future().begin_epoch(leader.epoch()),
+            // A full disk may have rolled records back, and that report no longer arrives.
+            ReplicaRole::Follower(follower) if follower.log_end() != end => {
+                follower.on_disconnected();
+                self.following.want(partition.key());
+            }
+            ReplicaRole::Follower(_) | ReplicaRole::None => {}
+        }
+        copy.hand_over();
+        let owner: Weak<Partition> = Arc::downgrade(partition);
+        copy.future().set_owner(owner);
+        partition.log.replace(copy.future().clone());
+        drop(state);
+        // The source's last reports may still be under way, and are ignored from now on.
+        partition.on_written(end, wakers);
+        self.storage.deliver_flushed(&[(copy.future().clone(), end)], wakers);
+        Ok(true)
+    }
+}

@@ -1,0 +1,358 @@
+//! Matches the configured paths with the node's directories by their ids (KIP-858), before any log is opened.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use chronik_base::{NodeId, Uuid};
+use chronik_files::FileError;
+
+use super::table::{DirTable, KnownDir, TABLE};
+use crate::disk::{self, Disk, OsDisk};
+use crate::error::LogError;
+use crate::ids::PartitionKey;
+use crate::layout::{DataDir, LayoutError};
+
+/// The identity of a directory other than the first, which has `node.toml`.
+const IDENTITY: &str = "directory.txt";
+/// The maximum number of log directories. Each has its own threads.
+const DIRS_MAX: usize = 64;
+
+/// Why a node cannot use its log directories.
+#[derive(Debug, thiserror::Error)]
+pub enum DirError {
+    /// The list is invalid.
+    #[error("log.dirs is invalid: {0}")]
+    Invalid(String),
+    /// A directory other than the first is listed first.
+    #[error(
+        "{} is not the first log directory of its node: list the directory that contains node.toml first in \
+         log.dirs, or use it as --data-dir", .0.display()
+    )]
+    NotFirst(PathBuf),
+    /// A directory has data that is not this node's.
+    #[error(
+        "log directory {} {what}: mount the right disks and check the order of log.dirs, or remove the \
+         directory from log.dirs, or empty it", path.display()
+    )]
+    Foreign {
+        /// The directory.
+        path: PathBuf,
+        /// What it contains.
+        what: String,
+    },
+    /// A directory with replicas is no longer configured.
+    #[error(
+        "log directory {path} holds {replicas} of this node's replicas, but is not in log.dirs: add it again. If \
+         its data is lost, run `chronik cluster forget-dir {path} --data-dir {first}`",
+        path = path.display(), first = first.display()
+    )]
+    Removed {
+        /// Where the directory was last found.
+        path: PathBuf,
+        /// The number of its replicas.
+        replicas: usize,
+        /// The first directory.
+        first: PathBuf,
+    },
+    /// The directories are from different points in time.
+    #[error(
+        "log directory {} has a copy of partition {key}, which {TABLE} places in another directory: restore all \
+         log directories from the same backup", path.display()
+    )]
+    Conflict {
+        /// The directory.
+        path: PathBuf,
+        /// The partition.
+        key: PartitionKey,
+    },
+    /// The list of directories and replicas is corrupt.
+    #[error(
+        "{} is corrupt: restore all log directories from a backup, or empty them all, so that the node copies \
+         the other replicas (docs/guides/replace-a-node.md)", .0.display()
+    )]
+    CorruptTable(PathBuf),
+    /// A directory cannot be locked, or the first cannot be read or written.
+    #[error(transparent)]
+    Layout(#[from] LayoutError),
+    /// The logs cannot be opened.
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl From<FileError> for DirError {
+    fn from(error: FileError) -> Self {
+        DirError::Layout(error.into())
+    }
+}
+
+/// The node that directories belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DirOwner {
+    /// The node id.
+    pub node: NodeId,
+    /// The cluster id, or zero if the node does not know it yet.
+    pub cluster: Uuid,
+}
+
+/// A configured directory other than the first.
+#[derive(Debug)]
+pub(super) struct FoundDir {
+    pub(super) path: PathBuf,
+    /// `None` for a new directory.
+    pub(super) id: Option<Uuid>,
+    /// The owner in its identity file.
+    owner: Option<DirOwner>,
+    /// The lock, or why the directory is offline.
+    pub(super) locked: Result<DataDir, String>,
+}
+
+/// A path, the id of its directory unless that is new, and its owner or why it is offline.
+type SeenDir = (PathBuf, Option<Uuid>, Result<Option<DirOwner>, String>);
+
+/// A node's log directories, checked and locked.
+#[derive(Debug)]
+pub struct FoundDirs {
+    pub(super) first: DataDir,
+    pub(super) others: Vec<FoundDir>,
+    /// `None` if the node has never had several directories.
+    pub(super) table: Option<DirTable>,
+}
+
+impl From<DataDir> for FoundDirs {
+    /// Wraps the directory of a node that has never had another.
+    fn from(first: DataDir) -> Self {
+        Self { first, others: Vec::new(), table: None }
+    }
+}
+
+impl FoundDirs {
+    /// Checks the configured paths, the first included, before anything is written to them.
+    ///
+    /// # Errors
+    /// Paths are repeated or nested, or the first is not a first directory.
+    pub fn check_paths(paths: &[PathBuf]) -> Result<(), DirError> {
+        if paths.len() > DIRS_MAX {
+            return Err(DirError::Invalid(format!(
+                "{} directories exceed the limit of {DIRS_MAX}",
+                paths.len()
+            )));
+        }
+        let resolved: Vec<_> = paths.iter().map(|path| (path.display(), resolve(path))).collect();
+        for (at, (name, path)) in resolved.iter().enumerate() {
+            if paths.len() > 1 && name.to_string().contains(['\n', '\r']) {
+                return Err(DirError::Invalid(format!("{path:?} contains a line break")));
+            }
+            for (_, (other_name, other)) in resolved.iter().enumerate().filter(|(other, _)| *other != at) {
+                if path.starts_with(other) {
+                    let relation = if path == other { "the same directory as" } else { "inside" };
+                    return Err(DirError::Invalid(format!(
+                        "{name} is {relation} {other_name}; remove one of them"
+                    )));
+                }
+            }
+        }
+        match paths.first() {
+            Some(first) if first.join(IDENTITY).exists() => Err(DirError::NotFirst(first.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether `first` lists replicas in other directories.
+    pub fn has_other_replicas(first: &Path) -> bool {
+        DirTable::read(&OsDisk, first).is_ok_and(|table| table.is_some_and(|t| t.homes().next().is_some()))
+    }
+
+    /// Identifies the directories at `paths`, and locks them with `lock`. One that is missing or unreadable is offline.
+    /// `cluster` is the node's cluster id, or zero.
+    ///
+    /// # Errors
+    /// A directory belongs to another node, is in use, or has replicas and is not among `paths`.
+    pub fn find(
+        first: DataDir,
+        paths: &[PathBuf],
+        cluster: Uuid,
+        disk: &dyn Disk,
+        lock: &dyn Fn(&Path) -> Result<DataDir, LayoutError>,
+    ) -> Result<Self, DirError> {
+        let stored = DirTable::read(disk, first.path())?;
+        if stored.is_none() && paths.is_empty() {
+            return Ok(first.into());
+        }
+        let mut table = stored.unwrap_or_default();
+        let mut seen: Vec<SeenDir> = Vec::new();
+        for path in paths.iter().map(|path| absolute(path)) {
+            let foreign = |what: String| Err(DirError::Foreign { path: path.clone(), what });
+            let has = |name| disk.exists(&path.join(name)).unwrap_or(false);
+            if has("node.toml") {
+                return foreign("is the first directory of a node, because it contains node.toml".to_owned());
+            }
+            let identity = read_identity(disk, &path);
+            let Ok(Some((id, owner))) = identity else {
+                seen.push((path, None, identity.map(|_| None)));
+                continue;
+            };
+            let is_own =
+                |known: &KnownDir| known.id == id && [known.cluster, cluster].contains(&owner.cluster);
+            if let Some((other, ..)) = seen.iter().find(|(_, other, _)| *other == Some(id)) {
+                return foreign(format!(
+                    "has the same directory id as {}, so one is a copy",
+                    other.display()
+                ));
+            } else if table.dirs.iter().any(is_own) {
+                seen.push((path, Some(id), Ok(Some(owner))));
+            } else if has("journal") {
+                let of = if owner.cluster.is_zero() {
+                    String::new()
+                } else {
+                    format!(" of cluster {}", owner.cluster)
+                };
+                return foreign(format!(
+                    "(id {id}) was written by node {}{of}, and is not listed in {}",
+                    owner.node,
+                    first.path().join(TABLE).display()
+                ));
+            } else {
+                // A start was interrupted before it listed the directory.
+                seen.push((path, None, Ok(None)));
+            }
+        }
+        let mut missing = table.dirs.clone();
+        missing.retain(|known| seen.iter().all(|(_, id, _)| *id != Some(known.id)));
+        for known in missing {
+            // An empty mount point must not be taken for a new directory.
+            if let Some((_, id, state)) =
+                seen.iter_mut().find(|(path, id, _)| id.is_none() && *path == known.path)
+            {
+                *id = Some(known.id);
+                if state.is_ok() {
+                    *state = Err(format!("it has no {IDENTITY}, so its disk is not mounted or was replaced"));
+                }
+                continue;
+            }
+            match table.homes().filter(|(_, dir)| *dir == known.id).count() {
+                0 => table.forget(known.id),
+                replicas => {
+                    return Err(DirError::Removed {
+                        path: known.path,
+                        replicas,
+                        first: first.path().to_owned(),
+                    });
+                }
+            }
+        }
+        let mut others = Vec::new();
+        for (path, id, state) in seen {
+            let has = |name: &&str| disk.exists(&path.join(name)).unwrap_or(false);
+            if id.is_none()
+                && state.is_ok()
+                && let Some(name) = ["meta.properties", "journal", "partitions"].into_iter().find(has)
+            {
+                let what = format!(
+                    "contains `{name}` but no {IDENTITY}, so it has the data of Apache Kafka or of another node"
+                );
+                return Err(DirError::Foreign { path, what });
+            }
+            let owner = state.clone().ok().flatten();
+            let locked = match state.map(|_| lock(&path)) {
+                Ok(Ok(locked)) => Ok(locked),
+                Ok(Err(error @ LayoutError::Io { .. })) => Err(error.to_string()),
+                Ok(Err(error)) => return Err(error.into()),
+                Err(why) => Err(why),
+            };
+            others.push(FoundDir { path, id, owner, locked });
+        }
+        Ok(Self { first, others, table: Some(table) })
+    }
+
+    /// Like [`FoundDirs::find`], for inspection. Without `paths`, the directories are where the node last found them.
+    pub(crate) fn look(first: DataDir, paths: &[PathBuf]) -> Result<Self, DirError> {
+        let known = DirTable::read(&OsDisk, first.path())?.unwrap_or_default().dirs;
+        let recorded: Vec<PathBuf> = known.into_iter().map(|known| known.path).collect();
+        let paths = if paths.is_empty() { &recorded } else { paths };
+        Self::find(first, paths, Uuid::ZERO, &OsDisk, &|path| DataDir::look(path))
+    }
+
+    /// Returns the first directory's path.
+    pub fn first_path(&self) -> &Path {
+        self.first.path()
+    }
+
+    /// Returns the absolute paths of all directories, or none if the node has never had several.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let first = self.table.as_ref().map(|_| absolute(self.first.path()));
+        first.into_iter().chain(self.others.iter().map(|dir| dir.path.clone())).collect()
+    }
+
+    /// Gives up a directory of a stopped node, and returns the number of replicas that are lost with it.
+    ///
+    /// # Errors
+    /// The node has no such directory, or the first cannot be written.
+    pub fn forget(first: &DataDir, path: &Path) -> Result<usize, DirError> {
+        let mut table = DirTable::read(&OsDisk, first.path())?.unwrap_or_default();
+        let Some(id) = table.dirs.iter().find(|known| known.path == absolute(path)).map(|known| known.id)
+        else {
+            let known: Vec<_> = table.dirs.iter().map(|known| known.path.display().to_string()).collect();
+            return Err(DirError::Invalid(format!(
+                "{} is not among the node's directories after the first: [{}]",
+                path.display(),
+                known.join(", ")
+            )));
+        };
+        table.forget(id);
+        table.write(&OsDisk, first.path())?;
+        Ok(table.homes().filter(|(_, dir)| *dir == id).count())
+    }
+
+    /// Writes the identities that are missing or outdated, and lists the directories in the table.
+    pub(super) fn claim(&mut self, disk: &dyn Disk, owner: DirOwner, new_id: &dyn Fn() -> Uuid) {
+        let Some(table) = &mut self.table else { return };
+        for dir in self.others.iter_mut().filter(|dir| dir.locked.is_ok()) {
+            let id = dir.id.unwrap_or_else(new_id);
+            if dir.owner != Some(owner) {
+                let text = format!("directory {id}\nnode {}\ncluster {}\n", owner.node, owner.cluster);
+                match chronik_files::replace_on(&disk, &dir.path.join(IDENTITY), text.as_bytes(), true) {
+                    Ok(()) => dir.owner = Some(owner),
+                    Err(error) if dir.id.is_none() => dir.locked = Err(error.to_string()),
+                    // A full disk keeps its earlier identity.
+                    Err(_) => {}
+                }
+            }
+            let Some(owner) = dir.owner else { continue };
+            let known = KnownDir { id, cluster: owner.cluster, path: dir.path.clone() };
+            match table.dirs.iter_mut().find(|known| known.id == id) {
+                Some(listed) => *listed = known,
+                None => table.dirs.push(known),
+            }
+            dir.id = Some(id);
+        }
+    }
+}
+
+/// Reads a directory's id and owner. The error says why the directory is offline.
+fn read_identity(disk: &dyn Disk, dir: &Path) -> Result<Option<(Uuid, DirOwner)>, String> {
+    let path = dir.join(IDENTITY);
+    let bytes = match disk::read_file(disk, &path, 4096) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    let parse = || {
+        let (node, cluster) = (value("node ")?.parse().ok()?, value("cluster ")?.parse().ok()?);
+        Some((value("directory ")?.parse().ok()?, DirOwner { node, cluster }))
+    };
+    parse().map(Some).ok_or_else(|| format!("{} is corrupt", path.display()))
+}
+
+/// Returns the path as clients see it.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Resolves the symbolic links in the part of a path that exists.
+fn resolve(path: &Path) -> PathBuf {
+    let path = absolute(path);
+    let resolved = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
+    path.ancestors().find_map(resolved).unwrap_or_else(|| path.clone())
+}

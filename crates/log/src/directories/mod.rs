@@ -1,0 +1,346 @@
+//! A node's log directories (`log.dirs`). Each has its own [`LogManager`], and thus its own journal and threads.
+//!
+//! The table in the first directory names the authoritative copy of every partition. It is durable before a new log is
+//! used, so a partition whose directory is missing is never mistaken for a new one. A node that has only ever had one
+//! directory has no table.
+
+mod identity;
+mod moves;
+mod startup;
+mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_base::Uuid;
+use chronik_files::FileError;
+use parking_lot::Mutex;
+
+use crate::disk::Disk;
+use crate::error::LogError;
+use crate::housekeeping::{CleanerOptions, ScrubberOptions};
+use crate::ids::PartitionKey;
+use crate::manager::LogManager;
+use crate::options::PartitionOptions;
+use crate::partition::PartitionLog;
+use crate::storage::StorageState;
+use crate::summary::LogStats;
+pub use identity::{DirError, DirOwner, FoundDirs};
+pub use moves::{LogMove, MoveError};
+pub use startup::DirOptions;
+use table::{DirTable, FIRST};
+
+/// One log directory.
+pub struct LogDir {
+    id: Option<Uuid>,
+    path: PathBuf,
+    /// The error says why the directory could not be opened.
+    manager: Result<Arc<LogManager>, String>,
+}
+
+impl LogDir {
+    /// Returns the absolute path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the directory's logs, unless it is offline.
+    pub fn manager(&self) -> Option<&Arc<LogManager>> {
+        self.manager.as_ref().ok()
+    }
+
+    /// Returns whether the directory accepts writes. An offline directory counts as failed.
+    pub fn state(&self) -> StorageState {
+        match &self.manager {
+            Ok(manager) => manager.state(),
+            Err(why) => StorageState::Poisoned(why.clone()),
+        }
+    }
+
+    /// Returns whether the directory accepts writes.
+    pub fn is_writable(&self) -> bool {
+        self.manager().is_some_and(|manager| manager.state() == StorageState::Writable)
+    }
+
+    /// Returns the file system's id, size and free bytes, unless they are unknown or the directory is offline.
+    pub fn space(&self) -> Option<(u64, u64, u64)> {
+        use std::os::unix::fs::MetadataExt;
+        self.manager()?;
+        let (device, disk) =
+            (std::fs::metadata(&self.path).ok()?.dev(), rustix::fs::statvfs(&self.path).ok()?);
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some((device, bytes(disk.f_blocks), bytes(disk.f_bavail)))
+    }
+}
+
+/// Why a partition has no log that can be opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// Its directory is offline, and may return with all records.
+    Offline,
+    /// Its directory was given up, or no longer has the log.
+    Lost,
+}
+
+/// The directories that a new log should or should not be placed in, by index.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DirChoice<'a> {
+    /// Used if it is writable and not cordoned.
+    pub preferred: Option<usize>,
+    /// Used only if no other directory is writable.
+    pub cordoned: &'a [usize],
+}
+
+#[derive(Default)]
+struct Placement {
+    table: DirTable,
+    /// New logs that the table on disk does not have yet.
+    unpersisted: BTreeSet<PartitionKey>,
+    /// The first directory is no longer locked, so the table must not be written.
+    is_closed: bool,
+}
+
+/// All log directories of a node.
+pub struct LogDirs {
+    dirs: Vec<LogDir>,
+    /// The managers of the directories that are not offline.
+    managers: Vec<Arc<LogManager>>,
+    disk: Arc<dyn Disk>,
+    first: PathBuf,
+    /// `None` without a table. Held while the table is written, and while logs are created or deleted.
+    placement: Option<Mutex<Placement>>,
+    /// The target of each unfinished move, for readers that must not wait for the disk.
+    targets: Mutex<BTreeMap<PartitionKey, usize>>,
+}
+
+impl LogDirs {
+    /// Returns the directories in the configured order.
+    pub fn all(&self) -> &[LogDir] {
+        &self.dirs
+    }
+
+    /// Returns the managers of the directories that are not offline.
+    #[inline]
+    pub fn managers(&self) -> &[Arc<LogManager>] {
+        &self.managers
+    }
+
+    /// Returns the directory that a log is in, with its index.
+    pub fn dir_of(&self, log: &PartitionLog) -> Option<(usize, &LogDir)> {
+        self.dirs.iter().enumerate().find(|(_, dir)| dir.manager().is_some_and(|manager| manager.holds(log)))
+    }
+
+    fn by_id(&self, id: Uuid) -> Option<&LogDir> {
+        self.dirs.iter().find(|dir| dir.id == Some(id))
+    }
+
+    fn manager(&self, id: Uuid) -> Option<&Arc<LogManager>> {
+        self.by_id(id)?.manager()
+    }
+
+    /// Returns the authoritative logs.
+    pub fn partitions(&self) -> Vec<Arc<PartitionLog>> {
+        let placement = self.placement.as_ref().map(Mutex::lock);
+        let mut all = Vec::new();
+        for (id, manager) in self.dirs.iter().filter_map(|dir| dir.id.zip(dir.manager())) {
+            let is_home = |log: &Arc<PartitionLog>| {
+                placement.as_ref().is_none_or(|placement| placement.table.home(&log.key()) == id)
+            };
+            all.extend(manager.partitions().into_iter().filter(is_home));
+        }
+        all
+    }
+
+    /// Returns the partitions that are placed in a directory, but have no log that can be opened.
+    pub fn absent(&self) -> Vec<PartitionKey> {
+        let Some(placement) = self.placement.as_ref().map(Mutex::lock) else { return Vec::new() };
+        let homes = placement.table.homes();
+        homes.filter(|(key, dir)| self.absence_in(key, *dir).is_some()).map(|(key, _)| key).collect()
+    }
+
+    /// Returns why a partition's log cannot be opened, or `None` if it exists or is new.
+    pub fn absence(&self, key: &PartitionKey) -> Option<Absence> {
+        let home = self.placement.as_ref()?.lock().table.home(key);
+        self.absence_in(key, home)
+    }
+
+    fn absence_in(&self, key: &PartitionKey, home: Uuid) -> Option<Absence> {
+        match self.by_id(home).map(LogDir::manager) {
+            Some(None) => Some(Absence::Offline),
+            Some(Some(manager)) if home == FIRST || manager.partition(key).is_some() => None,
+            _ => Some(Absence::Lost),
+        }
+    }
+
+    /// Returns the log of a partition, creating it if it is new. [`LogDirs::persist_new`] must follow before a new log
+    /// is used.
+    ///
+    /// # Errors
+    /// The log is [absent](LogDirs::absence), or it is new and no directory accepts writes.
+    pub fn create_partition(
+        &self,
+        key: PartitionKey,
+        options: Arc<PartitionOptions>,
+        choice: DirChoice<'_>,
+    ) -> Result<Arc<PartitionLog>, LogError> {
+        let absent = || LogError::Refused("the partition's log directory is offline or lost".to_owned());
+        let mut placement = self.placement.as_ref().map(Mutex::lock);
+        let home = placement.as_ref().map_or(FIRST, |placement| placement.table.home(&key));
+        let manager =
+            self.manager(home).filter(|_| self.absence_in(&key, home).is_none()).ok_or_else(absent)?;
+        let Some(placement) = placement.as_mut().filter(|_| manager.partition(&key).is_none()) else {
+            return manager.create_partition(key, options);
+        };
+        let (id, manager) = self.choose(choice).unwrap_or((home, manager));
+        let log = manager.create_partition(key, options)?;
+        placement.table.set_home(key, id);
+        placement.unpersisted.insert(key);
+        Ok(log)
+    }
+
+    /// Picks the directory for a new log: of those with at least 90 % of the most free space, the one with the fewest
+    /// logs.
+    fn choose(&self, choice: DirChoice<'_>) -> Option<(Uuid, &Arc<LogManager>)> {
+        let mut usable: Vec<_> = self.dirs.iter().enumerate().filter(|(_, dir)| dir.is_writable()).collect();
+        if usable.iter().any(|(at, _)| !choice.cordoned.contains(at)) {
+            usable.retain(|(at, _)| !choice.cordoned.contains(at));
+        }
+        if usable.iter().any(|(at, _)| Some(*at) == choice.preferred) {
+            usable.retain(|(at, _)| Some(*at) == choice.preferred);
+        }
+        let with_space = usable.into_iter().filter_map(|(_, dir)| {
+            Some((self.disk.free_bytes(&dir.path).unwrap_or(0), dir.id?, dir.manager()?))
+        });
+        let with_space: Vec<_> = with_space.collect();
+        let most = with_space.iter().map(|(free, ..)| *free).max()?;
+        let roomy = with_space.into_iter().filter(|(free, ..)| *free >= most / 10 * 9);
+        roomy.min_by_key(|(.., manager)| manager.stats().partitions).map(|(_, id, manager)| (id, manager))
+    }
+
+    /// Makes the placement of new logs durable. Blocks on disk I/O if there are any.
+    ///
+    /// # Errors
+    /// The partitions that must not be used yet, and the cause.
+    pub fn persist_new(&self) -> Result<(), (BTreeSet<PartitionKey>, String)> {
+        let placement = self.placement.as_ref().map(Mutex::lock);
+        let Some(mut placement) = placement.filter(|placement| !placement.unpersisted.is_empty()) else {
+            return Ok(());
+        };
+        // The logs first: after a crash, a listed log that does not exist counts as lost.
+        let homes: BTreeSet<Uuid> =
+            placement.unpersisted.iter().map(|key| placement.table.home(key)).collect();
+        for manager in homes.into_iter().filter_map(|home| self.manager(home)) {
+            manager.flush_and_wait();
+        }
+        self.write(&mut placement).map_err(|error| (placement.unpersisted.clone(), error.to_string()))
+    }
+
+    /// Deletes all copies of a partition, and forgets where it was.
+    ///
+    /// # Errors
+    /// An I/O error occurred.
+    pub fn delete_partition(&self, key: &PartitionKey) -> Result<(), LogError> {
+        let mut placement = self.placement.as_ref().map(Mutex::lock);
+        if let Some(placement) = &mut placement {
+            // The table on disk may keep the entry until the next write: it matters only if the partition returns.
+            let home = placement.table.home(key);
+            placement.table.set_home(*key, FIRST);
+            placement.table.cancel(*key);
+            placement.unpersisted.remove(key);
+            if self.by_id(home).is_some() {
+                placement.table.stale.insert((*key, home));
+            }
+            self.targets.lock().remove(key);
+        }
+        let results = self.managers.iter().map(|manager| manager.delete_partition(key).map(drop));
+        results.fold(Ok(()), Result::and)
+    }
+
+    /// Writes the table.
+    fn write(&self, placement: &mut Placement) -> Result<(), FileError> {
+        if placement.is_closed {
+            let source = std::io::Error::other("the log is closed");
+            return Err(FileError { action: "write", path: self.first.join(table::TABLE), source });
+        }
+        placement
+            .table
+            .stale
+            .retain(|(key, dir)| !self.manager(*dir).is_some_and(|manager| manager.is_gone(key)));
+        placement.table.write(&*self.disk, &self.first)?;
+        placement.unpersisted.clear();
+        Ok(())
+    }
+
+    /// Like [`PartitionLog::flush_log_starts`], for logs in any directories.
+    pub fn flush_log_starts(mut logs: Vec<Arc<PartitionLog>>) -> Vec<PartitionKey> {
+        logs.sort_by_key(|log| Arc::as_ptr(log.shared()));
+        let by_dir = logs.chunk_by(|a, b| Arc::ptr_eq(a.shared(), b.shared()));
+        by_dir.flat_map(PartitionLog::flush_log_starts).collect()
+    }
+
+    /// Returns the statistics of all directories together.
+    pub fn stats(&self) -> LogStats {
+        let all: Vec<LogStats> = self.managers.iter().map(|manager| manager.stats()).collect();
+        let sum = |field: fn(&LogStats) -> u64| all.iter().map(field).fold(0, u64::saturating_add);
+        let mut total = all.first().copied().unwrap_or_default();
+        total.appended_bytes = sum(|stats| stats.appended_bytes);
+        total.journal_bytes = sum(|stats| stats.journal_bytes);
+        total.segment_bytes = sum(|stats| stats.segment_bytes);
+        total.uncached_bytes = sum(|stats| stats.uncached_bytes);
+        total.checkpoint_bytes = sum(|stats| stats.checkpoint_bytes);
+        total.groups = sum(|stats| stats.groups);
+        total.flushes = sum(|stats| stats.flushes);
+        total.flush_us = sum(|stats| stats.flush_us);
+        total.queued_bytes = sum(|stats| stats.queued_bytes);
+        total.memory_bytes = sum(|stats| stats.memory_bytes);
+        total.checkpoints = sum(|stats| stats.checkpoints);
+        total.producer_ids = sum(|stats| stats.producer_ids);
+        total.producer_id_rejections = sum(|stats| stats.producer_id_rejections);
+        total.partitions = sum(|stats| stats.partitions);
+        total.uncleanable = sum(|stats| stats.uncleanable);
+        total.scrubbed_bytes = sum(|stats| stats.scrubbed_bytes);
+        total.scrub_damaged_ranges = sum(|stats| stats.scrub_damaged_ranges);
+        total.flush_us_max = all.iter().map(|stats| stats.flush_us_max).max().unwrap_or(0);
+        // A pass of the node is complete once every directory has had one.
+        total.scrub_passes = all.iter().map(|stats| stats.scrub_passes).min().unwrap_or(0);
+        total
+    }
+
+    /// Sets the node's limit on producer ids, of which each directory gets an equal share.
+    pub fn set_max_producer_ids(&self, limit: u64) {
+        let share = limit.div_ceil(self.managers.len() as u64);
+        self.managers.iter().for_each(|manager| manager.set_max_producer_ids(share));
+    }
+
+    /// Sets the cleaner's options. Each directory gets an equal share of its memory and rate.
+    pub fn set_cleaner(&self, options: &CleanerOptions) {
+        let shares = self.managers.len();
+        for manager in &self.managers {
+            manager.set_cleaner(CleanerOptions {
+                dedupe_buffer_bytes: options.dedupe_buffer_bytes / shares,
+                io_bytes_per_second: options.io_bytes_per_second / shares as f64,
+                ..*options
+            });
+        }
+    }
+
+    /// Sets the scrubber's options. Each directory gets an equal share of its rate.
+    pub fn set_scrubber(&self, options: &ScrubberOptions) {
+        let io_bytes_per_second = options.io_bytes_per_second.div_ceil(self.managers.len() as u64);
+        for manager in &self.managers {
+            manager.set_scrubber(ScrubberOptions { io_bytes_per_second, ..*options });
+        }
+    }
+
+    /// Closes every directory: see [`LogManager::close`].
+    ///
+    /// # Errors
+    /// The first failure.
+    pub fn close(&self) -> Result<(), LogError> {
+        if let Some(placement) = &self.placement {
+            placement.lock().is_closed = true;
+        }
+        self.managers.iter().map(|manager| manager.close()).fold(Ok(()), Result::and)
+    }
+}

@@ -1,0 +1,182 @@
+//! Opens the log directories, and removes the copies that an interrupted move or deletion left.
+
+use std::sync::Arc;
+
+use chronik_base::{Clock, Uuid};
+use parking_lot::Mutex;
+
+use super::identity::{DirError, DirOwner, FoundDirs, absolute};
+use super::table::{DirTable, FIRST};
+use super::{LogDir, LogDirs, Placement};
+use crate::disk::Disk;
+use crate::error::LogError;
+use crate::ids::PartitionKey;
+use crate::layout::DataDir;
+use crate::listener::LogListener;
+use crate::manager::LogManager;
+use crate::options::LogOptions;
+use crate::summary::RecoverySummary;
+
+/// The inputs of [`LogDirs::open`].
+pub struct DirOptions<'a> {
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// The node's options. Each directory gets an equal share of the memory and of the open files.
+    pub log: LogOptions,
+    /// Receives the events of all directories.
+    pub listener: Arc<dyn LogListener>,
+    /// The node.
+    pub owner: DirOwner,
+    /// Returns a random id for a new directory.
+    pub new_id: &'a dyn Fn() -> Uuid,
+}
+
+impl LogDirs {
+    /// Opens and recovers all directories in parallel. One that fails is offline, unless it is the first.
+    ///
+    /// # Errors
+    /// The first directory cannot be opened, a newer version wrote one, or they do not belong together.
+    pub fn open(mut found: FoundDirs, options: DirOptions<'_>) -> Result<(Self, RecoverySummary), DirError> {
+        let DirOptions { disk, clock, mut log, listener, owner, new_id } = options;
+        let first = found.first.path().to_owned();
+        found.claim(&*disk, owner, new_id);
+        if let Some(table) = &found.table {
+            if DirTable::read(&*disk, &first)?.as_ref() == Some(table) {
+                // After a crash the table may be only in the page cache, and copies are about to be deleted.
+                disk.sync_dir(&first).map_err(LogError::io("fsync", &first))?;
+            } else {
+                table.write(&*disk, &first)?;
+            }
+        }
+        let shares = 1 + found.others.iter().filter(|dir| dir.locked.is_ok()).count();
+        log.journal_memory_bytes /= shares as u64;
+        log.max_open_files = log.max_open_files.div_ceil(shares);
+        let open =
+            |dir: DataDir| LogManager::open(dir, disk.clone(), clock.clone(), log.clone(), listener.clone());
+        let (opened, others) = std::thread::scope(|scope| {
+            let started = found.others.into_iter().map(|dir| {
+                let thread = dir.locked.and_then(|locked| {
+                    let builder = std::thread::Builder::new().name("log-recovery".to_owned());
+                    builder.spawn_scoped(scope, || open(locked)).map_err(|error| error.to_string())
+                });
+                (dir.id, dir.path, thread)
+            });
+            let started: Vec<_> = started.collect();
+            let opened = open(found.first);
+            let joined = started.into_iter().map(|(id, path, thread)| {
+                (
+                    id,
+                    path,
+                    thread.and_then(|thread| thread.join().map_err(|_| "recovery panicked".to_owned())),
+                )
+            });
+            (opened, joined.collect::<Vec<_>>())
+        });
+        let (manager, mut summary) = opened?;
+        let mut dirs = vec![LogDir { id: Some(FIRST), path: absolute(&first), manager: Ok(manager) }];
+        for (id, path, opened) in others {
+            let manager = match opened {
+                Ok(Ok((manager, recovered))) => {
+                    summary.add(recovered);
+                    Ok(manager)
+                }
+                Ok(Err(error @ LogError::Newer { .. })) => return Err(error.into()),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(why) => Err(why),
+            };
+            if let Err(error) = &manager {
+                tracing::error!(path = %path.display(), error, "log directory is offline; starting without its replicas. Mount or repair the disk and restart, or replace it (docs/guides/disks.md)");
+            }
+            dirs.push(LogDir { id, path, manager });
+        }
+        let managers = dirs.iter().filter_map(LogDir::manager).cloned().collect();
+        let mut opened = Self { dirs, managers, disk, first, placement: None, targets: Mutex::default() };
+        if let Some(mut table) = found.table {
+            opened.reconcile(&mut table)?;
+            opened.publish_targets(&table);
+            opened.placement = Some(Mutex::new(Placement { table, ..Placement::default() }));
+        }
+        Ok((opened, summary))
+    }
+
+    /// Leaves at most one copy of each partition in the directories that are online.
+    fn reconcile(&self, table: &mut DirTable) -> Result<(), DirError> {
+        let mut unlisted = Vec::new();
+        for dir in &self.dirs {
+            let (Some(id), Some(manager)) = (dir.id, dir.manager()) else { continue };
+            for log in manager.partitions() {
+                let key = log.key();
+                let is_home = table.home(&key) == id;
+                // A log is empty until the table lists it.
+                if table.is_disposable(key, id) || !is_home && log.log_end_offset() == 0 {
+                    manager.delete_partition(&key)?;
+                } else if !is_home {
+                    unlisted.push((key, id, dir));
+                }
+            }
+        }
+        // The first directory is from an earlier backup than this one.
+        for (key, id, dir) in unlisted {
+            if self.manager(table.home(&key)).is_none_or(|home| home.partition(&key).is_some()) {
+                return Err(DirError::Conflict { path: dir.path.clone(), key });
+            }
+            table.set_home(key, id);
+        }
+        for (key, target) in table.futures.clone() {
+            let has_source =
+                self.manager(table.home(&key)).is_some_and(|home| home.partition(&key).is_some());
+            if !has_source || self.manager(target).is_none() || table.home(&key) == target {
+                table.cancel(key);
+                table.set_home(key, table.home(&key));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RecoverySummary {
+    /// Adds the outcome in another directory.
+    pub(crate) fn add(&mut self, other: Self) {
+        // A new directory has had no shutdown.
+        self.clean &= other.clean || other.partitions == 0;
+        self.partitions += other.partitions;
+        self.journal_bytes += other.journal_bytes;
+        self.batches += other.batches;
+        self.rebuilt += other.rebuilt;
+        self.cut.extend(other.cut);
+        self.offline.extend(other.offline);
+        self.elapsed_ms = self.elapsed_ms.max(other.elapsed_ms);
+    }
+}
+
+impl FoundDirs {
+    /// Returns the partitions that are placed outside the first directory.
+    pub(crate) fn listed(&self) -> Vec<PartitionKey> {
+        self.table.iter().flat_map(DirTable::homes).map(|(key, _)| key).collect()
+    }
+
+    /// Returns the locked directories, each with a test for its authoritative logs, and why the others are offline.
+    pub(crate) fn into_readable(self) -> (Vec<(DataDir, IsAuthoritative)>, Vec<String>) {
+        let table = Arc::new(self.table.unwrap_or_default());
+        let test = |id: Uuid| -> IsAuthoritative {
+            let table = table.clone();
+            Box::new(move |key| table.home(&key) == id && !table.is_disposable(key, id))
+        };
+        let (mut readable, mut offline) = (vec![(self.first, test(FIRST))], Vec::new());
+        for dir in self.others {
+            match (dir.locked, dir.id) {
+                (Ok(locked), Some(id)) => readable.push((locked, test(id))),
+                (Ok(_), None) => {}
+                (Err(why), _) => {
+                    offline.push(format!("log directory {} is offline: {why}", dir.path.display()))
+                }
+            }
+        }
+        (readable, offline)
+    }
+}
+
+/// Whether a directory's copy of a partition is the authoritative one.
+pub(crate) type IsAuthoritative = Box<dyn Fn(PartitionKey) -> bool>;

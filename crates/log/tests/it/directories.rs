@@ -1,0 +1,191 @@
+//! Several log directories: placement, missing directories, and moves that a crash interrupts.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use bytes::Bytes;
+use chronik_base::Uuid;
+use chronik_log::disk::Disk;
+use chronik_log::{
+    Absence, DataDir, DirChoice, DirError, DirOptions, DirOwner, FoundDirs, LogDirs, LogMove, PartitionLog,
+};
+use chronik_simulated_disk::{Crash, SimulatedDisk};
+
+use crate::common::{Listener, RealClock, batch, key, read_all, small_options, sum_of_seeds};
+
+fn new_disk(seed: u64) -> SimulatedDisk {
+    let disk = SimulatedDisk::new(seed);
+    ["/a", "/b", "/c"].iter().for_each(|path| disk.create_dir_all(Path::new(path)).unwrap());
+    disk.sync_dir(Path::new("/")).unwrap();
+    disk
+}
+
+/// Opens `/a` and `others`.
+fn try_open(disk: &SimulatedDisk, others: &[&str]) -> Result<LogDirs, DirError> {
+    static IDS: AtomicU8 = AtomicU8::new(0);
+    let others: Vec<PathBuf> = others.iter().map(PathBuf::from).collect();
+    let lock = |path: &Path| Ok(DataDir::unlocked(path));
+    let found = FoundDirs::find(DataDir::unlocked("/a"), &others, Uuid::ZERO, disk, &lock)?;
+    let options = DirOptions {
+        disk: Arc::new(disk.clone()),
+        clock: Arc::new(RealClock),
+        log: small_options(),
+        listener: Arc::new(Listener::default()),
+        owner: DirOwner { node: 1, cluster: Uuid::ZERO },
+        new_id: &|| Uuid::from_random([IDS.fetch_add(1, Ordering::Relaxed); 16]),
+    };
+    LogDirs::open(found, options).map(|(dirs, _)| dirs)
+}
+
+fn create(dirs: &LogDirs, partition: i32, choice: DirChoice<'_>) -> Arc<PartitionLog> {
+    let log = dirs.create_partition(key(partition), Arc::default(), choice).unwrap();
+    dirs.persist_new().unwrap();
+    log
+}
+
+fn place(dir: usize) -> DirChoice<'static> {
+    DirChoice { preferred: Some(dir), cordoned: &[] }
+}
+
+/// Appends a small and a direct batch, and raises `acknowledged` to the offset that is durable.
+fn write(log: &Arc<PartitionLog>, acknowledged: &mut i64) -> Option<()> {
+    for size in [50, 5_000] {
+        log.append_leader(batch(1, size, log.log_end_offset() as u64), 0, 0).ok()?;
+    }
+    LogDirs::flush_log_starts(vec![log.clone()]);
+    *acknowledged = log.flushed_offset();
+    Some(())
+}
+
+fn copy_all(copy: &LogMove) -> Option<()> {
+    while copy.copy(6_000).ok()? > 0 {}
+    Some(())
+}
+
+/// Moves a log while it is written to. Returns `None` when the disk stops.
+fn move_log(dirs: &LogDirs, source: &Arc<PartitionLog>, to: usize, acknowledged: &mut i64) -> Option<()> {
+    dirs.request_moves(&[(key(0), to)]).ok()?;
+    let copy = dirs.begin_move(key(0)).ok()?;
+    copy_all(&copy)?;
+    write(source, acknowledged)?;
+    assert_ne!(dirs.commit_move(&copy), Ok(true), "the copy is behind");
+    copy_all(&copy)?;
+    dirs.commit_move(&copy).ok()?.then_some(())?;
+    copy.hand_over();
+    write(copy.future(), acknowledged)?;
+    dirs.finish_move(&copy);
+    dirs.managers().iter().try_for_each(|manager| manager.checkpoint().ok())
+}
+
+/// Checks that one directory has the log, with every acknowledged record. Returns that directory.
+fn check(dirs: &LogDirs, acknowledged: i64) -> usize {
+    let copies: Vec<_> = dirs.managers().iter().filter_map(|manager| manager.partition(&key(0))).collect();
+    let [log] = copies.as_slice() else { panic!("{copies:?}") };
+    assert_eq!((dirs.partitions().len(), dirs.absence(&key(0)), log.offline()), (1, None, None));
+    assert!(
+        log.log_start_offset() == 1 && log.log_end_offset() >= acknowledged,
+        "{log:?} lacks {acknowledged}"
+    );
+    let expected =
+        |offset: i64| batch(1, if offset % 2 == 0 { 50 } else { 5_000 }, offset as u64).slice(16..);
+    let found: Vec<Bytes> = read_all(log, 1 << 20).iter().map(|batch| batch.slice(16..)).collect();
+    assert!(found == (1..log.log_end_offset()).map(expected).collect::<Vec<_>>(), "{log:?} differs");
+    dirs.dir_of(log).unwrap().0
+}
+
+/// Interrupts a move with `fault`, and returns whether it was too late for that.
+fn interrupted_move(seed: u64, fault: impl Fn(&SimulatedDisk)) -> bool {
+    let (disk, from) = (new_disk(seed), (seed % 2) as usize);
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    let (source, mut acknowledged) = (create(&dirs, 0, place(from)), 0);
+    write(&source, &mut acknowledged).unwrap();
+    source.delete_records(1).unwrap();
+    write(&source, &mut acknowledged).unwrap();
+    fault(&disk);
+    let is_moved = move_log(&dirs, &source, 1 - from, &mut acknowledged).is_some();
+    if !is_moved {
+        // Whatever the source still acknowledges must survive.
+        let in_use = dirs.partitions().pop().unwrap();
+        write(&in_use, &mut acknowledged);
+    }
+    let (cut, killed) = (disk.copy(Crash::PowerLoss), disk.crash(Crash::KillUnflushed));
+    drop(dirs);
+    let home = check(&try_open(&cut, &["/b"]).unwrap(), acknowledged);
+    assert!(!is_moved || home != from);
+    // What recovery deletes after a kill must not be needed after a power loss.
+    let recovered = try_open(&killed, &["/b"]).unwrap();
+    let home = check(&recovered, acknowledged);
+    recovered.managers().iter().for_each(|manager| manager.checkpoint().unwrap());
+    let cut = killed.crash(Crash::PowerLoss);
+    drop(recovered);
+    assert_eq!(check(&try_open(&cut, &["/b"]).unwrap(), acknowledged), home);
+    is_moved
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_move_leaves_one_complete_copy() {
+    let moved = sum_of_seeds(0..300, |seed| interrupted_move(seed, |disk| disk.stop_after(seed / 2)).into());
+    assert!((1..250).contains(&moved), "{moved} moves completed, so the crashes do not cover all steps");
+}
+
+#[test]
+fn an_io_error_at_any_step_of_a_move_leaves_one_complete_copy() {
+    let moved = sum_of_seeds(0..150, |seed| interrupted_move(seed, |disk| disk.fail_after(seed)).into());
+    assert!((1..140).contains(&moved), "{moved} moves completed");
+}
+
+#[test]
+fn new_logs_are_spread_over_the_directories_that_are_not_cordoned() {
+    let dirs = try_open(&new_disk(1), &["/b", "/c"]).unwrap();
+    let home = |partition, choice| dirs.dir_of(&create(&dirs, partition, choice)).unwrap().0;
+    assert_eq!([0, 1, 2].map(|partition| home(partition, DirChoice::default())), [0, 1, 2]);
+    let not_first = DirChoice { preferred: Some(0), cordoned: &[0] };
+    assert_eq!([3, 4, 5].map(|partition| home(partition, not_first)), [1, 2, 1]);
+    assert_eq!((home(6, place(1)), home(0, place(1))), (1, 0));
+}
+
+#[test]
+fn directories_are_recognised_by_id_and_a_missing_one_is_never_replaced() {
+    let disk = new_disk(2);
+    let rename = |from: &str, to: &str| disk.rename(Path::new(from), Path::new(to)).unwrap();
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    let mut acknowledged = 0;
+    write(&create(&dirs, 0, place(1)), &mut acknowledged).unwrap();
+    dirs.close().unwrap();
+    assert!(matches!(try_open(&disk, &["/c"]), Err(DirError::Removed { replicas: 1, .. })));
+
+    rename("/b", "/d");
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    assert_eq!((dirs.absence(&key(0)), dirs.absent()), (Some(Absence::Offline), vec![key(0)]));
+    assert!(dirs.create_partition(key(0), Arc::default(), DirChoice::default()).is_err());
+    assert_eq!(dirs.dir_of(&create(&dirs, 1, place(1))).unwrap().0, 0);
+    dirs.close().unwrap();
+
+    let dirs = try_open(&disk, &["/c", "/d"]).unwrap();
+    let log = create(&dirs, 0, DirChoice::default());
+    assert_eq!((dirs.dir_of(&log).unwrap().0, log.log_end_offset()), (2, acknowledged));
+    dirs.close().unwrap();
+
+    ["/d/journal", "/d/partitions"].iter().for_each(|path| disk.remove_dir_all(Path::new(path)).unwrap());
+    disk.remove(Path::new("/d/checkpoint")).unwrap();
+    assert_eq!(try_open(&disk, &["/d"]).unwrap().absence(&key(0)), Some(Absence::Lost));
+
+    disk.remove(Path::new("/a/log-dirs.txt")).unwrap();
+    assert!(matches!(try_open(&disk, &["/d"]), Err(DirError::Foreign { .. })));
+}
+
+#[test]
+fn the_source_of_a_committed_move_is_not_used_while_the_target_is_offline() {
+    let disk = new_disk(3);
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    write(&create(&dirs, 0, place(0)), &mut 0).unwrap();
+    dirs.request_moves(&[(key(0), 1)]).unwrap();
+    let copy = dirs.begin_move(key(0)).unwrap();
+    copy_all(&copy).unwrap();
+    assert_eq!(dirs.commit_move(&copy), Ok(true));
+    dirs.close().unwrap();
+    disk.rename(Path::new("/b"), Path::new("/d")).unwrap();
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    assert_eq!((dirs.absence(&key(0)), dirs.partitions().len()), (Some(Absence::Offline), 0));
+}
