@@ -66,13 +66,6 @@ pub trait DiskFile: Send + Sync + 'static {
     fn is_cached(&self, position: u64, length: u64) -> bool {
         self.os_file().is_none_or(|file| chronik_platform::is_range_cached(file.as_fd(), position, length))
     }
-
-    /// Starts reading `length` bytes at `position` into the page cache.
-    fn read_ahead(&self, position: u64, length: u64) {
-        if let Some(file) = self.os_file() {
-            chronik_platform::read_ahead(file.as_fd(), position, length);
-        }
-    }
 }
 
 impl dyn DiskFile {

@@ -122,12 +122,6 @@ pub fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64) -> io
     dispatch!(read_cached(file, target, position))
 }
 
-/// Starts reading `length` bytes at `position` into the page cache (`fadvise`). This may block, but does not wait for
-/// the bytes. The fallback does nothing.
-pub fn read_ahead(file: BorrowedFd<'_>, position: u64, length: u64) {
-    dispatch!(read_ahead(file, position, length))
-}
-
 /// Evicts the clean pages of `file` from the page cache, if possible (`fadvise`). The fallback does nothing.
 pub fn evict_from_cache(file: &File) {
     dispatch!(evict_from_cache(file))

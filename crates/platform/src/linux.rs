@@ -5,7 +5,6 @@ mod port_owner;
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 
@@ -103,15 +102,6 @@ pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64
         Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
         // The flag is not supported, or the result needs confirming: Linux 5.9 and 5.10 may return 0 before the end.
         _ => crate::portable::read_cached(file, target, position),
-    }
-}
-
-pub(crate) fn read_ahead(file: BorrowedFd<'_>, position: u64, length: u64) {
-    // The kernel shortens a request to the device's readahead size, which is 128 KiB by default.
-    const STEP: u64 = 128 << 10;
-    let end = position.saturating_add(length);
-    for at in (position..end).step_by(STEP as usize) {
-        let _ = fadvise(file, at, NonZeroU64::new(STEP.min(end - at)), Advice::WillNeed);
     }
 }
 

@@ -79,8 +79,6 @@ pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64
     Ok(retry_on_intr(|| pread(file, &mut *target, position))?)
 }
 
-pub(crate) fn read_ahead(_file: BorrowedFd<'_>, _position: u64, _length: u64) {}
-
 pub(crate) fn evict_from_cache(_file: &File) {}
 
 /// Bytes that the socket does not accept are read again by the next call.

@@ -4,12 +4,12 @@
 //! repeat it. The result is kept for a while, so the repetition succeeds even if the data cannot be cached, and even if
 //! it comes with the client's next request.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{Capacity, Chunk};
-use chronik_log::{LoadedRead, ReadOutcome, ReadRequest};
+use chronik_log::{LoadedRead, PartitionLog, ReadOutcome, ReadRequest};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
@@ -45,6 +45,8 @@ pub(crate) struct LogReader {
 struct Loads {
     /// By the address of the partition, which the loads keep alive. A replica that is recreated has the same key.
     pending: HashMap<usize, PendingLoads>,
+    /// The addresses of the logs for which a readahead runs.
+    reading_ahead: HashSet<usize>,
     /// Oldest first.
     kept: VecDeque<KeptRead>,
     /// Whether a task is expiring the kept results.
@@ -128,6 +130,9 @@ impl LogReader {
             let (_permit, log) = (self.threads.acquire().await, partition.log.clone());
             tokio::task::spawn_blocking(move || log.load(&request)).await.ok()
         };
+        let ahead = read.as_ref().filter(|read| read.readahead_bytes > 0);
+        let ahead =
+            ahead.and_then(|read| Some((read.outcome.as_ref().ok()?.0.next_offset, read.readahead_bytes)));
         let mut wakers = Wakers::default();
         let is_expiring = {
             let mut loads = self.loads.lock();
@@ -148,9 +153,22 @@ impl LogReader {
         if self.wakes_feeds {
             partition.feeds().iter().for_each(|of| of.feed.poke(partition.key(), of.is_awaited));
         }
+        if let Some((offset, bytes)) = ahead {
+            self.read_ahead(partition.log.clone(), offset, bytes).await;
+        }
         drop(partition);
         if !is_expiring {
             self.expire().await;
+        }
+    }
+
+    /// Keeps the disk busy while the client processes its records, unless loads are waiting for a thread.
+    async fn read_ahead(&self, log: Arc<PartitionLog>, offset: i64, bytes: u64) {
+        let address = Arc::as_ptr(&log).addr();
+        let Ok(_permit) = self.threads.try_acquire() else { return };
+        if self.loads.lock().reading_ahead.insert(address) {
+            let _ = tokio::task::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
+            self.loads.lock().reading_ahead.remove(&address);
         }
     }
 

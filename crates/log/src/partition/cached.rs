@@ -4,18 +4,22 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use chronik_base::{Capacity, Chunk, FileRange};
-use rustix::io::{Errno, pread};
 
 use super::{AbortedTransaction, PartitionLog, ReadPlan};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
 use crate::files::FileKind;
+use crate::segment::Scanner;
 
 /// The maximum bytes of one load, so that it does not occupy its thread for long.
 const LOAD_BYTES_MAX: usize = 8 << 20;
+/// A sequential reader's next reads are loaded in advance: this many, but at most [`READAHEAD_BYTES_MAX`], because an
+/// fsync may have to wait behind them.
+const READAHEAD_READS: u64 = 8;
+const READAHEAD_BYTES_MAX: u64 = 2 << 20;
 /// The read size for filling the page cache.
 const PIECE_BYTES: Capacity = Capacity::new(64 << 10, 1_000);
 
@@ -40,11 +44,15 @@ pub type ReadOutcome = Result<(ReadPlan, Vec<AbortedTransaction>), ReadError>;
 /// The result of [`PartitionLog::load`].
 #[derive(Debug)]
 pub struct LoadedRead {
+    log: Weak<PartitionLog>,
     request: ReadRequest,
     /// See [`PartitionLog::contents_version`].
-    version: [u64; 3],
+    version: [u64; 2],
     /// The batches, whose file ranges are in the page cache.
     pub outcome: ReadOutcome,
+    /// The size of the following batches that [`PartitionLog::read_ahead`] should load; 0 unless the read continued an
+    /// earlier one.
+    pub readahead_bytes: u64,
 }
 
 impl LoadedRead {
@@ -61,6 +69,7 @@ impl LoadedRead {
             Err(_) => true,
         };
         fits && (loaded.offset, loaded.is_committed) == (request.offset, request.is_committed)
+            && std::ptr::eq(self.log.as_ptr(), log)
             && self.version == log.contents_version()
     }
 }
@@ -71,6 +80,8 @@ pub(super) enum ReadMode {
     /// It fails with [`would_block`] instead. It also leaves every fault to a blocking read, which can diagnose it.
     Cached,
     Blocking,
+    /// It also brings the batches into the page cache.
+    Load,
 }
 
 /// Returns the error of a read in [`ReadMode::Cached`] that cannot complete.
@@ -90,18 +101,25 @@ impl PartitionLog {
     }
 
     /// Reads, and brings the file ranges of the result into the page cache. Blocks on disk I/O.
-    pub fn load(&self, request: &ReadRequest) -> LoadedRead {
+    pub fn load(self: &Arc<Self>, request: &ReadRequest) -> LoadedRead {
         let version = self.contents_version();
         let limited = ReadRequest { max_bytes: request.max_bytes.min(LOAD_BYTES_MAX), ..*request };
-        let outcome = self.read_request(ReadMode::Blocking, &limited).and_then(|(plan, aborted)| {
-            for chunk in &plan.chunks {
-                if let Chunk::File(range) = chunk {
-                    read_through(range).map_err(|e| LogError::io("read a segment in", self.dir())(e))?;
-                }
-            }
-            Ok((plan, aborted))
-        });
-        LoadedRead { request: *request, version, outcome }
+        let is_sequential = self.lock().hints.iter().any(|hint| hint.offset == request.offset);
+        let outcome = self.read_request(ReadMode::Load, &limited);
+        let bytes = outcome.as_ref().map_or(0, |(plan, _)| if is_sequential { plan.bytes as u64 } else { 0 });
+        let readahead_bytes = (READAHEAD_READS * bytes).min(READAHEAD_BYTES_MAX);
+        LoadedRead { log: Arc::downgrade(self), request: *request, version, outcome, readahead_bytes }
+    }
+
+    /// Brings up to `bytes` of a segment into the page cache, if a recent read ended there at `offset`. Blocks on disk
+    /// I/O. Errors are left to the read that needs the bytes.
+    pub fn read_ahead(&self, offset: i64, bytes: u64) {
+        let hint = self.lock().hints.iter().find(|hint| hint.offset == offset).copied();
+        if let Some(hint) = hint
+            && let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
+        {
+            let _ = read_through(&*file, hint.position, bytes);
+        }
     }
 
     #[inline]
@@ -113,10 +131,10 @@ impl PartitionLog {
         self.read_in(mode, offset, max_bytes, upper_bound, at_least_one).map(|plan| (plan, Vec::new()))
     }
 
-    /// Returns a value that differs between logs, and changes when batches are replaced or truncated.
-    fn contents_version(&self) -> [u64; 3] {
+    /// Returns a value that changes when batches are replaced or truncated.
+    fn contents_version(&self) -> [u64; 2] {
         let state = self.lock();
-        [self.serial, state.version, state.truncations]
+        [state.version, state.truncations]
     }
 
     /// Returns a segment's file or index for a read. Must not be called under the state lock.
@@ -127,24 +145,21 @@ impl PartitionLog {
                 .files
                 .get_if_open(self.file_key(segment, kind))
                 .ok_or(io::ErrorKind::WouldBlock)?,
-            (ReadMode::Blocking, FileKind::Log) => self.segment_file(segment, OpenMode::Read)?,
-            (ReadMode::Blocking, FileKind::Index) => self.index_file(segment, OpenMode::Read)?,
+            (_, FileKind::Log) => self.segment_file(segment, OpenMode::Read)?,
+            (_, FileKind::Index) => self.index_file(segment, OpenMode::Read)?,
         };
         Ok(ReadFile { file, mode })
     }
 }
 
-/// Reads a range and discards the bytes.
-fn read_through(range: &FileRange) -> io::Result<()> {
-    let mut piece = vec![0; range.length.min(PIECE_BYTES.get() as u64) as usize];
-    let (mut position, end) = (range.position, range.position + range.length);
-    while position < end {
-        piece.truncate(usize::try_from(end - position).unwrap_or(usize::MAX));
-        match pread(range.file.as_fd(), piece.as_mut_slice(), position) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(read) => position += read as u64,
-            Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+/// Reads a range, or up to the end of the file, and discards the bytes. Sequential reads let the kernel use large pages
+/// and its own readahead. `POSIX_FADV_WILLNEED` takes several times the CPU, and slows down later reads.
+fn read_through(file: &dyn DiskFile, position: u64, length: u64) -> io::Result<()> {
+    let mut piece = vec![0; length.min(PIECE_BYTES.get() as u64) as usize];
+    for done in (0..length).step_by(PIECE_BYTES.get()) {
+        piece.truncate(usize::try_from(length - done).unwrap_or(usize::MAX));
+        if file.read_at(&mut piece, position + done)? < piece.len() {
+            break;
         }
     }
     Ok(())
@@ -157,14 +172,23 @@ pub(super) struct ReadFile {
 }
 
 impl ReadFile {
-    /// Announces a range that will be read or sent. A blocking read starts to load it, with `ahead` more bytes.
-    pub(super) fn prepare(&self, position: u64, length: u64, ahead: u64) -> Result<(), LogError> {
+    /// Checks or ensures, depending on the mode, that a range to send is in the page cache.
+    pub(super) fn prepare(&self, position: u64, length: u64) -> io::Result<()> {
         match self.mode {
-            ReadMode::Cached if self.file.is_cached(position, length) => {}
-            ReadMode::Cached => return Err(would_block()),
-            ReadMode::Blocking => self.file.read_ahead(position, length + ahead),
+            ReadMode::Cached if !self.file.is_cached(position, length) => {
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+            ReadMode::Cached | ReadMode::Blocking => Ok(()),
+            ReadMode::Load => read_through(&*self.file, position, length),
         }
-        Ok(())
+    }
+
+    /// Returns a scanner of headers. Small reads are cheaper only for cached data.
+    pub(super) fn scanner(&self, position: u64, end: u64) -> Scanner<'_> {
+        match self.mode {
+            ReadMode::Cached | ReadMode::Load => Scanner::sparse(self, position, end),
+            ReadMode::Blocking => Scanner::new(self, position, end),
+        }
     }
 
     /// Returns a range as a response chunk, or its bytes if there is no OS file.
@@ -186,7 +210,7 @@ impl DiskFile for ReadFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         match self.mode {
             ReadMode::Cached => self.file.read_cached_at(buf, position),
-            ReadMode::Blocking => self.file.read_at(buf, position),
+            ReadMode::Blocking | ReadMode::Load => self.file.read_at(buf, position),
         }
     }
 

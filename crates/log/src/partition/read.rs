@@ -30,10 +30,6 @@ pub struct ReadPlan {
 const SMALL: Capacity = Capacity::new(2 << 10, 100);
 /// Maximum attempts of a read whose files are replaced concurrently.
 pub(crate) const ATTEMPTS: usize = 4;
-/// A sequential reader's next reads are loaded with its current one: this many, but at most [`READAHEAD_BYTES_MAX`],
-/// because an fsync may have to wait behind them.
-const READAHEAD_READS: u64 = 8;
-const READAHEAD_BYTES_MAX: u64 = 2 << 20;
 
 /// Where a read finds its data.
 pub(super) enum ReadLocation {
@@ -200,7 +196,7 @@ impl PartitionLog {
                 return Err(would_block());
             }
         }
-        if mode == ReadMode::Blocking {
+        if mode != ReadMode::Cached {
             self.ensure_listed()?;
         }
         let state = self.lock();
@@ -290,10 +286,7 @@ impl PartitionLog {
             let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
             return Err(LogError::Damaged { path, position: length, what });
         }
-        let is_sequential = hint.is_some() || start == 0;
-        let ahead =
-            if is_sequential { (READAHEAD_READS * (end - start)).min(READAHEAD_BYTES_MAX) } else { 0 };
-        file.prepare(start, end - start, ahead.min(segment.size.saturating_sub(end)))?;
+        file.prepare(start, end - start).map_err(|e| LogError::io("read", &path)(e))?;
         self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
             let mut state = self.lock();
@@ -326,7 +319,7 @@ impl PartitionLog {
     ) -> Result<T, LogError> {
         match mode {
             ReadMode::Cached => self.try_index(mode, segment, &lookup).map_err(|_| would_block()),
-            ReadMode::Blocking => self.with_index(segment, lookup),
+            ReadMode::Blocking | ReadMode::Load => self.with_index(segment, lookup),
         }
     }
 
@@ -421,7 +414,7 @@ impl PartitionLog {
         let path = || self.segment_path(segment);
         let file =
             self.file_for_read(mode, segment, FileKind::Log).map_err(|e| LogError::io("open", path())(e))?;
-        file.prepare(from, to - from, 0)?;
+        file.prepare(from, to - from).map_err(|e| LogError::io("read", path())(e))?;
         chunks.push(file.chunk(from, to - from).map_err(|e| LogError::io("read", path())(e))?);
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! Verifies on first read, once per process, that a stored segment's batches are contiguous up to its end. A CRC covers
 //! neither a batch's offset nor missing batches.
 
+use super::cached::ReadFile;
 use super::segments::StoredSegment;
 use super::state::TailBatch;
 use super::{LogState, PartitionLog};
 use crate::disk::DiskFile;
 use crate::error::LogError;
-use crate::segment::Scanner;
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
@@ -27,11 +27,11 @@ pub(crate) struct CheckedPart {
 impl PartitionLog {
     /// Verifies the batches between two positions of a stored segment, which must end before `next_offset`. Parts
     /// already verified at this `version` of the files are not read again.
-    pub(crate) fn check_range(
+    pub(super) fn check_range(
         &self,
         segment: &StoredSegment,
         version: u64,
-        file: &dyn DiskFile,
+        file: &ReadFile,
         from: u64,
         to: u64,
         next_offset: i64,
@@ -47,7 +47,7 @@ impl PartitionLog {
         let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
         let mut part: Option<CheckedPart> = None;
         // Also read the following batch, which reveals whether the last one's offsets are too high.
-        let mut scanner = Scanner::sparse(file, at, segment.size);
+        let mut scanner = file.scanner(at, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             follows(&header, expected).map_err(|what| bad(position, what))?;
             if position >= to {

@@ -95,7 +95,9 @@ impl Disk for ModelledCache {
 
 impl DiskFile for ModelledFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read_ahead(position, buf.len() as u64);
+        blocking();
+        let read = pages(position, buf.len() as u64);
+        self.cache.0.lock().unwrap().extend(read.map(|page| (self.path.clone(), page)));
         self.file.read_at(buf, position)
     }
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -108,10 +110,6 @@ impl DiskFile for ModelledFile {
     fn is_cached(&self, position: u64, length: u64) -> bool {
         let cached = self.cache.0.lock().unwrap();
         pages(position, length).all(|page| cached.contains(&(self.path.clone(), page)))
-    }
-    fn read_ahead(&self, position: u64, length: u64) {
-        blocking();
-        self.cache.0.lock().unwrap().extend(pages(position, length).map(|page| (self.path.clone(), page)));
     }
     fn write_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         blocking();
@@ -147,15 +145,14 @@ fn try_read(log: &PartitionLog, request: &ReadRequest) -> Option<Result<ReadPlan
     outcome.map(|outcome| outcome.map(|(plan, _)| plan))
 }
 
-/// Checks that a read needs a load, and afterwards returns the same batches without one. Returns the next offset.
+/// Checks that a read needs a load, and afterwards returns the same batches without one.
 #[track_caller]
-fn assert_cold(log: &PartitionLog, request: &ReadRequest) -> i64 {
+fn assert_cold(log: &Arc<PartitionLog>, request: &ReadRequest) {
     assert!(try_read(log, request).is_none());
     let loaded = log.load(request);
     assert!(loaded.satisfies(log, request));
     let (loaded, cached) = (loaded.outcome.unwrap().0, try_read(log, request).unwrap().unwrap());
     assert!(loaded.bytes > 0 && concatenate(&loaded.chunks) == concatenate(&cached.chunks));
-    cached.next_offset
 }
 
 /// Returns a restarted log of two segments, with batches of about 10 kB.
@@ -200,8 +197,10 @@ fn only_sequential_readers_get_readahead() {
     let (disk, dir) = (ModelledCache::default(), tempfile::tempdir().unwrap());
     let (_manager, log) = history(&disk, dir.path());
     disk.evict("log", 0..u64::MAX);
-    let next = assert_cold(&log, &request(20, 50_000));
-    let mut next = assert_cold(&log, &request(next, 50_000));
+    assert_eq!(log.load(&request(20, 50_000)).readahead_bytes, 0);
+    let (bytes, mut next) = (log.load(&request(24, 50_000)).readahead_bytes, 28);
+    assert!(try_read(&log, &request(next, 50_000)).is_none());
+    log.read_ahead(next, bytes);
     for _ in 0..5 {
         next = try_read(&log, &request(next, 50_000)).unwrap().unwrap().next_offset;
     }
@@ -226,6 +225,8 @@ fn a_loaded_read_satisfies_only_requests_that_it_fits() {
     );
     assert!(log.load(&nothing).satisfies(&log, &nothing) && !log.load(&nothing).satisfies(&log, &oversized));
 
+    let other_dir = tempfile::tempdir().unwrap();
+    assert!(!loaded.satisfies(&history(&disk, other_dir.path()).1, &three));
     log.truncate_to(12).unwrap();
     assert!(!loaded.satisfies(&log, &three));
 }
