@@ -100,6 +100,11 @@ fn cpu_ticks(stat: &str) -> Option<u64> {
     Some(tick()? + tick()?)
 }
 
+/// Returns the bytes that the processes have passed to write calls, if the kernel reports them.
+pub fn write_call_bytes(pids: &[u32]) -> Option<u64> {
+    pids.iter().map(|pid| number_after(&fs::read_to_string(format!("/proc/{pid}/io")).ok()?, "wchar:")).sum()
+}
+
 /// Watches the CPU time of each thread of some processes.
 pub struct ThreadWatch {
     pids: Vec<u32>,

@@ -13,7 +13,7 @@ mod topic;
 use crate::args::{Acks, Compression, Target};
 use crate::histogram::Latencies;
 use crate::machine::ProcessorWatch;
-use crate::procfs::{ThreadWatch, Watch};
+use crate::procfs::{ThreadWatch, Watch, write_call_bytes};
 use crate::units::{Bytes, Span};
 use crate::{interrupt, print, server, session};
 use anyhow::{Context, Result, bail, ensure};
@@ -302,6 +302,7 @@ impl RunningLoad {
         self.wait(args.warmup.0).await?;
         let (servers, threads) = (Watch::start(&args.server_pids)?, ThreadWatch::start(&args.server_pids));
         let (own, processors) = (Watch::start(&[std::process::id()])?, ProcessorWatch::start());
+        let written_before = write_call_bytes(&args.server_pids);
         if !args.warmup.0.is_zero() {
             self.meter.take()?;
             self.counted_from = Instant::now();
@@ -309,6 +310,8 @@ impl RunningLoad {
         self.wait(args.duration.0).await?;
         let (totals, seconds) = (self.meter.take()?, self.counted_from.elapsed().as_secs_f64());
         let (servers, threads, own) = (servers.finish(), threads.finish(), own.finish());
+        let written = write_call_bytes(&args.server_pids).zip(written_before);
+        let written = written.map(|(after, before)| after.saturating_sub(before));
         let processor_time = processors.finish();
         self.meter.stopped.store(true, Ordering::Relaxed);
         self.finish().await?;
@@ -333,7 +336,7 @@ impl RunningLoad {
             megabytes_per_second: megabytes / seconds,
             wire_megabytes_per_second: totals.wire_bytes as f64 / 1e6 / seconds,
             latency: totals.latencies.describe()?,
-            server: ServerCost::of(&servers, threads, megabytes, received),
+            server: ServerCost::of(&servers, threads, written, megabytes, received),
             client_cores_busy: own.iter().map(|process| process.cores_busy).sum(),
             processor_time,
             disk: None,

@@ -340,7 +340,9 @@ fn replayed_requests_are_counted_and_checked() {
     let figure = |name: &str| result[name].as_f64().unwrap();
     assert!(figure("records") > 0.0 && figure("records") <= broker.appended() as f64, "{result}");
     assert!(figure("megabytes_per_second") > 2.0 * figure("wire_megabytes_per_second"), "{result}");
-    assert!(result["server"]["cpu_ms_per_megabyte"].is_number(), "{result}");
+    for name in ["cpu_ms_per_megabyte", "written_bytes_per_byte_received"] {
+        assert!(result["server"][name].is_number(), "{name} in {result}");
+    }
 
     let (code, said) = broker.replay(&["--topic-config", "max.message.bytes=1000"]).finish();
     assert!(code == 1 && said.contains("lower --batch-size"), "{said}");

@@ -9,7 +9,7 @@ const WIRE_RATE: &str = "/wire_megabytes_per_second";
 const BUFFERED_RATE: &str = "/buffered_megabytes_per_second";
 const DIRECT_RATE: &str = "/direct_megabytes_per_second";
 const CPU: &str = "/server/cpu_ms_per_megabyte";
-const DISK_WRITES: &str = "/server/disk_bytes_per_byte_received";
+const WRITES: &str = "/server/written_bytes_per_byte_received";
 const P99: &str = "/latency/p99_ms";
 const CLIENT_CORES: &str = "/client_cores_busy";
 const MISSING: &str = "–";
@@ -111,7 +111,7 @@ impl ReplayTable {
                 spread(figures(&side.runs, RATE), 0),
                 spread(figures(&side.runs, CPU), 2),
                 number(side.median(P99), 1),
-                number(side.median(DISK_WRITES), 2),
+                number(side.median(WRITES), 2),
                 number(side.median(CLIENT_CORES), 2),
             ]
         });

@@ -53,26 +53,33 @@ pub struct ServerCost {
     pub thread_cpu_ms_per_megabyte: BTreeMap<String, f64>,
     /// The CPU time as an average number of busy cores.
     pub cores_busy: f64,
-    /// Bytes written to disk per byte of batches on the wire; absent for Fetch, or if the kernel has no count.
+    /// Bytes passed to write calls per byte of batches on the wire, which can include responses and replication.
+    /// Absent for Fetch, or if the kernel has no count.
+    pub written_bytes_per_byte_received: Option<f64>,
+    /// The same for the kernel's count of disk writes. That is an upper bound: it counts a whole page cache folio,
+    /// of up to 2 MiB, whenever a write dirties a part of it.
     pub disk_bytes_per_byte_received: Option<f64>,
 }
 
 impl ServerCost {
-    /// Relates the usage to the amount of data. `threads` has CPU seconds by name.
+    /// Relates the usage to the amount of data. `threads` has CPU seconds by name, and `written` counts write calls' bytes.
     pub fn of(
         processes: &[ProcessUse],
         threads: BTreeMap<String, f64>,
+        written: Option<u64>,
         megabytes: f64,
         received: Option<u64>,
     ) -> Option<Self> {
         let per_megabyte = |seconds: f64| seconds * 1000.0 / megabytes;
         let threads = threads.into_iter().map(|(name, seconds)| (name, per_megabyte(seconds)));
-        let written: Option<u64> = processes.iter().map(|process| process.disk_written_bytes).sum();
+        let per_byte = |bytes: Option<u64>| Some(bytes? as f64 / received? as f64);
+        let to_disk: Option<u64> = processes.iter().map(|process| process.disk_written_bytes).sum();
         (!processes.is_empty()).then(|| Self {
             cpu_ms_per_megabyte: per_megabyte(processes.iter().map(|process| process.cpu_seconds).sum()),
             thread_cpu_ms_per_megabyte: threads.collect(),
             cores_busy: processes.iter().map(|process| process.cores_busy).sum(),
-            disk_bytes_per_byte_received: written.zip(received).map(|(to, from)| to as f64 / from as f64),
+            written_bytes_per_byte_received: per_byte(written),
+            disk_bytes_per_byte_received: per_byte(to_disk),
         })
     }
 }
@@ -101,8 +108,11 @@ impl ReplayResult {
             threads.sort_by(|a, b| b.1.total_cmp(a.1));
             let busiest = threads.into_iter().take(THREADS_SHOWN);
             lines.extend(busiest.map(|(name, ms)| format!("               {ms:.2} {name}")));
-            if let Some(ratio) = server.disk_bytes_per_byte_received {
-                lines.push(format!("  disk writes  {ratio:.2} bytes per byte received"));
+            let ratios = server.written_bytes_per_byte_received.zip(server.disk_bytes_per_byte_received);
+            if let Some((written, disk)) = ratios {
+                lines.push(format!(
+                    "  writes       {written:.2} bytes per byte received   at most {disk:.2} to disk"
+                ));
             }
         }
         lines.push(format!("  client       {:.2} cores", self.client_cores_busy));
