@@ -668,7 +668,7 @@ mod tests {
         );
         assert_eq!(errors(&[("lisen", "x")], &[], ""), "unknown flag --lisen (did you mean --listen?)");
         assert!(errors(&[], &[("CHRONIK_DATADIR", "x")], "").contains("did you mean CHRONIK_DATA_DIR?"));
-        let loaded = Settings::load(&sources(&[], &[("CHRONIK_DATA_PATH", "x")], "")).unwrap();
+        let loaded = Settings::load(&sources(&[], &[("CHRONIK_LOG_DIR", "x")], "")).unwrap();
         assert_eq!(loaded.ignored_variables()[0].near.as_deref(), Some("CHRONIK_DATA_DIR"));
         let others =
             [("CHRONIK_SERVICE_HOST", "10.0.0.1"), ("CHRONIK_BIN", "x"), ("CHRONIK_CLIENTS_DIR", "x")];

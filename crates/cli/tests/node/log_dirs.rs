@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -241,6 +242,45 @@ fn wrong_directories_are_rejected_and_a_lost_one_needs_an_unclean_election() {
 }
 
 #[test]
+fn a_full_disk_rejects_only_its_own_writes_and_can_be_relieved_by_a_move() {
+    let folder = TempDir::new().unwrap();
+    let dirs = ["a", "small"].map(|name| folder.path().join(name));
+    std::fs::create_dir(&dirs[1]).unwrap();
+    let with_small_disk = || {
+        let mut command = chronik_node_launcher::without_settings(Command::new("unshare"));
+        let script = "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"";
+        command.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(&dirs[1]);
+        command.arg(env!("CARGO_BIN_EXE_chronik"));
+        command
+    };
+    if !with_small_disk().arg("--version").output().is_ok_and(|output| output.status.success()) {
+        return eprintln!("skipped: this user cannot create a mount namespace with `unshare`");
+    }
+    let node =
+        Node::start_command(with_small_disk().args(["standalone", "--listen=127.0.0.1:0", &flag(&dirs)]));
+    ok(&node, "topic create orders -p 2");
+    assert_eq!(places(&node, 1, "orders", false), [(0, 0), (1, 0)].into(), "the larger disk is preferred");
+    move_and_wait(&node, 1, "orders", &dirs, 1);
+    let produce =
+        |partition| node.admin_with_input(&["produce", "orders", "--partition", partition], "kept\n");
+    assert!(produce("0").status.success());
+
+    let filler = format!("/proc/{}/root{}/filler", node.pid(), dirs[1].display());
+    std::fs::write(filler, vec![1; 16 << 20]).unwrap_err();
+    wait_until("the disk is full", || {
+        stdout(&node.admin(&["cluster", "status"])).contains("the disk is full")
+    });
+    assert!(stderr(&produce("0")).contains("KAFKA_STORAGE_ERROR"));
+    assert!(produce("1").status.success());
+    assert_eq!(node.send("GET", "/health/ready", "", "").status, 200);
+
+    move_and_wait(&node, 1, "orders", &dirs, 0);
+    assert!(produce("0").status.success());
+    assert_eq!(ok(&node, "consume orders --partition 0 --max 2"), "kept\nkept\n");
+    assert_eq!(alter(&node, 1, "orders", &dirs[1]), ErrorCode::KafkaStorageError.code());
+}
+
+#[test]
 fn a_failed_disk_takes_only_its_partitions_and_is_replaced() {
     let mut fleet = Fleet::new(1);
     let dirs = [fleet.data_dir(2), fleet.data_dir(2).with_extension("b")];
@@ -285,7 +325,7 @@ fn a_failed_disk_takes_only_its_partitions_and_is_replaced() {
     // No file can be created in the directory any more, and a large batch needs one.
     std::fs::rename(&dirs[1], dirs[1].with_extension("failed")).unwrap();
     std::fs::write(&dirs[1], "").unwrap();
-    fleet.produce("failing", &format!("{}\n", "x".repeat(200_000)));
+    fleet.nodes[&1].admin_with_input(&["produce", "failing", "--acks", "1"], "x".repeat(200_000));
     wait_until("its leadership has moved", || leader("orders") == Some(1));
     assert_eq!(leader("other"), Some(2));
     fleet.produce("other", "still served\n");

@@ -113,11 +113,12 @@ fn render(settings: &Settings, report: &[ReportEntry]) -> String {
     text
 }
 
-/// Returns whether a setting only repeats the main listener's address.
+/// Returns whether a setting only repeats the main listener's address or the first log directory.
 fn is_derived(settings: &Settings, name: &str) -> bool {
     let is_repeated = |part: &String| settings.get(name) == Some(&Value::Text(split_name(part).1.to_owned()));
     match name {
         "listen" => !listeners::list(settings, "listeners").is_empty(),
+        "data.dir" => settings.log_dirs().len() > 1,
         "advertise" => listeners::list(settings, "advertised.listeners").iter().any(is_repeated),
         _ => false,
     }

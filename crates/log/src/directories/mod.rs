@@ -283,28 +283,28 @@ impl LogDirs {
     pub fn stats(&self) -> LogStats {
         let all: Vec<LogStats> = self.managers.iter().map(|manager| manager.stats()).collect();
         let sum = |field: fn(&LogStats) -> u64| all.iter().map(field).fold(0, u64::saturating_add);
-        let mut total = all.first().copied().unwrap_or_default();
-        total.appended_bytes = sum(|stats| stats.appended_bytes);
-        total.journal_bytes = sum(|stats| stats.journal_bytes);
-        total.segment_bytes = sum(|stats| stats.segment_bytes);
-        total.uncached_bytes = sum(|stats| stats.uncached_bytes);
-        total.checkpoint_bytes = sum(|stats| stats.checkpoint_bytes);
-        total.groups = sum(|stats| stats.groups);
-        total.flushes = sum(|stats| stats.flushes);
-        total.flush_us = sum(|stats| stats.flush_us);
-        total.queued_bytes = sum(|stats| stats.queued_bytes);
-        total.memory_bytes = sum(|stats| stats.memory_bytes);
-        total.checkpoints = sum(|stats| stats.checkpoints);
-        total.producer_ids = sum(|stats| stats.producer_ids);
-        total.producer_id_rejections = sum(|stats| stats.producer_id_rejections);
-        total.partitions = sum(|stats| stats.partitions);
-        total.uncleanable = sum(|stats| stats.uncleanable);
-        total.scrubbed_bytes = sum(|stats| stats.scrubbed_bytes);
-        total.scrub_damaged_ranges = sum(|stats| stats.scrub_damaged_ranges);
-        total.flush_us_max = all.iter().map(|stats| stats.flush_us_max).max().unwrap_or(0);
-        // A pass of the node is complete once every directory has had one.
-        total.scrub_passes = all.iter().map(|stats| stats.scrub_passes).min().unwrap_or(0);
-        total
+        LogStats {
+            appended_bytes: sum(|stats| stats.appended_bytes),
+            journal_bytes: sum(|stats| stats.journal_bytes),
+            segment_bytes: sum(|stats| stats.segment_bytes),
+            uncached_bytes: sum(|stats| stats.uncached_bytes),
+            checkpoint_bytes: sum(|stats| stats.checkpoint_bytes),
+            groups: sum(|stats| stats.groups),
+            flushes: sum(|stats| stats.flushes),
+            flush_us: sum(|stats| stats.flush_us),
+            queued_bytes: sum(|stats| stats.queued_bytes),
+            memory_bytes: sum(|stats| stats.memory_bytes),
+            checkpoints: sum(|stats| stats.checkpoints),
+            producer_ids: sum(|stats| stats.producer_ids),
+            producer_id_rejections: sum(|stats| stats.producer_id_rejections),
+            partitions: sum(|stats| stats.partitions),
+            uncleanable: sum(|stats| stats.uncleanable),
+            scrubbed_bytes: sum(|stats| stats.scrubbed_bytes),
+            scrub_damaged_ranges: sum(|stats| stats.scrub_damaged_ranges),
+            flush_us_max: all.iter().map(|stats| stats.flush_us_max).max().unwrap_or(0),
+            // A pass of the node is complete once every directory has had one.
+            scrub_passes: all.iter().map(|stats| stats.scrub_passes).min().unwrap_or(0),
+        }
     }
 
     /// Sets the node's limit on producer ids, of which each directory gets an equal share.

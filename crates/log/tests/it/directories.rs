@@ -16,6 +16,8 @@ use crate::common::{Listener, RealClock, batch, key, read_all, small_options, su
 
 fn new_disk(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(seed);
+    // A deletion renames a directory.
+    disk.journal();
     ["/a", "/b", "/c"].iter().for_each(|path| disk.create_dir_all(Path::new(path)).unwrap());
     disk.sync_dir(Path::new("/")).unwrap();
     disk
@@ -94,8 +96,8 @@ fn check(dirs: &LogDirs, acknowledged: i64) -> usize {
     dirs.dir_of(log).unwrap().0
 }
 
-/// Interrupts a move with `fault`, and returns whether it was too late for that.
-fn interrupted_move(seed: u64, fault: impl Fn(&SimulatedDisk)) -> bool {
+/// Interrupts a move with `fault`. If that came too late, returns how often the move changed and used the disk.
+fn interrupted_move(seed: u64, fault: impl Fn(&SimulatedDisk)) -> Option<(u64, u64)> {
     let (disk, from) = (new_disk(seed), (seed % 2) as usize);
     let dirs = try_open(&disk, &["/b"]).unwrap();
     let (source, mut acknowledged) = (create(&dirs, 0, place(from)), 0);
@@ -103,7 +105,9 @@ fn interrupted_move(seed: u64, fault: impl Fn(&SimulatedDisk)) -> bool {
     source.delete_records(1).unwrap();
     write(&source, &mut acknowledged).unwrap();
     fault(&disk);
+    let before = (disk.operations(), disk.uses());
     let is_moved = move_log(&dirs, &source, 1 - from, &mut acknowledged).is_some();
+    let steps = (disk.operations() - before.0, disk.uses() - before.1);
     if !is_moved {
         // Whatever the source still acknowledges must survive.
         let in_use = dirs.partitions().pop().unwrap();
@@ -120,19 +124,23 @@ fn interrupted_move(seed: u64, fault: impl Fn(&SimulatedDisk)) -> bool {
     let cut = killed.crash(Crash::PowerLoss);
     drop(recovered);
     assert_eq!(check(&try_open(&cut, &["/b"]).unwrap(), acknowledged), home);
-    is_moved
+    is_moved.then_some(steps)
 }
 
 #[test]
 fn a_crash_at_any_step_of_a_move_leaves_one_complete_copy() {
-    let moved = sum_of_seeds(0..300, |seed| interrupted_move(seed, |disk| disk.stop_after(seed / 2)).into());
-    assert!((1..250).contains(&moved), "{moved} moves completed, so the crashes do not cover all steps");
+    let (steps, _) = interrupted_move(0, |_| {}).unwrap();
+    let is_stopped = |seed| interrupted_move(seed, |disk| disk.stop_after(seed / 2)).is_none();
+    let stopped = sum_of_seeds(0..2 * steps, |seed| is_stopped(seed).into());
+    assert!(stopped > steps / 2, "{stopped} moves of {steps} steps were stopped");
 }
 
 #[test]
 fn an_io_error_at_any_step_of_a_move_leaves_one_complete_copy() {
-    let moved = sum_of_seeds(0..150, |seed| interrupted_move(seed, |disk| disk.fail_after(seed)).into());
-    assert!((1..140).contains(&moved), "{moved} moves completed");
+    let (_, steps) = interrupted_move(0, |_| {}).unwrap();
+    let has_failed = |seed| interrupted_move(seed, |disk| disk.fail_after(seed)).is_none();
+    let failed = sum_of_seeds(0..steps, |seed| has_failed(seed).into());
+    assert!(failed > 0, "no error in {steps} steps stopped a move");
 }
 
 #[test]
