@@ -45,14 +45,17 @@ fn variable_like(
 
 /// Returns the setting variable that resembles this unknown one.
 pub(crate) fn variable_near(variable: &str) -> Option<String> {
-    let is_kafkas = |renamed: &&kafka_names::Renamed| {
-        variable.strip_prefix(VARIABLE_PREFIX) == Some(&renamed.kafka.replace('.', "_").to_ascii_uppercase())
-    };
-    if let Some(renamed) = kafka_names::RENAMED.iter().find(is_kafkas) {
+    if let Some(renamed) = renamed_variable(variable) {
         return node::setting(renamed.here).map(Setting::variable);
     }
     let near = variable_like(variable, |name, known| with_words(name, known).map(str::to_owned));
     near.or_else(|| variable_like(variable, |name, known| nearest(name, known).map(str::to_owned)))
+}
+
+/// Returns the setting whose name in Kafka a variable has.
+fn renamed_variable(variable: &str) -> Option<&'static kafka_names::Renamed> {
+    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
+    kafka_names::RENAMED.iter().find(|renamed| name == renamed.kafka.replace('.', "_").to_ascii_uppercase())
 }
 
 fn suggestion(name: Option<String>) -> String {
@@ -108,6 +111,9 @@ impl ConfigError {
 
     /// Returns the error for an unknown variable that is probably a typo, or `None` if it resembles no setting.
     pub(crate) fn misspelt_variable(variable: &str) -> Option<Self> {
+        if renamed_variable(variable).is_some() {
+            return None;
+        }
         let near = variable_like(variable, |name, known| {
             nearest_within(name.len().div_ceil(4), name, known).map(str::to_owned)
         })?;
