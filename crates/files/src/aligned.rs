@@ -46,7 +46,7 @@ mod tests {
     use crate::disk::{Disk, OpenMode, OsDisk};
 
     #[test]
-    fn uncached_writes_of_any_alignment_leave_their_neighbours_intact() {
+    fn uncached_writes_of_any_alignment_leave_adjacent_bytes_intact() {
         let directory = tempfile::tempdir().unwrap();
         let file = OsDisk.open(&directory.path().join("file"), OpenMode::Create).unwrap();
         let mut expected = Vec::new();

@@ -247,7 +247,7 @@ impl DiskFile for OsFile {
         Ok(())
     }
 
-    /// The partial blocks at both ends go through the page cache, which merges them with their neighbours.
+    /// The partial blocks at both ends go through the page cache, which merges them with the adjacent bytes.
     fn write_uncached(&self, buffer: &AlignedBuffer) -> io::Result<()> {
         let ([head, blocks, _], position) = (buffer.split(), buffer.position());
         self.file.write_all_at(head, position)?;
