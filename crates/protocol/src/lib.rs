@@ -9,6 +9,7 @@ mod first_bytes;
 mod frame;
 mod header;
 pub mod messages;
+mod outlined;
 mod payload;
 mod reader;
 mod str;
