@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, Timestamp};
+use chronik_base::{CompactCollect, ErrorCode, Timestamp};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as TopicPartitions,
 };
@@ -387,7 +387,7 @@ impl Consumer {
             .topics
             .iter()
             .map(|topic| (topic.name.as_deref().unwrap_or_default().to_owned(), topic.partitions.len()))
-            .collect();
+            .compact_collect();
         let mut shares: BTreeMap<&Str, Vec<TopicPartitions>> = BTreeMap::new();
         for (topic, members) in &mut subscribers {
             members.sort_unstable();

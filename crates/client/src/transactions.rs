@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronik_base::ErrorCode;
+use chronik_base::{CompactSort, ErrorCode};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_transactions::{DescribeTransactionsRequest, DescribedTransaction};
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
@@ -89,7 +89,7 @@ impl Client {
                 }
             }));
         }
-        found.transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        found.transactions.compact_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         Ok(found)
     }
 

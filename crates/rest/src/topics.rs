@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::CompactSort;
 use chronik_client::protocol::messages::metadata::MetadataResponseTopic;
 use chronik_client::{ClientError, EARLIEST, LATEST, NewTopic, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
@@ -144,7 +145,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
 async fn list(requester: Requester) -> Result<Json<TopicList>, ApiError> {
     let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut topics: Vec<TopicListEntry> = metadata.topics.iter().map(TopicListEntry::from).collect();
-    topics.sort_by(|one, other| one.name.cmp(&other.name));
+    topics.compact_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(TopicList { topics }))
 }
 
@@ -240,7 +241,7 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     };
     let mut partition_details: Vec<PartitionResource> =
         found.partitions.iter().zip(&keys).map(partition).collect();
-    partition_details.sort_by_key(|partition| partition.partition);
+    partition_details.compact_sort_by_key(|partition| partition.partition);
     Ok(TopicResource { topic: TopicListEntry::from(&found), settings, partition_details })
 }
 

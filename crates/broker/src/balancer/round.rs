@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::Operation;
-use chronik_base::{CallError, NodeId, Transport};
+use chronik_base::{CallError, CompactSort, NodeId, Transport};
 use chronik_config::BalancerMode;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
@@ -142,7 +142,7 @@ impl Balancer {
                 Err(error) => reasons.push(error.to_string()),
             }
         }
-        reasons.sort();
+        reasons.compact_sort_by(Ord::cmp);
         if reasons.is_empty() { Ok(responses) } else { Err(reasons) }
     }
 

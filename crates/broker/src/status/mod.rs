@@ -7,6 +7,7 @@ mod rolling;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::CompactSort;
 use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
@@ -67,7 +68,7 @@ impl StatusReporter {
         let directories = dirs.iter().filter(|_| dirs.len() > 1).map(dir_status).collect();
         let mut status = StorageStatus { remedy, directories, ..StorageStatus::default() };
         let mut topics = self.replicas.topics.all();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {
             let Some(repair) = self.replicas.repair_of(partition) else { continue };
             let log = DamagedLog {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::{Client, EARLIEST, LATEST};
 use chronik_http::{ApiError, InProgress, Requester};
 use chronik_rest::refusal;
@@ -115,7 +116,7 @@ impl TopicAccess<'_> {
     ) -> Result<BTreeMap<i32, i64>, ApiError> {
         let cursor = query.partitions.clone().zip(&query.cursor.0);
         let mut known: BTreeMap<i32, i64> =
-            cursor.filter_map(|(partition, at)| Some((partition, (*at)?))).collect();
+            cursor.filter_map(|(partition, at)| Some((partition, (*at)?))).compact_collect();
         if let StartPosition::Time(time) = query.start {
             let unknown = logs.keys().copied().filter(|partition| !known.contains_key(partition));
             let at_time = self.offsets(unknown, (time, true), problems).await?;
@@ -182,7 +183,7 @@ impl TopicAccess<'_> {
         step.problems.extend(problems);
         step.rows = builder.rows;
         let is_merged = query.partitions.len() > 1;
-        step.rows.sort_by_key(|row| (is_merged.then_some(row.timestamp), row.partition, row.offset));
+        step.rows.compact_sort_by_key(|row| (is_merged.then_some(row.timestamp), row.partition, row.offset));
         if query.start.direction() == Direction::Older {
             step.rows.reverse();
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use chronik_base::CompactSort;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, InProgress, Requester};
 use chronik_search::{Coverage, LocateRequest, Located, Search};
@@ -61,7 +62,7 @@ fn matches_in(located: &Located, partition: i32, offsets: Range<i64>) -> Searche
     let within =
         located.positions.iter().filter(|it| it.partition == partition && offsets.contains(&it.offset));
     let mut hits: Vec<Hit> = within.map(|it| Hit { offset: it.offset, timestamp: it.timestamp }).collect();
-    hits.sort_unstable_by_key(|hit| hit.offset);
+    hits.compact_sort_by_key(|hit| hit.offset);
     SearchedRange { offsets, hits, ..SearchedRange::default() }
 }
 

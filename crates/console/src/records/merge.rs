@@ -10,6 +10,8 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use chronik_base::CompactSort;
+
 /// A read covers about this many records at most, unless they are unexpectedly dense.
 const READ_RECORDS_MAX: u64 = 8_192;
 
@@ -193,7 +195,7 @@ impl Merge {
                 }
             }
             let Some((_, partition)) = next.filter(|_| behind.is_empty()) else {
-                behind.sort_by_key(|(edge, request)| {
+                behind.compact_sort_by_key(|(edge, request)| {
                     (self.lanes.get(&request.partition).map(|lane| lane.has_result), *edge)
                 });
                 return behind.into_iter().map(|(_, request)| request).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use chronik_base::CompactSort;
 use chronik_records::{Record, RecordPart};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -158,9 +159,9 @@ pub(super) fn suggestions(rows: &[RecordRow]) -> Vec<&str> {
         counts.entry(field).or_insert((0, at)).0 += 1;
     }
     let mut fields: Vec<_> = counts.into_iter().collect();
-    fields.sort_unstable_by_key(|(_, (count, at))| (std::cmp::Reverse(*count), *at));
+    fields.compact_sort_by_key(|(_, (count, at))| (std::cmp::Reverse(*count), *at));
     fields.truncate(SUGGESTIONS_MAX);
-    fields.sort_unstable_by_key(|(_, (_, at))| *at);
+    fields.compact_sort_by_key(|(_, (_, at))| *at);
     fields.into_iter().map(|(field, _)| field).collect()
 }
 

@@ -1,5 +1,6 @@
 //! A topic's configs, and changes to them.
 
+use chronik_base::CompactSort;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Config,
@@ -46,7 +47,7 @@ impl TopicConfigs {
             })?;
             configs.extend(result.configs);
         }
-        configs.sort_by_cached_key(|config| {
+        configs.compact_sort_by_cached_key(|config| {
             (
                 COMMON.iter().position(|name| **name == *config.name).unwrap_or(COMMON.len()),
                 config.name.to_string(),

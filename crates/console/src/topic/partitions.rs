@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::CompactSort;
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{Client, EARLIEST, LATEST, TopicPartition};
 use maud::{Markup, html};
@@ -116,7 +117,7 @@ impl PartitionTable<'_> {
             let size = self.size.and_then(|size| size.partitions.get(&index)).copied();
             rows.push(PartitionRow { metadata, range: self.offsets.get(&index).copied(), size });
         }
-        rows.sort_by_key(|row| row.metadata.partition_index);
+        rows.compact_sort_by_key(|row| row.metadata.partition_index);
         sort.apply(&mut rows, |row| row.sort_key(sort.column()));
         let heading = |column, label, is_number| sort.heading("", column, label, is_number);
         html! {

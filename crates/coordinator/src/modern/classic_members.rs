@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{CompactCollect, ErrorCode};
 use chronik_protocol::messages::consumer_group_records::{ClassicMemberMetadata, ClassicProtocol};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
@@ -167,7 +167,7 @@ impl ModernGroup {
     /// Returns true if one of the request's protocols is supported by all other classic members, which a downgrade
     /// requires.
     fn shares_protocol(&self, request: &JoinGroupRequest) -> bool {
-        let mut common: BTreeSet<&str> = request.protocols.iter().map(|(name, _)| &**name).collect();
+        let mut common: BTreeSet<&str> = request.protocols.iter().map(|(name, _)| &**name).compact_collect();
         let others = self.members.values().filter(|member| member.id != request.member_id);
         for classic in others.filter_map(|member| member.profile().classic.as_ref()) {
             let supported = classic.supported_protocols.iter().map(|protocol| protocol.name.as_str());

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 use std::sync::Arc;
 
+use chronik_base::{CompactCollect, CompactSort};
+
 use super::group::{ModernGroup, UNIT_BYTES};
 use super::member::{ModernMember, WorkSource, WorkUnit};
 use super::records::RecordPart;
@@ -136,7 +138,7 @@ impl ModernGroup {
             }
         }
         let used: BTreeSet<_> =
-            self.members.values().filter_map(|member| member.profile().regex.as_ref()).collect();
+            self.members.values().filter_map(|member| member.profile().regex.as_ref()).compact_collect();
         let unused = self.regexes.extract_if(.., |regex, _| !used.contains(regex));
         self.changed.extend(unused.map(|(regex, _)| RecordPart::Regex(regex)));
         self.metadata_hash = self.hash(&*ctx.metadata);
@@ -163,7 +165,9 @@ impl ModernGroup {
         }
         // Static members come first, so that `range` gives a restarted member the same partitions.
         let mut members: Vec<&ModernMember> = self.members.values().map(Box::as_ref).collect();
-        members.sort_by_key(|member| (member.profile().instance_id.is_none(), &member.profile().instance_id));
+        members.compact_sort_by_key(|member| {
+            (member.profile().instance_id.is_none(), &member.profile().instance_id)
+        });
 
         let subscriptions = self.subscriptions(&members);
         let mut subscribed_by: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -190,7 +194,7 @@ impl ModernGroup {
             .collect();
 
         let sources: Vec<WorkSource> = topics.iter().map(|topic| WorkSource::Topic(topic.id)).collect();
-        let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).collect();
+        let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).compact_collect();
         let inputs: Vec<AssignorMember> = (members.iter())
             .map(|member| {
                 let previous =

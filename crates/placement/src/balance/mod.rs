@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::NodeId;
+use chronik_base::{CompactCollect, NodeId};
 use chronik_status::{BalanceKind, bytes, count};
 
 use crate::board::Board;
@@ -224,9 +224,10 @@ impl<'a> Planner<'a> {
             let room = u64::try_from(limit).unwrap_or(u64::MAX).saturating_sub(node.disk_used_bytes);
             if node.is_eligible() { room } else { 0 }
         };
-        let mut room: BTreeMap<_, _> = snapshot.nodes.iter().map(|node| (node.id, room(node))).collect();
+        let mut room: BTreeMap<_, _> =
+            snapshot.nodes.iter().map(|node| (node.id, room(node))).compact_collect();
         let mut usage: BTreeMap<_, _> =
-            snapshot.nodes.iter().map(|node| (node.id, ProjectedUsage::default())).collect();
+            snapshot.nodes.iter().map(|node| (node.id, ProjectedUsage::default())).compact_collect();
         for partition in partitions {
             for id in &partition.replicas {
                 let usage = usage.entry(*id).or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::CompactSort;
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{ClientError, EARLIEST, LATEST};
 use chronik_http::schemars::JsonSchema;
@@ -143,7 +144,7 @@ async fn partitions_of(requester: &Requester, name: &str) -> Result<Vec<V2Partit
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
     let mut partitions: Vec<V2Partition> = found.partitions.iter().map(V2Partition::from).collect();
-    partitions.sort_by_key(|one| one.partition);
+    partitions.compact_sort_by_key(|one| one.partition);
     Ok(partitions)
 }
 
