@@ -52,22 +52,17 @@ pub fn build(architecture: Architecture, commit: &str) -> Result<PathBuf> {
     let mut flags = path_remappings(&root, &libraries)?;
     // Frame pointers shrink the unwind tables, and let profilers walk the stack.
     flags.push("-Cforce-frame-pointers=yes".to_owned());
+    let linker_variable = format!("CARGO_TARGET_{}_LINKER", target.to_uppercase().replace('-', "_"));
     cargo
         .current_dir(&root)
         .env("PATH", std::env::join_paths(std::iter::once(tools).chain(std::env::split_paths(&path)))?)
         .env("SOURCE_COMMIT", commit)
         .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
-        .args([
-            "zigbuild",
-            "--locked",
-            "--profile",
-            "dist",
-            "--package",
-            "chronik-cli",
-            "--features",
-            FEATURES,
-        ])
-        .args(["--target", &format!("{target}.{}.{}", GLIBC.0, GLIBC.1)]);
+        .env("CHRONIK_LINKER_VARIABLE", linker_variable)
+        .args(["rustc", "--locked", "--profile", "dist", "--package", "chronik-cli", "--features", FEATURES])
+        .args(["--target", &format!("{target}.{}.{}", GLIBC.0, GLIBC.1)])
+        .args(["--bin", "chronik", "--"])
+        .arg(format!("-Clinker={}", root.join("xtask/src/dist/zigcc-icf.sh").display()));
     shell::run(&mut cargo)?;
     Ok(shell::target_dir()?.join(target).join("dist/chronik"))
 }
