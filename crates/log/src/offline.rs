@@ -29,7 +29,7 @@ const READ_BYTES: usize = 1 << 20;
 pub struct OfflineLogs {
     logs: BTreeMap<PartitionKey, Arc<PartitionLog>>,
     /// Holds the directories' locks, so that no node starts meanwhile.
-    _dirs: Vec<(Arc<Housekeeping>, DataDir)>,
+    dirs: Vec<(Arc<Housekeeping>, DataDir)>,
     /// Why directories cannot be read. Their partitions are omitted.
     pub offline_dirs: Vec<String>,
     /// The partitions whose directory is offline or lost.
@@ -144,7 +144,12 @@ impl OfflineLogs {
             dirs.push((house, dir));
         }
         absent.retain(|key| !logs.contains_key(key));
-        Ok((Self { logs, _dirs: dirs, offline_dirs, absent }, total.unwrap_or_default()))
+        Ok((Self { logs, dirs, offline_dirs, absent }, total.unwrap_or_default()))
+    }
+
+    /// Returns the paths of the directories that were read.
+    pub fn paths(&self) -> Vec<&Path> {
+        self.dirs.iter().map(|(_, dir)| dir.path()).collect()
     }
 
     /// Returns the partitions that have a log, in order.

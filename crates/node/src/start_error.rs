@@ -154,12 +154,15 @@ impl From<DirError> for StartError {
         match error {
             DirError::Layout(error) => error.into(),
             DirError::Log(error) => BrokerError::Log(error).into(),
-            DirError::Invalid(_) | DirError::NotFirst(_) | DirError::Removed { .. } => {
-                StartError::Config(error.to_string())
-            }
-            DirError::Foreign { .. } | DirError::Conflict { .. } | DirError::CorruptTable(_) => {
-                StartError::Unusable(error.to_string())
-            }
+            DirError::Invalid(_)
+            | DirError::NotFirst(_)
+            | DirError::FirstListedLater(_)
+            | DirError::NotForgotten(..)
+            | DirError::Removed { .. } => StartError::Config(error.to_string()),
+            DirError::Foreign { .. }
+            | DirError::NoTable { .. }
+            | DirError::Conflict { .. }
+            | DirError::CorruptTable(_) => StartError::Unusable(error.to_string()),
         }
     }
 }

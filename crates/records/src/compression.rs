@@ -182,9 +182,9 @@ pub fn compress(encoding: Encoding, data: &[u8]) -> Result<Vec<u8>, CompressionE
 }
 
 /// Returns whether every client can read `data`, given that [`decompress`] can. Java clients only read lz4 frames with
-/// independent blocks.
+/// independent blocks and an end mark, and librdkafka fails on bytes after the frame.
 pub(crate) fn is_for_every_client(compression: Compression, data: &[u8]) -> bool {
-    compression != Compression::Lz4 || lz4::has_independent_blocks(data)
+    compression != Compression::Lz4 || lz4::is_one_plain_frame(data)
 }
 
 /// Decompresses `data` to at most `limit` bytes.

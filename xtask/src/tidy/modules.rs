@@ -57,7 +57,21 @@ const LOG: DependencyTable = &[
         ],
     ),
     ("listener", &["ids", "partition", "storage"]),
-    ("journal", &["counters", "disk", "entry", "listener", "options", "partition", "policy", "pool", "queue", "storage"]),
+    (
+        "journal",
+        &[
+            "counters",
+            "disk",
+            "entry",
+            "listener",
+            "options",
+            "partition",
+            "policy",
+            "pool",
+            "queue",
+            "storage",
+        ],
+    ),
     (
         "housekeeping",
         &[

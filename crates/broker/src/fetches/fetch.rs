@@ -208,7 +208,8 @@ impl Fetch {
         if is_open {
             return None;
         }
-        let is_short = phase == FetchPhase::Waiting && !more && bytes < self.limits.min_bytes;
+        let is_short =
+            phase == FetchPhase::Waiting && (!more || cold.count > 0) && bytes < self.limits.min_bytes;
         let is_loading = phase != FetchPhase::Final && cold.count > 0 && bytes == 0;
         if (is_short || is_loading) && !failed && !parts.is_empty() {
             return None;

@@ -141,6 +141,7 @@ impl Replicas {
         let mut partitions: Vec<Option<Arc<Partition>>> =
             (0..count).map(|index| known.as_ref().and_then(|known| known.hosted(index)).cloned()).collect();
         let (mut roles, mut left, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut opened = Vec::new();
         let (mut shared, cordoned) = (None, self.cordoned_dirs(image));
         for (index, state) in changed.iter().filter_map(|&index| Some((index, topic.partitions.get(index)?)))
         {
@@ -155,47 +156,41 @@ impl Replicas {
                 left.extend(place.take());
                 continue;
             }
-            let partition = match place {
-                Some(partition) => partition.clone(),
-                None => {
-                    if let Some(absence) = self.log.absence(&key) {
-                        self.absent.note(key, absence);
-                        continue;
-                    }
-                    let settings = shared.clone().unwrap_or_else(|| self.settings_of(topic));
-                    shared = (!settings.has_jitter).then(|| settings.clone());
-                    let choice = DirChoice {
-                        preferred: self.moves.preferred.lock().remove(&key),
-                        cordoned: &cordoned,
-                    };
-                    let log = match self.log.create_partition(key, settings.log_options.clone(), choice) {
-                        Ok(log) => log,
-                        Err(error) => {
-                            missing.push((index, error));
-                            continue;
-                        }
-                    };
-                    if &*topic.name == OFFSETS_TOPIC {
-                        // Groups cannot rebalance or commit without it.
-                        log.allow_reserve();
-                    }
-                    self.lost.restore_high_watermark(&log);
-                    let partition = Partition::new(name.clone(), index, log, settings);
-                    *place = Some(partition.clone());
-                    partition
-                }
-            };
-            roles.push((partition, state));
-        }
-        if let Err((keys, error)) = self.log.persist_new() {
-            for (partition, _) in roles.extract_if(.., |(partition, _)| keys.contains(&partition.key())) {
-                if let Some(place) =
-                    usize::try_from(partition.index).ok().and_then(|at| partitions.get_mut(at))
-                {
-                    *place = None;
-                }
-                missing.push((partition.index, LogError::Refused(error.clone())));
+            if let Some(partition) = place {
+                roles.push((partition.clone(), state));
+                continue;
             }
+            if let Some(absence) = self.log.absence(&key) {
+                self.absent.note(key, absence);
+                continue;
+            }
+            let settings = shared.clone().unwrap_or_else(|| self.settings_of(topic));
+            shared = (!settings.has_jitter).then(|| settings.clone());
+            let choice =
+                DirChoice { preferred: self.moves.preferred.lock().remove(&key), cordoned: &cordoned };
+            match self.log.create_partition(key, settings.log_options.clone(), choice) {
+                Ok(log) => opened.push((log, settings, state)),
+                Err(error) => missing.push((index, error)),
+            }
+        }
+        // A log gets only one owner, so none is created for a log that must be opened again.
+        let (unusable, error) = self.log.persist_new().err().unwrap_or_default();
+        for (log, settings, state) in opened {
+            let index = log.key().partition;
+            if unusable.contains(&log.key()) {
+                missing.push((index, LogError::Refused(error.clone())));
+                continue;
+            }
+            if &*topic.name == OFFSETS_TOPIC {
+                // Groups cannot rebalance or commit without it.
+                log.allow_reserve();
+            }
+            self.lost.restore_high_watermark(&log);
+            let partition = Partition::new(name.clone(), index, log, settings);
+            if let Some(place) = usize::try_from(index).ok().and_then(|index| partitions.get_mut(index)) {
+                *place = Some(partition.clone());
+            }
+            roles.push((partition, state));
         }
         self.topics.put(Topic::new(name, topic.id, partitions));
         let context = self.role_context(image);

@@ -134,6 +134,7 @@ impl Replicas {
                 _ if partition.log.replacements() >= MOVES_MAX => ErrorCode::PolicyViolation,
                 (Some((_, from)), Some(to))
                     if to.is_writable()
+                        && to.has_room_for(&partition.log)
                         && !matches!(from.state(), StorageState::Poisoned(_))
                         && !partition.log.is_damaged() =>
                 {
@@ -159,18 +160,22 @@ impl Replicas {
     }
 
     /// Moves one replica, or gives up if a disk fails. Blocks until then.
-    fn perform_move(&self, partition: &Arc<Partition>, target: usize) {
+    fn perform_move(self: &Arc<Self>, partition: &Arc<Partition>, target: usize) {
         let (topic, key) = (&partition.topic, partition.key());
         let to = self.log.all().get(target).map(|dir| dir.path().display().to_string());
         partition.moved_to.store(i64::MIN, Ordering::Release);
         let moved =
             self.log.begin_move(key).and_then(|copy| self.copy_and_switch(partition, &copy).map(|()| copy));
         partition.moved_to.store(i64::MAX, Ordering::Release);
-        std::thread::sleep(SETTLE);
+        if moved.is_err() {
+            std::thread::sleep(SETTLE);
+        }
         match moved {
             Ok(copy) => {
                 tracing::info!(%topic, partition = key.partition, to, "moved the replica to another log directory");
-                self.log.finish_move(&copy);
+                let replicas = Arc::downgrade(self);
+                let finish = move || replicas.upgrade().map(|replicas| replicas.log.finish_move(&copy));
+                self.later(SETTLE, || drop(tokio::task::spawn_blocking(finish)));
             }
             Err(MoveError::Failed(error)) if !self.node.is_closing() => {
                 tracing::error!(%topic, partition = key.partition, to, error, "failed to move the replica to another log directory; it stays in place");

@@ -72,9 +72,16 @@ fn a_stalled_disk_delays_neither_the_worker_nor_other_partitions() {
         produce(&broker, "hot").await;
         assert_eq!(with_records(&decode_response::<FetchRequest>(12, &both.await.unwrap())), [false, true]);
         assert_eq!(with_records(&broker.send(12, &fetch(&["cold", "hot"], 600_000)).await), [false, true]);
+        let mut both_or_none = fetch(&["cold", "hot"], 600_000);
+        both_or_none.min_bytes = 100;
+        let both_or_none = pending(both_or_none);
         assert!(!cold.is_finished());
 
         drop(stalled);
+        assert_eq!(
+            with_records(&decode_response::<FetchRequest>(12, &both_or_none.await.unwrap())),
+            [true, true]
+        );
         assert_eq!(with_records(&decode_response::<FetchRequest>(12, &cold.await.unwrap())), [true]);
         let cached = broker.handle(&connection("consumer"), None, 12, &fetch(&["cold", "hot"], 600_000));
         let Outcome::Ready(cached) = cached else { panic!("cached records were not served at once") };

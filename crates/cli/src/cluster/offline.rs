@@ -64,7 +64,7 @@ pub fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> 
         );
     } else {
         output::line(&format!(
-            "Forgot {} with {}. Empty the directory or remove it from log.dirs, then start the node.",
+            "Forgot {} with {}. Mount an empty disk there or remove the directory from log.dirs, then start the node.",
             args.lost.display(),
             chronik_status::count(replicas as u64, "replica", "replicas")
         ));

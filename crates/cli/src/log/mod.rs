@@ -98,6 +98,16 @@ pub fn run(args: &LogArgs) -> ExitCode {
 
 fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
     let (logs, recovery) = OfflineLogs::open_all(&args.data_dir, &args.other_dirs)?;
+    if args.other_dirs.is_empty()
+        && let [_, others @ ..] = &logs.paths()[..]
+        && !others.is_empty()
+    {
+        let others: Vec<_> = others.iter().map(|path| path.display().to_string()).collect();
+        output::warning(&format!(
+            "also reading {}, where the node last found its other log directories; for a copy, name them with --other-dirs",
+            others.join(", ")
+        ));
+    }
     logs.offline_dirs.iter().for_each(|problem| output::error(problem));
     let topics = StoredTopics::read(&args.data_dir)?;
     let partitions = topics.select(&logs, args.topic.as_deref(), args.partition)?;

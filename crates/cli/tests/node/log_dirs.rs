@@ -208,7 +208,12 @@ fn wrong_directories_are_rejected_and_a_lost_one_needs_an_unclean_election() {
     rejects(&[&b, &a], "is not the first log directory");
     rejects(&[&a, &b, &b.join(".")], "is the same directory as");
     rejects(&[&a, &b, &a.join("inner")], "is inside");
-    rejects(&[&folder.path().join("new"), &b], "was written by node 1");
+    let (new, link) = (folder.path().join("new"), folder.path().join("link"));
+    std::os::unix::fs::symlink("new", &link).unwrap();
+    rejects(&[&new, &link], "is the same directory as");
+    rejects(&[&new, &c.join("../new/inner")], "is inside");
+    rejects(&[&new, &b], "mount the node's first disk");
+    rejects(&[&new, &a, &b], "list it first");
     rejects(&[&a], "chronik cluster forget-dir");
 
     let leaderless = |node: &Node| {
@@ -232,13 +237,35 @@ fn wrong_directories_are_rejected_and_a_lost_one_needs_an_unclean_election() {
     assert_eq!(ok(&node, "consume orders --partition 1 --max 1"), "kept\n");
     stop(node);
 
+    let present = run(&["cluster", "forget-dir", c.to_str().unwrap(), "--data-dir", a.to_str().unwrap()]);
+    assert!(stderr(&present).contains("it is present"), "{}", stderr(&present));
+    std::fs::rename(&c, link.with_extension("away")).unwrap();
     assert!(offline(&format!("cluster forget-dir {}", c.display()), &a).contains("1 replica"));
+    std::fs::rename(link.with_extension("away"), &c).unwrap();
     rejects(&[&a, &c], "or empty it");
     let node = Node::start(&[&both]);
     wait_until("the replica is recreated", || places(&node, 1, "orders", false).len() == 2);
     assert_eq!(leaderless(&node), Some(1), "an empty log must not lead unnoticed");
     ok(&node, "topic elect orders --unclean");
     assert_eq!(leaderless(&node), Some(0));
+}
+
+#[test]
+fn a_partition_works_once_its_placement_could_be_written() {
+    let folder = TempDir::new().unwrap();
+    let dirs = ["a", "b"].map(|name| folder.path().join(name));
+    let node = Node::start(&[&flag(&dirs)]);
+    let obstacle = dirs[0].join("log-dirs.txt.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    ok(&node, "topic create orders -p 2");
+    assert_eq!(places(&node, 1, "orders", false).len(), 0);
+    std::fs::remove_dir(&obstacle).unwrap();
+    wait_until("the partitions are open", || places(&node, 1, "orders", false).len() == 2);
+    for partition in ["0", "1"] {
+        assert!(
+            node.admin_with_input(&["produce", "orders", "--partition", partition], "x\n").status.success()
+        );
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Matches the configured paths with the node's directories by their ids (KIP-858), before any log is opened.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use chronik_base::{NodeId, Uuid};
 use chronik_files::FileError;
@@ -16,6 +16,8 @@ use crate::layout::{DataDir, LayoutError};
 const IDENTITY: &str = "directory.txt";
 /// The maximum number of log directories. Each has its own threads.
 const DIRS_MAX: usize = 64;
+/// The maximum length of a chain of symbolic links that is followed.
+const LINKS_MAX: u32 = 4;
 
 /// Why a node cannot use its log directories.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +31,26 @@ pub enum DirError {
          log.dirs, or use it as --data-dir", .0.display()
     )]
     NotFirst(PathBuf),
+    /// The first directory is listed later.
+    #[error(
+        "{} contains node.toml, so it is the first log directory of a node: list it first in log.dirs, or remove it \
+         from log.dirs if it belongs to another node", .0.display()
+    )]
+    FirstListedLater(PathBuf),
+    /// The first directory lacks the list of the others.
+    #[error(
+        "{} has no {TABLE}, but log directory {} has data: mount the node's first disk there, or restore it. If it \
+         is lost, replace the node (docs/guides/replace-a-node.md)", first.display(), path.display()
+    )]
+    NoTable {
+        /// The first directory.
+        first: PathBuf,
+        /// The directory with data.
+        path: PathBuf,
+    },
+    /// A directory cannot be given up.
+    #[error("cannot forget {}: {}", .0.display(), .1)]
+    NotForgotten(PathBuf, String),
     /// A directory has data that is not this node's.
     #[error(
         "log directory {} {what}: mount the right disks and check the order of log.dirs, or remove the \
@@ -137,7 +159,7 @@ impl FoundDirs {
                 paths.len()
             )));
         }
-        let resolved: Vec<_> = paths.iter().map(|path| (path.display(), resolve(path))).collect();
+        let resolved: Vec<_> = paths.iter().map(|path| (path.display(), resolve(path, LINKS_MAX))).collect();
         for (at, (name, path)) in resolved.iter().enumerate() {
             if paths.len() > 1 && name.to_string().contains(['\n', '\r']) {
                 return Err(DirError::Invalid(format!("{path:?} contains a line break")));
@@ -178,21 +200,24 @@ impl FoundDirs {
         if stored.is_none() && paths.is_empty() {
             return Ok(first.into());
         }
+        let has_table = stored.is_some();
         let mut table = stored.unwrap_or_default();
         let mut seen: Vec<SeenDir> = Vec::new();
         for path in paths.iter().map(|path| absolute(path)) {
             let foreign = |what: String| Err(DirError::Foreign { path: path.clone(), what });
             let has = |name| disk.exists(&path.join(name)).unwrap_or(false);
             if has("node.toml") {
-                return foreign("is the first directory of a node, because it contains node.toml".to_owned());
+                return Err(DirError::FirstListedLater(path));
             }
             let identity = read_identity(disk, &path);
             let Ok(Some((id, owner))) = identity else {
                 seen.push((path, None, identity.map(|_| None)));
                 continue;
             };
-            let is_own =
-                |known: &KnownDir| known.id == id && [known.cluster, cluster].contains(&owner.cluster);
+            // A directory has no cluster id until the start after its node has joined.
+            let is_own = |known: &KnownDir| {
+                known.id == id && [known.cluster, cluster, Uuid::ZERO].contains(&owner.cluster)
+            };
             if let Some((other, ..)) = seen.iter().find(|(_, other, _)| *other == Some(id)) {
                 return foreign(format!(
                     "has the same directory id as {}, so one is a copy",
@@ -200,6 +225,8 @@ impl FoundDirs {
                 ));
             } else if table.dirs.iter().any(is_own) {
                 seen.push((path, Some(id), Ok(Some(owner))));
+            } else if has("journal") && !has_table {
+                return Err(DirError::NoTable { first: first.path().to_owned(), path });
             } else if has("journal") {
                 let of = if owner.cluster.is_zero() {
                     String::new()
@@ -224,7 +251,17 @@ impl FoundDirs {
                 seen.iter_mut().find(|(path, id, _)| id.is_none() && *path == known.path)
             {
                 *id = Some(known.id);
-                if state.is_ok() {
+                if disk.exists(&known.path.join("journal")).unwrap_or(false) {
+                    let why = state
+                        .as_ref()
+                        .err()
+                        .cloned()
+                        .unwrap_or_else(|| format!("it has data, but no {IDENTITY}"));
+                    *state = Err(format!(
+                        "{why}; if this is the right disk, write the two lines `directory {}` and `cluster {}` to that file",
+                        known.id, known.cluster
+                    ));
+                } else if state.is_ok() {
                     *state = Err(format!("it has no {IDENTITY}, so its disk is not mounted or was replaced"));
                 }
                 continue;
@@ -286,21 +323,28 @@ impl FoundDirs {
     /// Gives up a directory of a stopped node, and returns the number of replicas that are lost with it.
     ///
     /// # Errors
-    /// The node has no such directory, or the first cannot be written.
+    /// The node has no such directory, it is present and has replicas, or the first cannot be written.
     pub fn forget(first: &DataDir, path: &Path) -> Result<usize, DirError> {
         let mut table = DirTable::read(&OsDisk, first.path())?.unwrap_or_default();
         let Some(id) = table.dirs.iter().find(|known| known.path == absolute(path)).map(|known| known.id)
         else {
             let known: Vec<_> = table.dirs.iter().map(|known| known.path.display().to_string()).collect();
-            return Err(DirError::Invalid(format!(
-                "{} is not among the node's directories after the first: [{}]",
-                path.display(),
-                known.join(", ")
-            )));
+            let why = format!("the node's directories after the first are [{}]", known.join(", "));
+            return Err(DirError::NotForgotten(path.to_owned(), why));
         };
+        let replicas = table.homes().filter(|(_, dir)| *dir == id).count();
+        if replicas > 0
+            && read_identity(&OsDisk, path).is_ok_and(|found| found.is_some_and(|(found, _)| found == id))
+        {
+            let why = format!(
+                "it is present, and holds {replicas} of the node's replicas. To keep them, move them to another \
+                 directory; to give them up, unmount, rename or empty it first"
+            );
+            return Err(DirError::NotForgotten(path.to_owned(), why));
+        }
         table.forget(id);
         table.write(&OsDisk, first.path())?;
-        Ok(table.homes().filter(|(_, dir)| *dir == id).count())
+        Ok(replicas)
     }
 
     /// Writes the identities that are missing or outdated, and lists the directories in the table.
@@ -339,7 +383,8 @@ fn read_identity(disk: &dyn Disk, dir: &Path) -> Result<Option<(Uuid, DirOwner)>
     let text = String::from_utf8_lossy(&bytes);
     let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     let parse = || {
-        let (node, cluster) = (value("node ")?.parse().ok()?, value("cluster ")?.parse().ok()?);
+        let (node, cluster) =
+            (value("node ").unwrap_or("-1").parse().ok()?, value("cluster ")?.parse().ok()?);
         Some((value("directory ")?.parse().ok()?, DirOwner { node, cluster }))
     };
     parse().map(Some).ok_or_else(|| format!("{} is corrupt", path.display()))
@@ -350,9 +395,20 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Resolves the symbolic links in the part of a path that exists.
-fn resolve(path: &Path) -> PathBuf {
-    let path = absolute(path);
-    let resolved = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
-    path.ancestors().find_map(resolved).unwrap_or_else(|| path.clone())
+/// Resolves `..` and symbolic links, also in a path that does not exist yet.
+fn resolve(path: &Path, links: u32) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for component in absolute(path).components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+            continue;
+        }
+        let next = resolved.join(component);
+        resolved = match (next.canonicalize(), next.read_link()) {
+            (Ok(real), _) => real,
+            (_, Ok(target)) if links > 0 => resolve(&resolved.join(target), links - 1),
+            _ => next,
+        };
+    }
+    resolved
 }

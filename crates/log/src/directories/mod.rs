@@ -63,6 +63,12 @@ impl LogDir {
         self.manager().is_some_and(|manager| manager.state() == StorageState::Writable)
     }
 
+    /// Returns whether a copy of `log` would leave room for the directory's other logs, or the free space is unknown.
+    pub fn has_room_for(&self, log: &PartitionLog) -> bool {
+        self.space()
+            .is_none_or(|(_, total, free)| free.saturating_sub(log.size()) > (total / 8).min(128 << 20))
+    }
+
     /// Returns the file system's id, size and free bytes, unless they are unknown or the directory is offline.
     pub fn space(&self) -> Option<(u64, u64, u64)> {
         use std::os::unix::fs::MetadataExt;
@@ -339,7 +345,10 @@ impl LogDirs {
     /// The first failure.
     pub fn close(&self) -> Result<(), LogError> {
         if let Some(placement) = &self.placement {
-            placement.lock().is_closed = true;
+            let mut placement = placement.lock();
+            placement.is_closed = true;
+            // The copy of an unfinished move begins again anyway, so one that remains shows that the table is outdated.
+            placement.table.futures.iter().for_each(|(key, dir)| self.delete_copy(*key, *dir));
         }
         self.managers.iter().map(|manager| manager.close()).fold(Ok(()), Result::and)
     }

@@ -111,7 +111,7 @@ impl LogDirs {
         }
     }
 
-    fn delete_copy(&self, key: PartitionKey, dir: Uuid) {
+    pub(super) fn delete_copy(&self, key: PartitionKey, dir: Uuid) {
         if let Some(Err(error)) = self.manager(dir).map(|manager| manager.delete_partition(&key)) {
             tracing::warn!(partition = %key, %error, "failed to delete an obsolete copy of a log; retrying at the next startup");
         }
@@ -129,6 +129,9 @@ impl LogDirs {
         let to = self.manager(target).ok_or_else(offline)?.clone();
         let source = from.partition(&key).ok_or_else(|| failed("the log does not exist"))?;
         to.delete_partition(&key).map_err(failed)?;
+        if !self.by_id(target).is_some_and(|dir| dir.has_room_for(&source)) {
+            return Err(failed(format!("the target has too little free space for {} bytes", source.size())));
+        }
         let future = to.create_partition(key, source.options()).map_err(failed)?;
         // Retention and compaction must not touch the copy.
         future.set_high_watermark(0);
@@ -287,6 +290,9 @@ impl LogMove {
         let mut old = source.lock();
         let mut new = future.lock();
         new.uses_reserve = old.uses_reserve;
+        // The copy knows only the epochs of the batches that compaction has left.
+        new.epochs = old.epochs.clone();
+        future.mark_dirty(&mut new);
         new.producers.take_pending(&mut old.producers);
     }
 }

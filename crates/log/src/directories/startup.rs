@@ -94,23 +94,34 @@ impl LogDirs {
         let managers = dirs.iter().filter_map(LogDir::manager).cloned().collect();
         let mut opened = Self { dirs, managers, disk, first, placement: None, targets: Mutex::default() };
         if let Some(mut table) = found.table {
-            opened.reconcile(&mut table)?;
+            opened.reconcile(&mut table, summary.clean)?;
             opened.publish_targets(&table);
             opened.placement = Some(Mutex::new(Placement { table, ..Placement::default() }));
         }
         Ok((opened, summary))
     }
 
-    /// Leaves at most one copy of each partition in the directories that are online.
-    fn reconcile(&self, table: &mut DirTable) -> Result<(), DirError> {
+    /// Leaves at most one copy of each partition in the directories that are online. `is_clean` means that the
+    /// last run shut down cleanly.
+    fn reconcile(&self, table: &mut DirTable, is_clean: bool) -> Result<(), DirError> {
         let mut unlisted = Vec::new();
         for dir in &self.dirs {
             let (Some(id), Some(manager)) = (dir.id, dir.manager()) else { continue };
             for log in manager.partitions() {
                 let key = log.key();
                 let is_home = table.home(&key) == id;
+                // After a clean shutdown, a move's copy is not ahead of its source, unless the table is outdated.
+                let source = self.manager(table.home(&key)).and_then(|home| home.partition(&key));
+                if is_clean
+                    && table.futures.get(&key) == Some(&id)
+                    && log.offline().is_none()
+                    && source.is_some_and(|source| log.log_end_offset() > source.log_end_offset())
+                {
+                    return Err(DirError::Conflict { path: dir.path.clone(), key });
+                }
                 // A log is empty until the table lists it.
                 if table.is_disposable(key, id) || !is_home && log.log_end_offset() == 0 {
+                    tracing::info!(partition = %key, path = %dir.path.display(), log_end_offset = log.log_end_offset(), "deleting an obsolete or incomplete copy of a log");
                     manager.delete_partition(&key)?;
                 } else if !is_home {
                     unlisted.push((key, id, dir));

@@ -180,7 +180,38 @@ fn directories_are_recognised_by_id_and_a_missing_one_is_never_replaced() {
     assert_eq!(try_open(&disk, &["/d"]).unwrap().absence(&key(0)), Some(Absence::Lost));
 
     disk.remove(Path::new("/a/log-dirs.txt")).unwrap();
-    assert!(matches!(try_open(&disk, &["/d"]), Err(DirError::Foreign { .. })));
+    assert!(matches!(try_open(&disk, &["/d"]), Err(DirError::NoTable { .. })));
+}
+
+#[test]
+fn an_outdated_table_does_not_delete_the_target_of_a_completed_move() {
+    let disk = new_disk(4);
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    write(&create(&dirs, 0, place(0)), &mut 0).unwrap();
+    dirs.request_moves(&[(key(0), 1)]).unwrap();
+    let table = Path::new("/a/log-dirs.txt");
+    let outdated = chronik_log::disk::read_file(&disk, table, 1 << 20).unwrap();
+    let copy = dirs.begin_move(key(0)).unwrap();
+    copy_all(&copy).unwrap();
+    assert_eq!(dirs.commit_move(&copy), Ok(true));
+    write(copy.future(), &mut 0).unwrap();
+    dirs.close().unwrap();
+    chronik_log::disk::replace_file(&disk, table, &outdated, true).unwrap();
+    assert!(matches!(try_open(&disk, &["/b"]), Err(DirError::Conflict { .. })));
+}
+
+#[test]
+fn a_lost_identity_is_restored_as_the_error_says() {
+    let disk = new_disk(5);
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    write(&create(&dirs, 0, place(1)), &mut 0).unwrap();
+    dirs.close().unwrap();
+    let identity = Path::new("/b/directory.txt");
+    disk.remove(identity).unwrap();
+    let state = format!("{:?}", try_open(&disk, &["/b"]).unwrap().all()[1].state());
+    let lines: Vec<&str> = state.split('`').skip(1).step_by(2).collect();
+    chronik_log::disk::replace_file(&disk, identity, lines.join("\n").as_bytes(), true).unwrap();
+    assert_eq!(try_open(&disk, &["/b"]).unwrap().partitions()[0].log_end_offset(), 2);
 }
 
 #[test]
@@ -196,4 +227,18 @@ fn the_source_of_a_committed_move_is_not_used_while_the_target_is_offline() {
     disk.rename(Path::new("/b"), Path::new("/d")).unwrap();
     let dirs = try_open(&disk, &["/b"]).unwrap();
     assert_eq!((dirs.absence(&key(0)), dirs.partitions().len()), (Some(Absence::Offline), 0));
+}
+
+#[test]
+fn a_moved_log_keeps_the_epochs_that_have_no_batches() {
+    let dirs = try_open(&new_disk(6), &["/b"]).unwrap();
+    let source = create(&dirs, 0, place(0));
+    write(&source, &mut 0).unwrap();
+    source.begin_epoch(3);
+    dirs.request_moves(&[(key(0), 1)]).unwrap();
+    let copy = dirs.begin_move(key(0)).unwrap();
+    copy_all(&copy).unwrap();
+    assert_eq!(dirs.commit_move(&copy), Ok(true));
+    copy.hand_over();
+    assert_eq!(copy.future().end_offset_for_epoch(4), Some((3, 2)));
 }

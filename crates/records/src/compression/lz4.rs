@@ -24,10 +24,23 @@ const CONTENT_CHECKSUM: u8 = 0x04;
 /// The bit in a block's length that marks it as uncompressed.
 const UNCOMPRESSED: u32 = 1 << 31;
 
-/// Returns whether `data` begins like a frame of independent blocks.
-pub(super) fn has_independent_blocks(data: &[u8]) -> bool {
-    let flags = data.strip_prefix(&MAGIC).and_then(|rest| rest.first());
-    flags.is_some_and(|flags| flags & INDEPENDENT_BLOCKS != 0)
+/// Returns whether `data` is exactly one complete frame of independent blocks. Its contents are not checked.
+pub(super) fn is_one_plain_frame(data: &[u8]) -> bool {
+    let after_frame = || {
+        let Lz4Decoder { mut rest, has_block_checksums, content_hasher, .. } = Lz4Decoder::new(data)?;
+        let checksum_size = |is_present| if is_present { 4 } else { 0 };
+        loop {
+            rest = match u32::from_le_bytes(take(&mut rest).ok()?) {
+                0 => return rest.get(checksum_size(content_hasher.is_some())..),
+                // Decoders disagree about whether an empty block ends the frame.
+                UNCOMPRESSED => return None,
+                length => {
+                    rest.get((length & !UNCOMPRESSED) as usize + checksum_size(has_block_checksums)..)?
+                }
+            };
+        }
+    };
+    after_frame().is_some_and(<[u8]>::is_empty)
 }
 
 /// Decodes one frame, block by block.

@@ -113,3 +113,17 @@ fn a_match_cannot_expose_an_earlier_batch() {
         assert_eq!(agreed(&frame), None);
     }
 }
+
+#[test]
+fn only_one_complete_frame_is_stored_as_it_is() {
+    for (block_checksums, content_checksum) in [(false, false), (true, false), (false, true), (true, true)] {
+        let info = FrameInfo::new().block_checksums(block_checksums).content_checksum(content_checksum);
+        let whole = frame(info, &[vec![1; 100], vec![2; 100]]);
+        assert!(is_one_plain_frame(&whole));
+        assert!((0..whole.len()).all(|length| !is_one_plain_frame(&whole[..length])));
+        for after in [&[0][..], b"junk", &whole] {
+            assert!(!is_one_plain_frame(&[&whole, after].concat()));
+        }
+    }
+    assert!(!is_one_plain_frame(&frame(FrameInfo::new().block_mode(BlockMode::Linked), &[vec![1; 100]])));
+}
