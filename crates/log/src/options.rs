@@ -18,8 +18,6 @@ pub enum FlushMode {
 pub enum FlushHeuristic {
     /// An fsync of few entries waits for more, if they are known to arrive.
     CommitDelay,
-    /// Fsyncs of many records keep a distance.
-    Spacing,
     /// Bulk producers yield to small appends of other topics.
     MixedLoad,
     /// Direct writes that no request waits for are fsynced every few megabytes.

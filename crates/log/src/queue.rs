@@ -101,8 +101,6 @@ pub(crate) struct AppendGroup<P> {
     pub(crate) journal_bytes: u64,
     /// Bytes of batches, direct ones included.
     pub(crate) batch_bytes: u64,
-    /// Records in these batches.
-    pub(crate) records: u64,
     pub(crate) entries: Vec<QueuedEntry>,
     pub(crate) parts: Vec<PartitionShare<P>>,
     pub(crate) directs: Vec<DirectWrite>,
@@ -120,7 +118,6 @@ impl<P> Default for AppendGroup<P> {
             chunks: Vec::new(),
             journal_bytes: 0,
             batch_bytes: 0,
-            records: 0,
             entries: Vec::new(),
             parts: Vec::new(),
             directs: Vec::new(),
@@ -283,7 +280,6 @@ impl<P> JournalQueue<P> {
                 collecting.batch(part, slot, header, bytes, *location, *way);
                 collecting.batch_bytes += bytes.len() as u64;
                 collecting.group.batch_bytes += bytes.len() as u64;
-                collecting.group.records += u64::from(header.record_count.unsigned_abs());
             }
             QueueItem::LogStart(offset) => {
                 collecting.control(part, JournalEntryKind::LogStart, slot, &offset.to_le_bytes())
@@ -490,7 +486,6 @@ impl<P> QueueState<P> {
         next.file = self.file;
         next.journal_bytes = 0;
         next.batch_bytes = 0;
-        next.records = 0;
         next.is_urgent = false;
         next.last_sequence = self.sequence;
         self.next_group += 1;

@@ -91,7 +91,6 @@ const LOADS: &[Load] = &[
 /// Each heuristic, with the loads that it is meant for.
 const HEURISTICS: &[(FlushHeuristic, &[Load])] = &[
     (FlushHeuristic::CommitDelay, &[PACED]),
-    (FlushHeuristic::Spacing, &[TINY_500]),
     (FlushHeuristic::MixedLoad, &[BESIDE_SMALL, BESIDE_LARGE]),
     (FlushHeuristic::EarlyFsync, &[BESIDE_UNAWAITED]),
     (FlushHeuristic::DirectByVolume, &[SMALL_256]),

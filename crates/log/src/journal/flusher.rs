@@ -43,7 +43,6 @@ struct PendingFlush {
     copied_bytes: u64,
     sequence: u64,
     end: JournalPosition,
-    records: u64,
     /// When the oldest pending data was written.
     since_ms: Option<u64>,
 }
@@ -206,7 +205,6 @@ impl FlushCoordinator {
         progress: &[LogProgress],
         sequence: u64,
         end: JournalPosition,
-        records: u64,
         now_ms: u64,
     ) -> bool {
         let mut held = self.state.lock();
@@ -229,7 +227,6 @@ impl FlushCoordinator {
         }
         state.unflushed.sequence = sequence;
         state.unflushed.end = end;
-        state.unflushed.records += records;
         // If the flusher sleeps without a timeout, wake it so that it sets one for this data.
         let mut wakes = state.unflushed.since_ms.is_none() && state.waits;
         state.unflushed.since_ms.get_or_insert(now_ms);
@@ -338,8 +335,7 @@ impl FlushCoordinator {
                     state.enough = 0;
                     continue;
                 }
-                let records = state.unflushed.records;
-                state.group_commit.began(entries, records);
+                state.group_commit.began(entries);
                 state.began = Some(Instant::now());
                 state.generation += 1;
                 (state.waits, state.busy) = (false, true);

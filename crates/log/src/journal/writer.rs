@@ -127,7 +127,7 @@ impl Journal {
             }
             self.listener.on_flushed(&progress);
         }
-        if !self.flush.note_written(&progress, group.last_sequence, journal.at, group.records, now) {
+        if !self.flush.note_written(&progress, group.last_sequence, journal.at, now) {
             let failed: Vec<LogProgress> =
                 progress.iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();
             self.listener.on_failed(&failed, TOO_LATE);

@@ -1,30 +1,19 @@
 //! Adaptive group commit: decides when to delay an fsync so that it covers more writes.
 //!
 //! An fsync costs the same for one entry as for a hundred. Under heavy load, each fsync covers the writes that arrived
-//! during the previous one. A commit delay applies in two other cases:
-//!
-//! - **A few thousand independent small batches per second.** Each would get its own fsync, which takes a large share
-//!   of a small machine, and cloud disks limit IOPS. So an fsync that closely follows another waits for more entries,
-//!   but only if they are known to arrive. A producer that waits for each response is never delayed for writes that
-//!   will not come.
-//! - **Many records per fsync.** Receiving and acknowledging them takes longer than the fsync. Back-to-back fsyncs then
-//!   gain nothing, and load a hypervisor so much that it stalls the whole virtual machine for 10 ms at a time. So
-//!   fsyncs are spaced apart.
+//! during the previous one. But a few thousand independent small batches per second would each get their own fsync,
+//! which takes a large share of a small machine, and cloud disks limit IOPS. So an fsync that closely follows another
+//! waits for more entries, but only if they are known to arrive. A producer that waits for each response is never
+//! delayed for writes that will not come.
 
 use std::time::Duration;
 
 /// Limits fsyncs of few entries to 1/`SHARE` of the time: they start at least this many fsync durations apart.
 const SHARE: u32 = 5;
 /// Upper bound on the enforced interval between such fsyncs.
-const SPACING_MAX: Duration = Duration::from_millis(1);
+const INTERVAL_MAX: Duration = Duration::from_millis(1);
 /// An fsync with this many entries waits for no more.
 const ENOUGH: u64 = 4;
-/// Fsyncs are spaced apart if they average this many records, in at least [`ENOUGH`] entries.
-const MANY_RECORDS: f64 = 48.0;
-/// Spaced fsyncs start this many fsync durations apart, capped by `DISTANCE_MAX`. So the delay never exceeds one fsync
-/// duration.
-const DISTANCE: u32 = 2;
-const DISTANCE_MAX: Duration = Duration::from_micros(500);
 /// Number of fsyncs per measurement window.
 const WINDOW: u32 = 32;
 /// One window in this many is a probe: its fsyncs wait for the maximum delay to measure how many entries arrive.
@@ -51,36 +40,26 @@ pub(crate) struct GroupCommit {
     /// Fsyncs in the current window, and the entries that they covered.
     flushes: u32,
     found: u64,
-    /// Moving average of the records per fsync.
-    records: f64,
     never_delays: bool,
-    never_spaces: bool,
 }
 
 impl GroupCommit {
-    pub(super) fn new(delays: bool, spaces: bool) -> Self {
-        Self { never_delays: !delays, never_spaces: !spaces, ..Self::default() }
+    pub(super) fn new(delays: bool) -> Self {
+        Self { never_delays: !delays, ..Self::default() }
     }
 
     /// Returns the commit delay, if any, for an fsync of `waiting` entries when the last one started `since_last` ago.
     pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<CommitDelay> {
-        if waiting >= ENOUGH {
-            let many = self.records >= MANY_RECORDS && !self.never_spaces;
-            let distance = many.then(|| (self.flush * DISTANCE).min(DISTANCE_MAX))?;
-            let at_most = distance.checked_sub(since_last)?;
-            return (!at_most.is_zero()).then_some(CommitDelay { at_most, entries: u64::MAX });
-        }
         let entries = if self.window == 0 { ENOUGH } else { self.expected };
         if waiting >= entries || self.never_delays {
             return None;
         }
-        let at_most = (self.flush * SHARE).min(SPACING_MAX).checked_sub(since_last)?;
+        let at_most = (self.flush * SHARE).min(INTERVAL_MAX).checked_sub(since_last)?;
         (!at_most.is_zero()).then_some(CommitDelay { at_most, entries })
     }
 
-    /// Records the start of an fsync that covers the given entries and records.
-    pub(crate) fn began(&mut self, entries: u64, records: u64) {
-        self.records += (records as f64 - self.records) / f64::from(WINDOW);
+    /// Records the start of an fsync that covers `entries`.
+    pub(crate) fn began(&mut self, entries: u64) {
         self.found += entries.min(ENOUGH);
         self.flushes += 1;
         if self.flushes < WINDOW {
@@ -115,15 +94,8 @@ mod tests {
     const ROUND_TRIP: u64 = 60;
     const SECOND: u64 = 1_000_000;
 
-    /// Microseconds per fsync, and of serial CPU work per record.
-    struct Machine {
-        flush: u64,
-        work: u64,
-    }
-
-    const IDLE: Machine = Machine { flush: 100, work: 0 };
-    /// Measured on a virtual machine with two cores.
-    const BUSY: Machine = Machine { flush: 250, work: 5 };
+    /// Microseconds per fsync.
+    const FLUSH: u64 = 100;
 
     /// The result of one simulated second.
     struct Outcome {
@@ -136,12 +108,7 @@ mod tests {
     }
 
     /// Simulates synchronous producers, plus `per_second` independent entries at random times.
-    fn load(
-        machine: &Machine,
-        mut group_commit: Option<GroupCommit>,
-        producers: usize,
-        per_second: u64,
-    ) -> Outcome {
+    fn load(mut group_commit: Option<GroupCommit>, producers: usize, per_second: u64) -> Outcome {
         let mut seed = 7_u64;
         let mut random = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -151,7 +118,7 @@ mod tests {
         coming.extend((0..producers as u64).map(|at| Reverse((at, true))));
         coming.extend((0..per_second).map(|_| Reverse((random(SECOND), false))));
         let mut outcome = Outcome { closed: 0, open: 0, flushes: 0, mean_latency: 0 };
-        let (mut now, mut last, mut latency, mut worked) = (0, 0, 0, 0);
+        let (mut now, mut last, mut latency) = (0, 0, 0);
         let mut waiting: Vec<(u64, bool)> = Vec::new();
         loop {
             while let Some(Reverse(entry)) = coming.peek().copied().filter(|entry| entry.0.0 <= now) {
@@ -172,18 +139,17 @@ mod tests {
                     now = next.min(now + u64::try_from(wait.at_most.as_micros()).unwrap().max(1));
                     continue;
                 }
-                group_commit.began(waiting.len() as u64, waiting.len() as u64);
-                group_commit.took(Duration::from_micros(machine.flush));
+                group_commit.began(waiting.len() as u64);
+                group_commit.took(Duration::from_micros(FLUSH));
             }
             last = now;
-            now += machine.flush;
+            now += FLUSH;
             outcome.flushes += 1;
             for (at, is_synchronous) in waiting.drain(..) {
                 latency += now - at;
                 if is_synchronous {
                     outcome.closed += 1;
-                    worked = now.max(worked) + machine.work;
-                    coming.push(Reverse((worked + ROUND_TRIP, true)));
+                    coming.push(Reverse((now + ROUND_TRIP, true)));
                 } else {
                     outcome.open += 1;
                 }
@@ -195,9 +161,9 @@ mod tests {
 
     #[test]
     fn synchronous_producers_are_not_slowed_down() {
-        for producers in [1, 2, 3, 4, 16] {
-            let alone = load(&IDLE, None, producers, 0).closed;
-            let group_commit = load(&IDLE, Some(GroupCommit::default()), producers, 0).closed;
+        for producers in [1, 2, 3, 4, 16, 500] {
+            let alone = load(None, producers, 0).closed;
+            let group_commit = load(Some(GroupCommit::default()), producers, 0).closed;
             assert!(
                 group_commit * 100 >= alone * 98,
                 "{producers} producers: {group_commit}, without waiting {alone}"
@@ -206,24 +172,10 @@ mod tests {
     }
 
     #[test]
-    fn flushes_of_many_records_keep_their_distance_and_lose_nothing() {
-        let close = load(&BUSY, None, 500, 0);
-        let apart = load(&BUSY, Some(GroupCommit::default()), 500, 0);
-        assert!(
-            apart.closed * 100 >= close.closed * 98,
-            "{}, without waiting {}",
-            apart.closed,
-            close.closed
-        );
-        let (flushes, before) = (apart.flushes, close.flushes);
-        assert!(flushes * 10 < before * 6, "{flushes} flushes, without waiting {before}");
-    }
-
-    #[test]
     fn entries_that_come_by_themselves_share_flushes() {
         for per_second in [4_000, 8_000] {
-            let alone = load(&IDLE, None, 0, per_second);
-            let group_commit = load(&IDLE, Some(GroupCommit::default()), 0, per_second);
+            let alone = load(None, 0, per_second);
+            let group_commit = load(Some(GroupCommit::default()), 0, per_second);
             assert_eq!((alone.open, group_commit.open), (per_second, per_second));
             let (flushes, before) = (group_commit.flushes, alone.flushes);
             assert!(
@@ -236,15 +188,15 @@ mod tests {
 
     #[test]
     fn infrequent_entries_are_not_delayed() {
-        let alone = load(&IDLE, None, 0, 500);
-        let group_commit = load(&IDLE, Some(GroupCommit::default()), 0, 500);
+        let alone = load(None, 0, 500);
+        let group_commit = load(Some(GroupCommit::default()), 0, 500);
         assert!(group_commit.mean_latency <= alone.mean_latency + 10, "{} µs", group_commit.mean_latency);
     }
 
     #[test]
     fn a_producer_does_not_wait_for_what_comes_now_and_then() {
-        let alone = load(&IDLE, None, 1, 500).closed;
-        let group_commit = load(&IDLE, Some(GroupCommit::default()), 1, 500).closed;
+        let alone = load(None, 1, 500).closed;
+        let group_commit = load(Some(GroupCommit::default()), 1, 500).closed;
         assert!(group_commit * 100 >= alone * 95, "{group_commit}, without waiting {alone}");
     }
 }

@@ -72,7 +72,7 @@ impl FlushPolicy {
 
     /// Returns the initial state of group commit.
     pub(crate) fn group_commit(&self) -> GroupCommit {
-        GroupCommit::new(self.uses(FlushHeuristic::CommitDelay), self.uses(FlushHeuristic::Spacing))
+        GroupCommit::new(self.uses(FlushHeuristic::CommitDelay))
     }
 
     /// Observes a journal write with `bytes` of batches. `is_mixed` means that it has direct batches, and small ones of
