@@ -78,6 +78,10 @@ impl Image {
             Command::PutToken { .. } | Command::DeleteTokens { .. } => Ok(()),
             Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => Ok(()),
             Command::RenewToken { id, .. } => self.check_token(id),
+            Command::CommitRemoteLog { topic, partition, leader, leader_epoch, log } => {
+                self.check_remote_commit(*topic, *partition, *leader, *leader_epoch, log)
+            }
+            Command::ForgetRemoteLog { topic, partition } => self.check_remote_forget(*topic, *partition),
             Command::ChangePartition(change) => self.check_change(change),
         }
     }
@@ -260,6 +264,12 @@ impl Image {
             }
             Command::BeginEpoch { id } => self.begin_epoch(*id),
             Command::RaiseEpochs { by } => *self = self.ahead_by(i32::try_from(*by).unwrap_or(i32::MAX)),
+            Command::CommitRemoteLog { topic, partition, log, .. } => {
+                self.remote_logs.insert((*topic, *partition), *log);
+            }
+            Command::ForgetRemoteLog { topic, partition } => {
+                self.remote_logs.remove(&(*topic, *partition));
+            }
             Command::ChangePartition(change) => self.change_topic(&change.topic, |topic| {
                 if let Some(partition) = topic.partitions.get_mut(change.partition) {
                     partition.change(change);

@@ -6,6 +6,7 @@ use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::image::{Configs, Endpoint};
 use crate::level::FeatureLevel;
+use crate::remote::RemoteLog;
 use crate::resource_configs::ConfigResourceKind;
 use crate::tokens::DelegationToken;
 
@@ -108,7 +109,7 @@ pub enum Command {
         /// The topic's config overrides, already validated by the sender.
         configs: Configs,
     },
-    /// Removes a topic with its partitions and settings.
+    /// Removes a topic with its partitions and settings. Its remote logs remain: see [`Command::ForgetRemoteLog`].
     DeleteTopic {
         /// The topic id.
         id: TopicId,
@@ -237,6 +238,27 @@ pub enum Command {
     RaiseEpochs {
         /// The increment.
         by: u32,
+    },
+    /// Replaces a partition's remote log (KIP-405). Rejected unless the sender leads the partition in this epoch.
+    CommitRemoteLog {
+        /// The topic.
+        topic: TopicId,
+        /// The partition's index.
+        partition: i32,
+        /// The committing leader.
+        leader: NodeId,
+        /// Its leader epoch.
+        leader_epoch: i32,
+        /// The new state. Its version must be the stored one plus 1, and its manifest the stored one or the next. Both
+        /// count as 0 if nothing is stored.
+        log: RemoteLog,
+    },
+    /// Removes a remote log whose objects have been deleted. Rejected while the topic exists. A missing one is ignored.
+    ForgetRemoteLog {
+        /// The deleted topic.
+        topic: TopicId,
+        /// The partition's index.
+        partition: i32,
     },
     /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
     /// for its check of the partition epoch.

@@ -7,6 +7,7 @@ use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault};
 use crate::image::{Configs, Endpoint};
 use crate::level::FeatureLevel;
+use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ConfigResourceKind;
 use crate::security_codec::{
     get_acls, get_credential, get_credential_key, get_entity, get_limit, put_acls, put_credential,
@@ -44,6 +45,8 @@ const BEGIN_EPOCH: u8 = 27;
 const RAISE_EPOCHS: u8 = 28;
 const ALTER_RESOURCE_CONFIGS: u8 = 29;
 const YIELD_PARTITIONS: u8 = 30;
+const COMMIT_REMOTE_LOG: u8 = 31;
+const FORGET_REMOTE_LOG: u8 = 32;
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -78,6 +81,8 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         RAISE_EPOCHS => ("RaiseEpochs", 0),
         ALTER_RESOURCE_CONFIGS => ("AlterResourceConfigs", 0),
         YIELD_PARTITIONS => ("YieldPartitions", 0),
+        COMMIT_REMOTE_LOG => ("CommitRemoteLog", 0),
+        FORGET_REMOTE_LOG => ("ForgetRemoteLog", 0),
         _ => return None,
     })
 }
@@ -175,6 +180,17 @@ impl Command {
             Command::DeleteTokens { ids } => out.list(ids.iter(), MetaEncoder::uuid),
             Command::BeginEpoch { id } => out.uuid(id),
             Command::RaiseEpochs { by } => out.unsigned(u64::from(*by)),
+            Command::CommitRemoteLog { topic, partition, leader, leader_epoch, log } => {
+                out.uuid(topic);
+                out.signed(i64::from(*partition));
+                out.signed(i64::from(*leader));
+                out.signed(i64::from(*leader_epoch));
+                put_remote_log(&mut out, log);
+            }
+            Command::ForgetRemoteLog { topic, partition } => {
+                out.uuid(topic);
+                out.signed(i64::from(*partition));
+            }
             Command::ChangePartition(change) => put_change(&mut out, change),
         }
         out.bytes
@@ -291,6 +307,17 @@ impl Command {
                 by: u32::try_from(input.unsigned("an increment")?)
                     .map_err(|_| CodecError::Malformed("an increment"))?,
             },
+            COMMIT_REMOTE_LOG => Command::CommitRemoteLog {
+                topic: input.uuid("a topic id")?,
+                partition: input.number("a partition's index")?,
+                leader: input.number("a leader")?,
+                leader_epoch: input.number("a leader epoch")?,
+                log: get_remote_log(&mut input)?,
+            },
+            FORGET_REMOTE_LOG => Command::ForgetRemoteLog {
+                topic: input.uuid("a topic id")?,
+                partition: input.number("a partition's index")?,
+            },
             _ => Command::ChangePartition(get_change(&mut input)?),
         };
         input.finish()?;
@@ -329,6 +356,8 @@ impl Command {
             Command::BeginEpoch { .. } => BEGIN_EPOCH,
             Command::RaiseEpochs { .. } => RAISE_EPOCHS,
             Command::AlterResourceConfigs { .. } => ALTER_RESOURCE_CONFIGS,
+            Command::CommitRemoteLog { .. } => COMMIT_REMOTE_LOG,
+            Command::ForgetRemoteLog { .. } => FORGET_REMOTE_LOG,
         }
     }
 

@@ -107,7 +107,7 @@ pub enum MetaError {
         /// The actual value.
         actual: i32,
     },
-    /// A broker proposes an ISR for a partition that it does not lead.
+    /// A broker proposes an ISR or a remote log for a partition that it does not lead.
     #[error("partition {partition} of topic {topic} is led by {leader}, not by {proposer}")]
     NotPartitionLeader {
         /// The topic.
@@ -118,6 +118,33 @@ pub enum MetaError {
         proposer: NodeId,
         /// The leader; -1 if there is none.
         leader: NodeId,
+    },
+    /// A commit does not directly follow the stored remote log.
+    #[error(
+        "the remote log of partition {partition} of topic {topic} is at version {stored_version} with manifest \
+         {stored_manifest}, so version {version} with manifest {manifest} cannot follow: read it again and retry"
+    )]
+    RemoteLogVersion {
+        /// The topic.
+        topic: TopicId,
+        /// The partition.
+        partition: i32,
+        /// The version in the command.
+        version: u64,
+        /// The manifest in the command.
+        manifest: u64,
+        /// The stored version; 0 if there is no remote log.
+        stored_version: u64,
+        /// The stored manifest; 0 if there is none.
+        stored_manifest: u64,
+    },
+    /// The remote log of an existing topic cannot be removed.
+    #[error("cannot remove the remote log of partition {partition} of topic {topic}: delete the topic first")]
+    RemoteLogInUse {
+        /// The topic's name.
+        topic: String,
+        /// The partition.
+        partition: i32,
     },
     /// A proposed ISR member is ineligible.
     #[error("broker {broker} cannot join the ISR of partition {partition} of topic {topic}: {problem}")]
@@ -351,6 +378,8 @@ impl MetaError {
             MetaError::PartitionEpoch { .. } | MetaError::SettingsChanged => ErrorCode::InvalidUpdateVersion,
             MetaError::LeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             MetaError::NotPartitionLeader { .. } => ErrorCode::NotLeaderOrFollower,
+            MetaError::RemoteLogVersion { .. } => ErrorCode::InvalidUpdateVersion,
+            MetaError::RemoteLogInUse { .. } => ErrorCode::InvalidRequest,
             MetaError::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
             MetaError::StaleBrokerEpoch { current: None, .. } => ErrorCode::BrokerIdNotRegistered,
             MetaError::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,

@@ -12,6 +12,7 @@ use crate::level::FeatureLevel;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;
+use crate::remote::RemoteLog;
 use crate::resource_configs::ResourceConfigs;
 use crate::security::SecurityMetadata;
 use crate::tokens::DelegationToken;
@@ -36,6 +37,8 @@ pub struct Image {
     pub(crate) broker_configs: OrderedMap<NodeId, Arc<Configs>>,
     pub(crate) default_broker_configs: Arc<Configs>,
     pub(crate) resource_configs: ResourceConfigs,
+    /// By topic id and partition. Entries outlive their topic: they mark objects that must still be deleted.
+    pub(crate) remote_logs: OrderedMap<(TopicId, i32), RemoteLog>,
     pub(crate) next_producer_id: i64,
     pub(crate) partition_count: usize,
     pub(crate) tally: ElectionCounts,

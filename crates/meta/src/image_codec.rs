@@ -13,13 +13,15 @@ use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
 use crate::level::FeatureLevel;
 use crate::lineage::{get_epoch, put_epoch};
 use crate::partitions::Partitions;
+use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ResourceConfigs;
 use crate::security_codec::{get_security, put_security};
 use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
-/// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics.
-const VERSION: u8 = 5;
+/// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;
+/// 6 added remote logs, and is written only if there are any.
+const VERSION: u8 = 6;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -29,7 +31,7 @@ fn version_for(level: FeatureLevel) -> u8 {
         2 => 2,
         3 => 3,
         4 => 4,
-        _ => VERSION,
+        _ => 5,
     }
 }
 
@@ -37,7 +39,7 @@ impl Image {
     /// Encodes the image. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
-        let version = version_for(self.level());
+        let version = if self.has_remote_logs() { VERSION } else { version_for(self.level()) };
         out.u8(version);
         out.unsigned(self.offset);
         out.uuid(&self.cluster_id);
@@ -74,6 +76,14 @@ impl Image {
         }
         if version > 4 {
             self.resource_configs.encode(&mut out);
+        }
+        if version > 5 {
+            out.unsigned(self.remote_logs.len() as u64);
+            for ((topic, partition), log) in self.remote_logs.iter() {
+                out.uuid(topic);
+                out.signed(i64::from(*partition));
+                put_remote_log(&mut out, log);
+            }
         }
         out.bytes
     }
@@ -121,6 +131,12 @@ impl Image {
         }
         if version > 4 {
             image.resource_configs = ResourceConfigs::decode(&mut input)?;
+        }
+        if version > 5 {
+            for _ in 0..input.count("remote logs")? {
+                let key = (input.uuid("a topic id")?, input.number("a partition's index")?);
+                image.remote_logs.insert(key, get_remote_log(&mut input)?);
+            }
         }
         input.finish()?;
         Ok(image)

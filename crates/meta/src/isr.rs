@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::TopicId;
+use chronik_base::{NodeId, TopicId};
 
 use crate::command::AlterPartition;
 use crate::elections::lead;
@@ -16,17 +16,28 @@ impl Image {
         known.partitions.get(partition).ok_or(MetaError::UnknownPartition { topic: *topic, partition, count })
     }
 
-    pub(crate) fn check_alter(&self, proposal: &AlterPartition) -> Result<(), MetaError> {
-        let AlterPartition { topic, partition, .. } = *proposal;
+    /// Returns the partition if `proposer` leads it in `leader_epoch`.
+    pub(crate) fn partition_led_by(
+        &self,
+        topic: TopicId,
+        partition: i32,
+        proposer: NodeId,
+        leader_epoch: i32,
+    ) -> Result<&Partition, MetaError> {
         let current = self.known_partition(&topic, partition)?;
-        if current.leader_epoch != proposal.leader_epoch {
-            let (expected, actual) = (proposal.leader_epoch, current.leader_epoch);
+        if current.leader_epoch != leader_epoch {
+            let (expected, actual) = (leader_epoch, current.leader_epoch);
             return Err(MetaError::LeaderEpoch { topic, partition, expected, actual });
         }
-        if current.leader != proposal.leader {
-            let (proposer, leader) = (proposal.leader, current.leader);
-            return Err(MetaError::NotPartitionLeader { topic, partition, proposer, leader });
+        if current.leader != proposer {
+            return Err(MetaError::NotPartitionLeader { topic, partition, proposer, leader: current.leader });
         }
+        Ok(current)
+    }
+
+    pub(crate) fn check_alter(&self, proposal: &AlterPartition) -> Result<(), MetaError> {
+        let AlterPartition { topic, partition, leader, leader_epoch, .. } = *proposal;
+        let current = self.partition_led_by(topic, partition, leader, leader_epoch)?;
         if current.partition_epoch != proposal.partition_epoch {
             let (expected, actual) = (proposal.partition_epoch, current.partition_epoch);
             return Err(MetaError::PartitionEpoch { topic, partition, expected, actual });

@@ -13,7 +13,7 @@ use crate::image::{Endpoint, Image};
 
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs; 5 adds the configs of groups and client
-/// metrics, and yielding single partitions.
+/// metrics, yielding single partitions, and remote logs.
 pub type FeatureLevel = u16;
 
 /// The level of this build.
@@ -30,7 +30,10 @@ impl Command {
             | Command::AlterQuotas { .. } => 2,
             Command::PutToken { .. } | Command::RenewToken { .. } | Command::DeleteTokens { .. } => 3,
             Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => 4,
-            Command::AlterResourceConfigs { .. } | Command::YieldPartitions { .. } => 5,
+            Command::AlterResourceConfigs { .. }
+            | Command::YieldPartitions { .. }
+            | Command::CommitRemoteLog { .. }
+            | Command::ForgetRemoteLog { .. } => 5,
             Command::UpdateFeatures { levels } => {
                 let raised = levels.iter().find(|(feature, _)| feature == METADATA_LEVEL);
                 raised.map_or(3, |(_, level)| 3.max(*level))

@@ -167,6 +167,9 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         same: impl Fn(&V, &V) -> bool,
         mut each: impl FnMut(&K, Option<&V>, Option<&V>),
     ) {
+        if Arc::ptr_eq(&self.root, &other.root) {
+            return;
+        }
         let (mut left, mut right) = (vec![DiffStep::Node(&self.root)], vec![DiffStep::Node(&other.root)]);
         loop {
             match (left.last().copied(), right.last().copied()) {

@@ -10,8 +10,8 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use chronik_meta::{Command, Image, MetaError, Reply, Results};
 
-/// Whether a command must not be applied twice. The other commands carry an epoch that is stale by then, or are
-/// idempotent, or have a reply that only a leader can repeat, as with producer ids.
+/// Whether a command must not be applied twice. The other commands carry an epoch or a version that is stale by
+/// then, or are idempotent, or have a reply that only a leader can repeat, as with producer ids.
 pub(crate) fn must_happen_once(command: &Command) -> bool {
     !matches!(
         command,
@@ -25,6 +25,8 @@ pub(crate) fn must_happen_once(command: &Command) -> bool {
             | Command::AllocateProducerIds { .. }
             | Command::AlterPartition(_)
             | Command::ChangePartition(_)
+            | Command::CommitRemoteLog { .. }
+            | Command::ForgetRemoteLog { .. }
     )
 }
 
@@ -57,6 +59,12 @@ pub(crate) fn is_done_already(image: &Image, command: &Command) -> bool {
                 })
             })
         }
+        // A later leader may have committed the same fields, with a manifest of its own.
+        Command::CommitRemoteLog { topic, partition, leader, leader_epoch, log } => {
+            let current = image.topic_by_id(topic).and_then(|topic| topic.partitions.get(*partition));
+            current.is_some_and(|current| (current.leader, current.leader_epoch) == (*leader, *leader_epoch))
+                && image.remote_log(*topic, *partition) == Some(*log)
+        }
         _ => false,
     }
 }
@@ -68,8 +76,26 @@ mod model_tests;
 #[cfg(test)]
 mod tests {
     use chronik_base::Uuid;
+    use chronik_meta::RemoteLog;
 
     use super::*;
+
+    #[test]
+    fn a_remote_log_counts_as_committed_only_within_the_leader_epoch() {
+        let (topic, log) = (Uuid([9; 16]), RemoteLog { version: 1, manifest: 1, ..RemoteLog::default() });
+        let commit = |log| Command::CommitRemoteLog { topic, partition: 0, leader: 1, leader_epoch: 0, log };
+        let mut image = Image::default();
+        let (rack, endpoints, incarnation, directory) = (None, Vec::new(), Uuid([1; 16]), Uuid::ZERO);
+        image.apply(&Command::RegisterBroker { id: 1, rack, endpoints, incarnation, directory });
+        let (name, assignments, configs) = ("t".to_owned(), vec![vec![1]], Default::default());
+        image.apply(&Command::CreateTopic { name, id: topic, created: 0, assignments, configs });
+        assert!(!is_done_already(&image, &commit(log)));
+        image.apply(&commit(log));
+        assert!(is_done_already(&image, &commit(log)));
+        assert!(!is_done_already(&image, &commit(RemoteLog { end: 1, ..log })));
+        image.apply(&Command::RaiseEpochs { by: 1 });
+        assert!(!is_done_already(&image, &commit(log)));
+    }
 
     #[test]
     fn commands_are_found_among_those_that_were_decided() {

@@ -16,7 +16,7 @@ use chronik_access::{
 use chronik_base::{DATA_FORMAT_VERSION, Uuid};
 use chronik_meta::{
     AlterPartition, CodecError, Command, ConfigResourceKind, DelegationToken, Endpoint, FeatureLevel, Image,
-    METADATA_LEVEL, MetaStore, PartitionChange, StoreOptions,
+    METADATA_LEVEL, MetaStore, PartitionChange, RemoteLog, StoreOptions,
 };
 
 fn fixtures(version: &str) -> PathBuf {
@@ -214,14 +214,55 @@ fn commands_on_resources() -> Vec<Command> {
     ]
 }
 
+const REMOTE_LOG: RemoteLog = RemoteLog {
+    version: 1,
+    manifest: 1,
+    start: 20,
+    end: 300,
+    end_epoch: 4,
+    bytes: 50_000,
+    first_end: 60,
+    first_bytes: 7000,
+    first_timestamp: -1,
+    max_timestamp: 1_700_000_000_000,
+};
+
+/// The commands of tiered storage, which also came with data format 5.
+fn commands_on_remote_logs() -> Vec<Command> {
+    let topic = Uuid([9; 16]);
+    let commit = |partition| Command::CommitRemoteLog {
+        topic,
+        partition,
+        leader: 1,
+        leader_epoch: 0,
+        log: REMOTE_LOG,
+    };
+    vec![
+        register_at(5),
+        Command::UnfenceBroker { id: 1, epoch: 1 },
+        Command::CreateTopic {
+            name: "first".to_owned(),
+            id: topic,
+            created: 1,
+            assignments: vec![vec![1]; 3],
+            configs: Default::default(),
+        },
+        commit(1),
+        commit(2),
+        Command::DeleteTopic { id: topic },
+        Command::ForgetRemoteLog { topic, partition: 1 },
+    ]
+}
+
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 5] {
+fn todays() -> [(&'static str, Vec<Command>); 6] {
     [
         ("v2", commands()),
         ("v3", commands_on_security()),
         ("v4", commands_on_features()),
         ("v5", commands_on_history()),
         ("v6", commands_on_resources()),
+        ("v7", commands_on_remote_logs()),
     ]
 }
 
@@ -353,6 +394,12 @@ fn the_fixtures_of_version_6_are_read() {
     };
     assert_eq!(listed(ConfigResourceKind::Group), [r#"workers {"share.auto.offset.reset": "earliest"}"#]);
     assert_eq!(listed(ConfigResourceKind::ClientMetrics), [r#"all {"metrics": "*"}"#]);
+}
+
+#[test]
+fn the_fixtures_of_version_7_are_read() {
+    let image = read("v7", commands_on_remote_logs().len());
+    assert_eq!(image.remote_logs().collect::<Vec<_>>(), [((Uuid([9; 16]), 2), REMOTE_LOG)]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod format;
 mod histories;
 mod image;
 mod partitions;
+mod remote;
 mod scale;
 mod sessions;
 mod store;

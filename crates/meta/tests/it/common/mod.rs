@@ -6,7 +6,7 @@ pub mod world;
 use std::collections::BTreeMap;
 
 use chronik_base::Uuid;
-use chronik_meta::{Command, Configs, Endpoint, PartitionChange};
+use chronik_meta::{Command, Configs, Endpoint, PartitionChange, RemoteLog, feature_endpoints};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -60,6 +60,24 @@ fn partition_change() -> impl Strategy<Value = PartitionChange> {
     )
 }
 
+fn remote_log() -> impl Strategy<Value = RemoteLog> {
+    (1u64..3, 0u64..3, any::<([i64; 5], i32, [u64; 2])>()).prop_map(|(version, manifest, rest)| {
+        let ([start, end, first_end, first_timestamp, max_timestamp], end_epoch, [bytes, first_bytes]) = rest;
+        RemoteLog {
+            version,
+            manifest,
+            start,
+            end,
+            end_epoch,
+            bytes,
+            first_end,
+            first_bytes,
+            first_timestamp,
+            max_timestamp,
+        }
+    })
+}
+
 /// Any command.
 pub fn command() -> impl Strategy<Value = Command> {
     let name = prop::sample::select(vec!["a", "b", "c.d", "c_d", "e-f", "..", "", "with space"]);
@@ -68,7 +86,8 @@ pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         1 => id().prop_map(|id| Command::SetClusterId { id }),
         4 => (broker(), option::of(text()), id(), any::<u16>()).prop_map(|(id, rack, incarnation, port)| {
-            let endpoints = vec![Endpoint { listener: "PLAINTEXT".to_owned(), host: "h".to_owned(), port }];
+            let listener = Endpoint { listener: "PLAINTEXT".to_owned(), host: "h".to_owned(), port };
+            let endpoints = feature_endpoints().chain([listener]).collect();
             Command::RegisterBroker { id, rack, endpoints, incarnation, directory: incarnation }
         }),
         1 => broker().prop_map(|id| Command::UnregisterBroker { id }),
@@ -86,6 +105,10 @@ pub fn command() -> impl Strategy<Value = Command> {
             Command::AlterBrokerConfigs { broker, changes }
         }),
         2 => any::<u32>().prop_map(|count| Command::AllocateProducerIds { count }),
+        6 => (id(), 0i32..2, remote_log()).prop_map(|(topic, partition, log)| {
+            Command::CommitRemoteLog { topic, partition, leader: 1, leader_epoch: 0, log }
+        }),
+        1 => (id(), 0i32..2).prop_map(|(topic, partition)| Command::ForgetRemoteLog { topic, partition }),
         6 => partition_change().prop_map(Command::ChangePartition),
     ]
 }
@@ -96,7 +119,7 @@ pub fn commands(count: usize) -> impl Strategy<Value = Vec<Command>> {
         let brokers = (1..4).map(|id| Command::RegisterBroker {
             id,
             rack: None,
-            endpoints: Vec::new(),
+            endpoints: feature_endpoints().collect(),
             incarnation: Uuid([id as u8; 16]),
             directory: Uuid::ZERO,
         });

@@ -1,0 +1,120 @@
+//! The committed state of each partition's log in remote storage (KIP-405).
+
+use chronik_base::{NodeId, TopicId};
+
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
+use crate::error::MetaError;
+use crate::image::Image;
+
+/// The part of a partition's log that is in remote storage. A manifest in the object store lists its segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemoteLog {
+    /// Raised by one with each change, starting at 1.
+    pub version: u64,
+    /// The number of the committed manifest; 0 if there is none.
+    pub manifest: u64,
+    /// The log start offset. It may exceed `end`.
+    pub start: i64,
+    /// The offset after the last uploaded record.
+    pub end: i64,
+    /// The leader epoch of the last uploaded record.
+    pub end_epoch: i32,
+    /// The total size of the manifest's segments, in bytes.
+    pub bytes: u64,
+    /// The end offset of the manifest's first segment.
+    pub first_end: i64,
+    /// The size of the manifest's first segment, in bytes.
+    pub first_bytes: u64,
+    /// The largest timestamp in the manifest's first segment, in milliseconds.
+    pub first_timestamp: i64,
+    /// The largest timestamp in all of the manifest's segments, in milliseconds.
+    pub max_timestamp: i64,
+}
+
+impl Image {
+    /// Returns a partition's remote log. It outlives its topic, until
+    /// [`Command::ForgetRemoteLog`](crate::Command::ForgetRemoteLog).
+    pub fn remote_log(&self, topic: TopicId, partition: i32) -> Option<RemoteLog> {
+        self.remote_logs.get(&(topic, partition)).copied()
+    }
+
+    /// Returns all remote logs, including those of deleted topics, ordered by topic id and partition.
+    pub fn remote_logs(&self) -> impl Iterator<Item = ((TopicId, i32), RemoteLog)> {
+        self.remote_logs.iter().map(|(key, log)| (*key, *log))
+    }
+
+    /// Whether any partition has a remote log, including those of deleted topics.
+    pub fn has_remote_logs(&self) -> bool {
+        !self.remote_logs.is_empty()
+    }
+
+    /// Returns the remote logs that differ, ordered by topic id and partition, each with its state in `after`. If one
+    /// image derives from the other, the cost is proportional to the changes.
+    pub fn changed_remote_logs(before: &Image, after: &Image) -> Vec<((TopicId, i32), Option<RemoteLog>)> {
+        let mut changes = Vec::new();
+        before.remote_logs.difference(&after.remote_logs, RemoteLog::eq, |key, _, new| {
+            changes.push((*key, new.copied()));
+        });
+        changes
+    }
+
+    pub(crate) fn check_remote_commit(
+        &self,
+        topic: TopicId,
+        partition: i32,
+        leader: NodeId,
+        leader_epoch: i32,
+        log: &RemoteLog,
+    ) -> Result<(), MetaError> {
+        self.partition_led_by(topic, partition, leader, leader_epoch)?;
+        let stored = self.remote_log(topic, partition).unwrap_or_default();
+        if log.version.checked_sub(stored.version) == Some(1)
+            && matches!(log.manifest.checked_sub(stored.manifest), Some(0 | 1))
+        {
+            return Ok(());
+        }
+        Err(MetaError::RemoteLogVersion {
+            topic,
+            partition,
+            version: log.version,
+            manifest: log.manifest,
+            stored_version: stored.version,
+            stored_manifest: stored.manifest,
+        })
+    }
+
+    pub(crate) fn check_remote_forget(&self, topic: TopicId, partition: i32) -> Result<(), MetaError> {
+        match self.topic_by_id(&topic) {
+            Some(topic) => Err(MetaError::RemoteLogInUse { topic: topic.name.to_string(), partition }),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn put_remote_log(out: &mut MetaEncoder, log: &RemoteLog) {
+    out.unsigned(log.version);
+    out.unsigned(log.manifest);
+    out.signed(log.start);
+    out.signed(log.end);
+    out.signed(i64::from(log.end_epoch));
+    out.unsigned(log.bytes);
+    out.signed(log.first_end);
+    out.unsigned(log.first_bytes);
+    out.signed(log.first_timestamp);
+    out.signed(log.max_timestamp);
+}
+
+pub(crate) fn get_remote_log(input: &mut MetaDecoder<'_>) -> Result<RemoteLog, CodecError> {
+    Ok(RemoteLog {
+        version: input.unsigned("a remote log's version")?,
+        manifest: input.unsigned("a manifest's number")?,
+        start: input.signed("an offset")?,
+        end: input.signed("an offset")?,
+        end_epoch: input.number("a leader epoch")?,
+        bytes: input.unsigned("a size")?,
+        first_end: input.signed("an offset")?,
+        first_bytes: input.unsigned("a size")?,
+        first_timestamp: input.signed("a time")?,
+        max_timestamp: input.signed("a time")?,
+    })
+}
