@@ -3,6 +3,7 @@
 use crate::group;
 use crate::kafka_names;
 use crate::node;
+use crate::remote;
 use crate::setting::{Setting, VARIABLE_PREFIX, ValueType};
 use crate::settings::SettingSource;
 use crate::suggest::{nearest, nearest_within, with_words};
@@ -126,7 +127,9 @@ impl ConfigError {
             unit => format!(" {unit}"),
         };
         let range = setting.kind.range().map(|range| format!("; allowed: {range}{unit}")).unwrap_or_default();
-        let text = if setting.kind == ValueType::Secret { HIDDEN } else { text };
+        // An invalid URL may contain credentials.
+        let is_url = [remote::URL, remote::ENDPOINT].contains(&setting.name);
+        let text = if setting.kind == ValueType::Secret || is_url { HIDDEN } else { text };
         Self(format!("{} = {text:?} ({source}): {}{range}", setting.name, lower_first(problem)))
     }
 

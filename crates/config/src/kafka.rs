@@ -237,7 +237,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Tiered storage is not supported yet.",
+        why: "Tiered storage is built in and needs no plugins. It is configured with `remote.storage.url`, \
+             `remote.segment.bytes`, `remote.upload.interval.ms` and `remote.cache.bytes`.",
         running: &[
             ("follower.fetch.last.tiered.offset.enable", ValueType::Bool, Some("false")),
             ("remote.fetch.max.wait.ms", ValueType::int_from(1), Some("500")),
@@ -276,8 +277,12 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
             ("remote.log.storage.manager.class.name", ValueType::Text, None),
             ("remote.log.storage.manager.class.path", ValueType::Text, None),
             ("remote.log.storage.manager.impl.prefix", ValueType::Text, Some("rsm.config.")),
-            ("remote.log.storage.system.enable", ValueType::Bool, Some("false")),
         ],
+    },
+    WithoutEffect {
+        why: "Setting `remote.storage.url` enables tiered storage. Without it, only `false` is accepted.",
+        running: &[],
+        at_start: &[("remote.log.storage.system.enable", ValueType::Bool, Some("false"))],
     },
     WithoutEffect {
         why: "Committed offsets are written and read like any other records.",

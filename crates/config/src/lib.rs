@@ -35,6 +35,7 @@ mod migration;
 mod mode;
 mod node;
 mod properties;
+mod remote;
 mod search_schema;
 mod security;
 mod setting;
@@ -60,6 +61,7 @@ pub use markdown::render_markdown;
 pub use migration::{KafkaImport, ReportEntry, ReportOutcome};
 pub use mode::Mode;
 pub use node::{NodeConfig, setting, settings};
+pub use remote::validate_topic_change;
 pub use search_schema::{FieldType, SearchSchema};
 pub use security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 pub use setting::{

@@ -2,6 +2,7 @@
 //! settings too, but are defined in the table of topic settings.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use crate::address::{HostPort, Peer};
@@ -620,6 +621,28 @@ node_settings! {
     otlp_trace_every: u64 = "otlp.trace.every", ValueType::long_from(1), None, Some("100"), AtStart, Observability;
     /// How often metrics are exported.
     otlp_metrics_interval_ms: u64 = "otlp.metrics.interval.ms", ValueType::long_from(100), Millis, Some("15s"), AtStart, Observability;
+
+    /// The object store for topics with `remote.storage.enable=true` (KIP-405): `file:///PATH`, `s3://BUCKET/PREFIX`,
+    /// `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. It must be the same on every node, and must not contain
+    /// credentials. If unset, tiered storage is disabled.
+    remote_storage_url: Option<String> = "remote.storage.url", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// The object store's address, as `https://HOST[:PORT]` or `http://HOST[:PORT]`, if it is not the provider's
+    /// default. It must not contain credentials.
+    remote_storage_endpoint: Option<String> = "remote.storage.endpoint", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// The bucket's region.
+    remote_storage_region: Option<String> = "remote.storage.region", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// The file with the credentials for the object store.
+    remote_storage_credentials_file: Option<PathBuf> = "remote.storage.credentials.file", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// A PEM file with the CA certificates that verify the object store's TLS certificate.
+    remote_storage_ca_file: Option<PathBuf> = "remote.storage.ca.file", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// Get the credentials for the object store from the cloud's instance metadata service.
+    remote_storage_instance_role: bool = "remote.storage.instance.role", ValueType::Bool, None, Some("false"), AtStart, TieredStorage;
+    /// A partition uploads a remote segment when this much data is pending.
+    remote_segment_bytes: u64 = "remote.segment.bytes", ValueType::Long { min: 1 << 10, max: 128 << 20 }, Bytes, Some("32MiB"), AtStart, TieredStorage;
+    /// A partition with less than `remote.segment.bytes` pending uploads it after this long.
+    remote_upload_interval_ms: u64 = "remote.upload.interval.ms", ValueType::long_from(10), Millis, Some("5m"), AtStart, TieredStorage;
+    /// Memory for reads from remote storage.
+    remote_cache_bytes: u64 = "remote.cache.bytes", ValueType::long_from(16 << 20), Bytes, Some("128MiB"), AtStart, TieredStorage;
 
     /// Index topics that have `search.enabled=true`, and serve searches. If disabled, search uses no threads, memory or
     /// disk.

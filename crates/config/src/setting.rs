@@ -113,6 +113,7 @@ pub enum Chapter {
     Transactions,
     Fetching,
     Cleaning,
+    TieredStorage,
     Http,
     Observability,
     Search,
@@ -121,7 +122,7 @@ pub enum Chapter {
 
 impl Chapter {
     /// Every chapter, in the order of the documentation.
-    pub const ALL: [Chapter; 17] = [
+    pub const ALL: [Chapter; 18] = [
         Chapter::Node,
         Chapter::Cluster,
         Chapter::Replication,
@@ -135,6 +136,7 @@ impl Chapter {
         Chapter::Transactions,
         Chapter::Fetching,
         Chapter::Cleaning,
+        Chapter::TieredStorage,
         Chapter::Http,
         Chapter::Observability,
         Chapter::Search,
@@ -157,6 +159,7 @@ impl Chapter {
             Chapter::Transactions => "Transactions",
             Chapter::Fetching => "Fetching",
             Chapter::Cleaning => "Retention and compaction",
+            Chapter::TieredStorage => "Tiered storage",
             Chapter::Http => "HTTP",
             Chapter::Observability => "Metrics, slow requests and traces",
             Chapter::Search => "Search",

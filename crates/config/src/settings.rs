@@ -14,6 +14,7 @@ use crate::listeners::{self, ListenerConfig};
 use crate::migration::{self, KafkaEntry, ReportEntry};
 use crate::mode::{self, Mode};
 use crate::node::{index_of, setting, settings};
+use crate::remote;
 use crate::security::Principals;
 use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Setting, UpdateMode, VARIABLE_PREFIX};
 use crate::users::ConfiguredUsers;
@@ -219,6 +220,7 @@ impl Settings {
             loaded.put("data.dir", layer);
         }
         errors.extend(loaded.ordering_conflict());
+        errors.extend(remote::missing_url(&loaded));
         // An unparsable list counts as empty, and its error has already been reported.
         if !errors.is_empty() || loaded.rejections().next().is_some() {
             return (loaded, errors);
@@ -512,9 +514,8 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         }
         ("http.hosts", Value::List(parts)) => return Ok(Value::List(read_hosts(parts))),
         ("http.cors.origins", Value::List(parts)) => return Ok(Value::List(read_origins(parts))),
-        ("remote.log.storage.system.enable", Value::Bool(true)) => {
-            return Err("Tiered storage is not supported yet: only false is accepted".to_owned());
-        }
+        (remote::URL, Value::Text(url)) => remote::check_url(url)?,
+        (remote::ENDPOINT, Value::Text(url)) => remote::check_endpoint(url)?,
         (
             "default.replication.factor"
             | "offsets.topic.replication.factor"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
+use crate::remote::validate_tiered_topic;
 use crate::search_schema::SearchSchema;
 use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
 use crate::settings::Settings;
@@ -121,12 +122,14 @@ topic_settings! {
     /// Accepted but has no effect: Kafka's tools set it, but the throttle applies to every replica that is catching up.
     leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas", ValueType::List(&[]), None, "",
         [], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
+    /// With tiered storage, uploaded segments are deleted from the local disk when a partition's local log exceeds this
+    /// size; -2 means `retention.bytes`, and -1 is unlimited. It must not exceed `retention.bytes`.
     local_retention_bytes: i64 = "local.retention.bytes", ValueType::long_from(-2), Bytes, "-2",
-        ["log.local.retention.bytes" Bytes Some("-2")], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
+        ["log.local.retention.bytes" Bytes Some("-2")];
+    /// With tiered storage, uploaded segments are deleted from the local disk when their newest record is older than
+    /// this; -2 means `retention.ms`, and -1 is unlimited. It must not exceed `retention.ms`.
     local_retention_ms: i64 = "local.retention.ms", ValueType::long_from(-2), Millis, "-2",
-        ["log.local.retention.ms" Millis Some("-2")], inert;
+        ["log.local.retention.ms" Millis Some("-2")];
     /// The maximum time that a record remains uncompacted.
     max_compaction_lag_ms: i64 = "max.compaction.lag.ms", ValueType::long_from(1), Millis, "9223372036854775807",
         ["log.cleaner.max.compaction.lag.ms" Millis Some("9223372036854775807")];
@@ -159,19 +162,23 @@ topic_settings! {
     /// Accepted but has no effect: segments are not preallocated.
     preallocate: bool = "preallocate", ValueType::Bool, None, "false",
         ["log.preallocate" None Some("false")], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet.
+    /// Records are eligible for upload once this many bytes follow them, or once `remote.copy.lag.ms` is reached
+    /// (KIP-1241). 0 means no delay, and -1 means `local.retention.bytes`, which it must not exceed.
     remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes", ValueType::long_from(-1), Bytes, "-1",
-        ["log.remote.copy.lag.bytes" Bytes Some("-1")], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet.
+        ["log.remote.copy.lag.bytes" Bytes Some("-1")];
+    /// Records are eligible for upload once they are this old, or once `remote.copy.lag.bytes` is reached (KIP-1241). 0
+    /// means no delay, and -1 means `local.retention.ms`, which it must not exceed.
     remote_copy_lag_ms: i64 = "remote.copy.lag.ms", ValueType::long_from(-1), Millis, "0",
-        ["log.remote.copy.lag.ms" Millis Some("0")], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet.
+        ["log.remote.copy.lag.ms" Millis Some("0")];
+    /// Stop uploading, but keep the remote data readable (KIP-950). The local retention must then be -2 or equal the
+    /// total retention.
     remote_log_copy_disable: bool = "remote.log.copy.disable", ValueType::Bool, None, "false",
-        [], inert;
-    /// Accepted but has no effect: tiered storage is not supported yet.
+        [];
+    /// Allow turning `remote.storage.enable` off, which deletes the topic's remote data (KIP-950).
     remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", ValueType::Bool, None, "false",
-        [], inert;
-    /// Tiered storage is not supported yet: only `false` is accepted.
+        [];
+    /// Upload the topic's records to tiered storage (KIP-405). It requires the node setting `remote.storage.url`, and
+    /// is rejected for compacted and internal topics.
     remote_storage_enable: bool = "remote.storage.enable", ValueType::Bool, None, "false", [];
     /// A partition's oldest segments are deleted when it exceeds this size; a negative value is unlimited.
     retention_bytes: i64 = "retention.bytes", ValueType::long_from(i64::MIN), Bytes, "-1",
@@ -333,10 +340,7 @@ pub fn validate_topic(overrides: &BTreeMap<String, String>, settings: &Settings)
         return Err(ConfigError::topic("search.schema", &config.search_schema, &problem));
     }
     if config.remote_storage_enable {
-        return Err(ConfigError::conflict(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
-                .to_owned(),
-        ));
+        validate_tiered_topic(&config, settings)?;
     }
     Ok(())
 }

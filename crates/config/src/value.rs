@@ -225,6 +225,12 @@ impl FromValue for String {
     }
 }
 
+impl FromValue for std::path::PathBuf {
+    fn from_value(value: Option<&Value>) -> Option<Self> {
+        String::from_value(value).map(Self::from)
+    }
+}
+
 impl FromValue for Password {
     fn from_value(value: Option<&Value>) -> Option<Self> {
         match value {

@@ -8,6 +8,7 @@ use std::path::Path;
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{
     AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_group, validate_topic,
+    validate_topic_change,
 };
 use chronik_meta::{Command, ConfigResourceKind, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
@@ -15,6 +16,7 @@ use chronik_quorum::is_in_maintenance;
 use super::Administration;
 use crate::client_metrics::Subscription;
 use crate::refusal::RequestError;
+use crate::topic_names::is_internal;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -59,6 +61,18 @@ fn check_size(name: &str, configs: &Configs, max: usize) -> Result<(), RequestEr
     };
     let message = format!("The resource's {what} would take {bytes} bytes: shorten to at most {max}.");
     Err(RequestError::new(ErrorCode::PolicyViolation, message))
+}
+
+/// Rejects tiered storage for internal topics, whose coordinators load them from the local log. `configs` are in their
+/// stored form.
+pub(crate) fn check_remote_storage(topic: &str, configs: &Configs) -> Result<(), RequestError> {
+    if is_internal(topic) && configs.get("remote.storage.enable").is_some_and(|value| value == "true") {
+        let message = format!(
+            "The internal topic {topic} cannot use tiered storage: remove remote.storage.enable=true."
+        );
+        return Err(RequestError::new(ErrorCode::InvalidConfig, message));
+    }
+    Ok(())
 }
 
 /// A resource that has configs.
@@ -222,7 +236,11 @@ impl<'a> ConfigTarget<'a> {
         let refuse = |error: ConfigError| self.refusal(&error);
         match self {
             ConfigTarget::Topic(topic) => {
+                if let Some(topic) = image.topic_by_id(&topic) {
+                    check_remote_storage(&topic.name, &next)?;
+                }
                 validate_topic(&next, settings).map_err(refuse)?;
+                validate_topic_change(&self.current(image), &next, settings).map_err(refuse)?;
                 Ok(Some(image.bind(Command::AlterTopicConfigs { topic, changes })))
             }
             ConfigTarget::Group(_) | ConfigTarget::ClientMetrics(_) if next == *self.current(image) => {
