@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have a corrupt log on {{ $labels.instance }}"
           description: "The logs have not been restored from another replica. The node's log lists the affected files."
+      - alert: ChronikRemoteStorageFailing
+        expr: chronik_remote_storage_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tiered storage is failing on {{ $labels.instance }}"
+          description: "Local disks fill up while uploads fail. Run `chronik cluster status` to see the cause."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m

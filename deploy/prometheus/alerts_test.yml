@@ -142,6 +142,23 @@ tests:
               summary: "Acknowledgements are timing out on a: slow"
               description: "Producers with acks=all receive REQUEST_TIMED_OUT."
 
+  - name: an object store outage on one node, and a brief one on another
+    interval: 30s
+    input_series:
+      - {series: 'chronik_remote_storage_failing{instance="a"}', values: '1x20'}
+      - {series: 'chronik_remote_storage_failing{instance="b"}', values: '1x6 0x13'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ChronikRemoteStorageFailing
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronikRemoteStorageFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "Tiered storage is failing on a"
+              description: "Local disks fill up while uploads fail. Run `chronik cluster status` to see the cause."
+
   - name: a certificate that was not renewed
     interval: 30s
     input_series:

@@ -40,7 +40,7 @@ use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
-use crate::replicas::{OpenLog, Replicas, Traffic};
+use crate::replicas::{OpenLog, Replicas, Tiering, Traffic};
 use crate::requests::{Requests, TraceSink};
 use crate::settings::NodeSettings;
 use crate::shared_topic::SharedTopic;
@@ -97,6 +97,9 @@ pub enum BrokerError {
     /// The topics in the metadata cannot be opened.
     #[error("failed to open the topics: {0}")]
     Topics(String),
+    /// The settings of tiered storage are invalid, or the object store is unsuitable.
+    #[error("{0}")]
+    RemoteStorage(String),
 }
 
 impl Broker {
@@ -109,6 +112,7 @@ impl Broker {
             log_dirs, clock, membership, peers, peer_handler, administrator, bearers, ..
         } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
+        let tiering = Tiering::open(&settings.fixed).await.map_err(BrokerError::RemoteStorage)?;
         let registration = &membership.registration;
         let (id, incarnation, data_path) =
             (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
@@ -128,7 +132,8 @@ impl Broker {
         let metadata = Arc::new(
             Metadata::open(metadata_options(&settings.fixed, &node, membership, &peers, clock)).await?,
         );
-        let replicas = Replicas::new(log, node.clone(), settings.clone(), metadata.clone(), peers.clone());
+        let replicas =
+            Replicas::new(log, tiering, node.clone(), settings.clone(), metadata.clone(), peers.clone());
         let cluster = Cluster::new(node.clone(), metadata.clone(), peers.clone(), cluster_options);
         let served = api::TABLE.iter().map(|row| row.key);
         let audit = Audit::new(node.clone(), settings.fixed.audit_topic.is_some());
@@ -528,6 +533,8 @@ impl Parts {
         self.cluster.follow(before, after, &changes);
         // First, so that a coordinator that starts now has the topics of this image.
         self.groups.follow(after, &changes);
+        // First, so that a new leader knows where its remote log ends.
+        self.replicas.follow_remote_logs(before, after);
         self.replicas.follow(after, &changes);
     }
 }

@@ -78,6 +78,9 @@ pub enum LogError {
     /// Batches cannot be read to repair another replica, or do not match the range being repaired.
     #[error("{0}")]
     Repair(String),
+    /// Records in tiered storage cannot be read now.
+    #[error("failed to read from tiered storage: {0}")]
+    Remote(String),
     /// The disk is full, or storage has failed.
     #[error("storage is rejecting writes: {0}")]
     Refused(String),

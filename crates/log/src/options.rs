@@ -123,6 +123,9 @@ pub struct PartitionOptions {
     pub retention_ms: i64,
     /// `retention.bytes`; negative means unlimited.
     pub retention_bytes: i64,
+    /// With tiered storage, `local.retention.ms` and `local.retention.bytes`; negative means unlimited. They apply only
+    /// below [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
+    pub local_retention: Option<(i64, i64)>,
     /// `cleanup.policy`.
     pub cleanup: CleanupPolicy,
     /// `message.timestamp.type`.
@@ -147,6 +150,7 @@ impl Default for PartitionOptions {
             index_interval_bytes: 4096,
             retention_ms: 7 * 86_400_000,
             retention_bytes: -1,
+            local_retention: None,
             cleanup: CleanupPolicy { delete: true, compact: false },
             timestamp_type: TimestampType::CreateTime,
             delete_retention_ms: 86_400_000,

@@ -249,7 +249,7 @@ pub enum Command {
         leader: NodeId,
         /// Its leader epoch.
         leader_epoch: i32,
-        /// The new state. Its version must be the stored one plus 1, and its manifest the stored one or the next. Both
+        /// The new state. Its version must be the stored one plus 1, and its manifest at least the stored one. Both
         /// count as 0 if nothing is stored.
         log: RemoteLog,
     },

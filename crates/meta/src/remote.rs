@@ -68,9 +68,7 @@ impl Image {
     ) -> Result<(), MetaError> {
         self.partition_led_by(topic, partition, leader, leader_epoch)?;
         let stored = self.remote_log(topic, partition).unwrap_or_default();
-        if log.version.checked_sub(stored.version) == Some(1)
-            && matches!(log.manifest.checked_sub(stored.manifest), Some(0 | 1))
-        {
+        if log.version.checked_sub(stored.version) == Some(1) && log.manifest >= stored.manifest {
             return Ok(());
         }
         Err(MetaError::RemoteLogVersion {

@@ -198,6 +198,7 @@ impl From<BrokerError> for StartError {
             BrokerError::Log(error) => matches!(error, LogError::Newer { .. }),
             BrokerError::Metadata(error) => error.is_newer(),
             BrokerError::Topics(_) => false,
+            BrokerError::RemoteStorage(error) => return StartError::Config(error.clone()),
         };
         if is_newer {
             return StartError::NewerFormat(error.to_string());

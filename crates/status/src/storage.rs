@@ -23,6 +23,9 @@ pub struct StorageStatus {
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
+    /// Why tiered storage is failing on the node; absent if it works or is not used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_problem: Option<String>,
 }
 
 /// One of several log directories.
@@ -69,6 +72,13 @@ impl StorageStatus {
                 advice: Advice::RepairDisk,
             }));
         }
+        problems.extend(self.remote_problem.as_ref().map(|problem| Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::NotReady,
+            what: format!("tiered storage is failing on node {node}: {problem}"),
+            action: "check the object store and the node's remote.storage settings; local retention deletes nothing that is not uploaded, so watch the free disk space".to_owned(),
+            advice: Advice::Inspect,
+        }));
         if self.damaged_left_out > 0 {
             problems.push(Problem {
                 severity: Severity::AtRisk,

@@ -23,6 +23,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-metrics", &[]),
     ("chronik-otlp", &["chronik-metrics"]),
     ("chronik-identity", &["chronik-base"]),
+    ("chronik-store", &["chronik-auth", "chronik-base"]),
+    ("chronik-remote", &["chronik-base", "chronik-meta", "chronik-records", "chronik-store"]),
     (
         "chronik-peer",
         &["chronik-access", "chronik-auth", "chronik-base", "chronik-identity", "chronik-platform"],
@@ -61,7 +63,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-peer",
             "chronik-placement",
             "chronik-quorum",
+            "chronik-remote",
             "chronik-status",
+            "chronik-store",
             "chronik-metrics",
         ],
     ),
@@ -149,6 +153,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-schema-registry",
             "chronik-search",
             "chronik-status",
+            "chronik-store",
         ],
     ),
     (
@@ -263,8 +268,9 @@ const BANNED: &[&str] = &["openssl-sys", "openssl-src", "aws-lc-sys", "aws-lc-rs
 /// TLS.
 pub const OPENSSL_FEATURE: &str = "chronik-bench/tls";
 
-/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, and about 65 for schemas.
-const MAX_THIRD_PARTY_CRATES: usize = 390;
+/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, about 65 for schemas, and
+/// 16 for object stores.
+const MAX_THIRD_PARTY_CRATES: usize = 406;
 
 pub fn check_dependencies(metadata: &Metadata) -> Vec<String> {
     let mut violations = Vec::new();

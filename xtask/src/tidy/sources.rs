@@ -23,7 +23,7 @@ const IMPURE: &[&str] = &[
 ];
 
 /// Crates that handle untrusted input, disk or network I/O.
-const NO_PANIC: &[&str] = &["protocol", "log", "auth", "broker", "node"];
+const NO_PANIC: &[&str] = &["protocol", "log", "auth", "broker", "node", "store", "remote"];
 
 const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 

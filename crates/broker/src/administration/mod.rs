@@ -27,7 +27,9 @@ use crate::util::random;
 pub(crate) use assignment::{
     automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,
 };
-pub(crate) use config_resource::{BROKER, CLIENT_METRICS, ConfigTarget, GROUP, TOPIC, limit_new_resources};
+pub(crate) use config_resource::{
+    BROKER, CLIENT_METRICS, ConfigTarget, GROUP, TOPIC, check_remote_storage, limit_new_resources,
+};
 pub(crate) use features::{Direction, FeatureLevelUpdate, plan as plan_features};
 
 /// Validates, plans and commits administrative requests.

@@ -8,8 +8,8 @@
 //! | -1 | latest |
 //! | -2 | earliest |
 //! | -3 | the offset of the largest timestamp (KIP-734) |
-//! | -4 | earliest local: same as earliest, since nothing is tiered |
-//! | -5, -6 | latest tiered, and earliest pending upload (KIP-1023): none |
+//! | -4 | earliest local (KIP-405) |
+//! | -5, -6 | latest tiered (KIP-1005), and earliest pending upload (KIP-1023); none without tiered storage |
 //!
 //! - A special value below its first version, or any other negative value, gets `UNSUPPORTED_VERSION`.
 //! - A duplicate partition gets `INVALID_REQUEST` and is listed once, as in Kafka.
@@ -155,7 +155,8 @@ fn build_response(
             };
             let partition = partition
                 .and_then(|found| found.led_for(requested.partition_index, requested.current_leader_epoch));
-            let response = partition.and_then(|partition| look_up(partition, requested, read_committed));
+            let response =
+                partition.and_then(|partition| look_up(replicas, partition, requested, read_committed));
             Some(match response {
                 Ok(place) => ListOffsetsPartitionResponse {
                     partition_index: requested.partition_index,
@@ -179,6 +180,7 @@ fn build_response(
 }
 
 fn look_up(
+    replicas: &Replicas,
     partition: &Partition,
     requested: &ListOffsetsPartition,
     read_committed: bool,
@@ -203,11 +205,23 @@ fn look_up(
     match requested.timestamp {
         LATEST => latest.map(|_| at(end, partition.leader_epoch())),
         EARLIEST | EARLIEST_LOCAL => {
-            let (start, epoch) = partition.log.log_start();
-            Ok(at(start, epoch.unwrap_or(-1)))
+            let (local, epoch) = partition.log.log_start();
+            let first = partition.log_start();
+            let start = if requested.timestamp == EARLIEST { first } else { first.max(local) };
+            // Only the object store has the epoch of a remote offset.
+            Ok(at(start, epoch.filter(|_| start == local).unwrap_or(-1)))
         }
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(nothing),
-        MAX_TIMESTAMP => below_end(partition.log.max_timestamp().map_err(failed)?),
-        timestamp => below_end(partition.log.offset_for_timestamp(timestamp).map_err(failed)?),
+        LATEST_TIERED => {
+            let remote = partition.remote().filter(|remote| remote.start < remote.end);
+            Ok(remote.map_or(nothing, |remote| at(remote.end - 1, remote.end_epoch)))
+        }
+        EARLIEST_PENDING_UPLOAD if partition.settings().tiering.is_enabled => {
+            let from =
+                chronik_remote::upload_start(partition.remote().as_ref(), partition.log.log_start_offset());
+            Ok(at(from, -1))
+        }
+        EARLIEST_PENDING_UPLOAD => Ok(nothing),
+        MAX_TIMESTAMP => below_end(replicas.max_timestamp(partition).map_err(failed)?),
+        timestamp => below_end(replicas.offset_for_timestamp(partition, timestamp).map_err(failed)?),
     }
 }

@@ -29,7 +29,9 @@ use super::alter_settings::format_setting;
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
-use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
+use crate::administration::{
+    automatic_uncordoned, check_cordons, check_manual, check_remote_storage, check_room,
+};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -232,6 +234,7 @@ fn settings(
         // Created manually to choose its replicas or partitions, but it must still retain the latest offsets.
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
     }
+    check_remote_storage(&topic.name, &configs)?;
     validate_topic(&configs, &dynamic.settings)
         .map_err(|error| RequestError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     Ok((configs, written))

@@ -75,34 +75,41 @@ pub(crate) fn handle(
         if deleted.is_empty() {
             return call.ready(&response);
         }
-        return call.spawn(once_durable(response, deleted));
+        return call.spawn(once_durable(replicas.clone(), response, deleted));
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(FLUSH_WAIT_MAX);
     let replicas = replicas.clone();
     call.spawn(async move {
         replicas.wait_until_flushed(&waiting, timeout).await;
         let (response, deleted) = build_response(&replicas, &request, &denied);
-        once_durable(response, deleted).await
+        once_durable(replicas, response, deleted).await
     })
 }
 
 /// Waits until the new log start offsets are durable, and turns the results of those that are not into errors.
-/// `deleted` has the partition of each successful result, in the order of the response.
+/// `deleted` has the partition and offset of each successful result, in the order of the response.
 async fn once_durable(
+    replicas: Arc<Replicas>,
     mut response: DeleteRecordsResponse,
-    deleted: Vec<Arc<Partition>>,
+    deleted: Vec<(Arc<Partition>, i64)>,
 ) -> DeleteRecordsResponse {
-    let keys: Vec<_> = deleted.iter().map(|partition| partition.key()).collect();
-    let logs: Vec<_> = deleted.iter().map(|partition| partition.log.clone()).collect();
+    let keys: Vec<_> = deleted.iter().map(|(partition, _)| partition.key()).collect();
+    let logs: Vec<_> = deleted.iter().map(|(partition, _)| partition.log.clone()).collect();
     let flush = tokio::task::spawn_blocking(move || LogDirs::flush_log_starts(logs));
     let (failed, error): (HashSet<_>, _) = match tokio::time::timeout(FLUSH_WAIT_MAX, flush).await {
         Ok(Ok(failed)) => (failed.into_iter().collect(), ErrorCode::KafkaStorageError),
         _ => (keys.iter().copied().collect(), ErrorCode::RequestTimedOut),
     };
     let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    for (result, key) in results.filter(|result| result.error_code == 0).zip(keys) {
-        if failed.contains(&key) {
-            (result.low_watermark, result.error_code) = (-1, error.code());
+    for (result, (partition, before)) in results.filter(|result| result.error_code == 0).zip(deleted) {
+        let outcome = match failed.contains(&partition.key()) {
+            true => Err(error),
+            false => replicas.delete_remote_records(&partition, before).await,
+        };
+        match outcome {
+            Ok(()) if partition.remote().is_some() => result.low_watermark = partition.log_start(),
+            Ok(()) => {}
+            Err(error) => (result.low_watermark, result.error_code) = (-1, error.code()),
         }
     }
     response
@@ -146,7 +153,7 @@ fn build_response(
     replicas: &Replicas,
     request: &DeleteRecordsRequest,
     denied: &BTreeSet<Str>,
-) -> (DeleteRecordsResponse, Vec<Arc<Partition>>) {
+) -> (DeleteRecordsResponse, Vec<(Arc<Partition>, i64)>) {
     let mut deleted = Vec::new();
     let topics = request.topics.iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.name);
@@ -159,9 +166,10 @@ fn build_response(
                 _ if denied.contains(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
                 Err(error) => Err(error),
                 Ok(_) if is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
-                Ok(partition) => {
-                    delete(replicas, partition, requested).inspect(|_| deleted.push(partition.clone()))
-                }
+                Ok(partition) => delete(replicas, partition, requested).map(|(before, start)| {
+                    deleted.push((partition.clone(), before));
+                    start
+                }),
             };
             DeleteRecordsPartitionResult {
                 partition_index: requested.partition_index,
@@ -176,11 +184,12 @@ fn build_response(
     (DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }, deleted)
 }
 
+/// Deletes local records. Returns the requested offset and the local log start offset.
 fn delete(
     replicas: &Replicas,
     partition: &Arc<Partition>,
     requested: &DeleteRecordsPartition,
-) -> Result<i64, ErrorCode> {
+) -> Result<(i64, i64), ErrorCode> {
     let cleanup = partition.settings().log_options.cleanup;
     if cleanup.compact && !cleanup.delete {
         return Err(ErrorCode::PolicyViolation);
@@ -190,7 +199,7 @@ fn delete(
     if !(0..=end).contains(&before) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    replicas.delete_records(partition, before).map_err(|error: AppendError| {
+    replicas.delete_records(partition, before).map(|start| (before, start)).map_err(|error: AppendError| {
         let (topic, index) = (&partition.topic, partition.index);
         tracing::warn!(%topic, partition = index, %error, "failed to delete records");
         error.error_code()

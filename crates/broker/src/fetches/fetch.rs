@@ -376,7 +376,7 @@ impl Fetch {
             Ok(partition) => partition,
             Err(error) => return failed(index, error).into(),
         };
-        let start = partition.log.log_start_offset();
+        let start = partition.log_start();
         let error = partition.check_leader_epoch(params.current_leader_epoch);
         if !error.is_ok() {
             return failed(index, error).into();
@@ -441,11 +441,14 @@ impl Fetch {
         let read = if cold.count == 0 || (cold.bytes < room && cold.count < KEPT_READS_MAX) {
             self.shared.replicas.consumer_reader.read(&partition, &request, cold.wait)
         } else {
-            partition.log.try_read(&request)
+            // A later fetch finds out whether the offset is remote or deleted.
+            partition.log.try_read(&request).filter(|read| !matches!(read, Err(ReadError::OutOfRange(_))))
         };
         let Some(read) = read else {
             cold.count += 1;
-            cold.bytes = cold.bytes.saturating_add(partition.log.size().min(most as u64) as usize);
+            let size =
+                partition.log.size().saturating_add(partition.remote().map_or(0, |remote| remote.bytes));
+            cold.bytes = cold.bytes.saturating_add(size.min(most as u64) as usize);
             return data.into();
         };
         match read {

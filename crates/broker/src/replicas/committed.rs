@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use chronik_base::TopicId;
-use chronik_log::{AbortedTransaction, PartitionKey, ReadError};
+use chronik_log::{AbortedTransaction, PartitionKey, ReadError, ReadRequest};
 use chronik_records::{AbortedTransactions, Batches};
 
 use super::Replicas;
@@ -42,7 +42,7 @@ impl Replicas {
     pub fn committed_bounds(&self, topic: &TopicId, partition: i32) -> Option<CommittedBounds> {
         let partition = self.replica_of(topic, partition)?;
         Some(CommittedBounds {
-            log_start: partition.log.log_start_offset(),
+            log_start: partition.log_start(),
             high_watermark: partition.last_stable_offset(),
             cleaned: partition.log.cleaned(),
         })
@@ -61,8 +61,9 @@ impl Replicas {
         max_bytes: usize,
     ) -> Result<(Vec<u8>, i64), CommittedError> {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
-        let end = partition.high_watermark();
-        let (plan, aborted) = partition.log.read_committed(offset, max_bytes, end, true)?;
+        let upper_bound = partition.high_watermark();
+        let request = ReadRequest { offset, max_bytes, upper_bound, at_least_one: true, is_committed: true };
+        let (plan, aborted) = self.read_blocking(&partition, request)?;
         let bytes = join_chunks(&plan.chunks)?;
         let bytes = if aborted.is_empty() { bytes.into() } else { without_aborted(&bytes, aborted) };
         Ok((bytes, plan.next_offset))
@@ -84,7 +85,7 @@ impl Replicas {
         timestamp: i64,
     ) -> Result<Option<i64>, CommittedError> {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
-        let found = partition.log.offset_for_timestamp(timestamp).map_err(ReadError::from)?;
+        let found = self.offset_for_timestamp(&partition, timestamp).map_err(ReadError::from)?;
         Ok(found.map(|found| found.offset).filter(|offset| *offset < partition.last_stable_offset()))
     }
 

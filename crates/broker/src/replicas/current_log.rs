@@ -32,6 +32,7 @@ impl CurrentLog {
 
     /// Replaces the log. The caller holds the role's lock.
     pub(super) fn replace(&self, log: Arc<PartitionLog>) {
+        log.set_uploaded(self.uploaded());
         let _ = self.last().next.set(Box::new(Self::new(log)));
     }
 }

@@ -187,6 +187,7 @@ impl Replicas {
             }
             self.lost.restore_high_watermark(&log);
             let partition = Partition::new(name.clone(), index, log, settings);
+            partition.set_remote(image.remote_log(topic.id, index));
             if let Some(place) = usize::try_from(index).ok().and_then(|index| partitions.get_mut(index)) {
                 *place = Some(partition.clone());
             }
@@ -260,7 +261,14 @@ impl Replicas {
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
         self.runtime.spawn_blocking(move || {
-            let Err(error) = partition.log.truncate_to(partition.log.log_end_offset()) else {
+            let (end, uploaded) = (partition.log.log_end_offset(), partition.uploaded_end());
+            let done = if end < uploaded {
+                tracing::warn!(topic = %partition.topic, partition = partition.index, from = end, to = uploaded, "restarting the local log at the end of the remote log");
+                partition.log.reset_to(uploaded)
+            } else {
+                partition.log.truncate_to(end)
+            };
+            let Err(error) = done else {
                 return replicas.finish_truncation(&partition);
             };
             let what = "failed to truncate the log before becoming leader; retrying";

@@ -52,6 +52,19 @@ pub(super) fn on_subscribe(
                     is_eligible: replicas.is_eligible(partition, feed.follower),
                 };
                 let start = partition.log.log_start_offset();
+                // A replica that starts from nothing copies only what is not uploaded yet (KIP-1023).
+                let uploaded =
+                    partition.remote().map_or(0, |remote| remote.end).min(partition.log.log_end_offset());
+                let is_new = subscription.log_end == 0 || subscription.log_end < start;
+                let skips = is_new && uploaded > start && partition.led_epoch() == Some(subscription.epoch);
+                if skips && partition.settings().tiering.is_enabled {
+                    responses.push((
+                        key,
+                        subscription.stream,
+                        SubscriptionResponse::Reset { log_start: uploaded },
+                    ));
+                    continue;
+                }
                 let response =
                     partition.handle_subscription(follower, start, &subscription, now_ms, &mut wakers);
                 match response {

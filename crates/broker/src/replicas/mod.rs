@@ -8,6 +8,7 @@ mod absent;
 mod appends;
 mod balancing;
 mod committed;
+mod counted_store;
 mod counters;
 mod current_log;
 mod diverged;
@@ -29,12 +30,14 @@ mod partition;
 mod partition_tests;
 mod produce_wait;
 mod reader;
+mod remote;
 mod repair;
 mod role;
 mod stages;
 mod storage;
 mod tail;
 mod throttle;
+mod tiering;
 mod topics;
 mod waits;
 mod wire;
@@ -70,6 +73,7 @@ use lost::LostRecords;
 pub use lost::check_log_exists;
 use marks::OffsetPropagator;
 use moves::Moves;
+use remote::RemoteReads;
 use repair::Repairs;
 use storage::Storage;
 use throttle::ReplicationThrottle;
@@ -89,6 +93,7 @@ pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait, Wake
 pub(crate) use reader::{KEPT_READS_MAX, LogReader};
 pub use stages::STAGES;
 pub(crate) use stages::Stages;
+pub(crate) use tiering::Tiering;
 pub(crate) use topics::{Topic, TopicRegistry};
 
 /// All local replicas, and their replication with other nodes.
@@ -97,6 +102,9 @@ pub struct Replicas {
     pub(crate) counters: ReplicaCounters,
     pub(crate) consumer_reader: Arc<LogReader>,
     follower_reader: Arc<LogReader>,
+    remote_reads: Arc<RemoteReads>,
+    /// `None` without `remote.storage.url`.
+    tiering: Option<Tiering>,
     pub(crate) log: LogDirs,
     storage: Arc<Storage>,
     node: Arc<Node>,
@@ -188,6 +196,7 @@ impl Replicas {
     /// Creates an empty set, which [`Replicas::follow`] populates. Must be called within a tokio runtime.
     pub(crate) fn new(
         opened: OpenLog,
+        tiering: Option<Tiering>,
         node: Arc<Node>,
         settings: Arc<NodeSettings>,
         metadata: Arc<Metadata>,
@@ -196,12 +205,16 @@ impl Replicas {
         let is_replaying = metadata.quorum().is_repairing()
             || metadata.image().offset() == 0
                 && !(opened.log.partitions().is_empty() && opened.log.absent().is_empty());
+        let reader = tiering.as_ref().map(|tiering| tiering.reader(&settings.fixed));
+        let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
             awaits_registration: is_replaying.into(),
             topics: TopicRegistry::default(),
             counters: ReplicaCounters::default(),
-            consumer_reader: LogReader::for_consumers(),
+            consumer_reader: LogReader::for_consumers(remote_reads.clone()),
+            remote_reads,
+            tiering,
             follower_reader: LogReader::for_followers(),
             storage: opened.storage,
             balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
@@ -236,6 +249,8 @@ impl Replicas {
         self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
         self.runtime.spawn(AbsentReplicas::run(Arc::downgrade(self)));
         self.runtime.spawn(Moves::run(Arc::downgrade(self)));
+        self.runtime.spawn(Tiering::run(Arc::downgrade(self)));
+        self.runtime.spawn(Tiering::maintain(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());
@@ -345,6 +360,7 @@ impl Replicas {
         page.lines(&crate::metric_families::COLD_READS, loads);
         self.counters.write(&self.log.stats(), &self.storage_state(), page);
         counters::write_dirs(&self.log, page);
+        self.write_tiering_metrics(page);
     }
 
     /// Syncs and checkpoints the log. Blocks on disk I/O.

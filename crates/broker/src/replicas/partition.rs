@@ -37,6 +37,9 @@ pub(crate) struct Partition {
     /// Bytes that consumers have fetched from this replica while the balancer was enabled.
     pub(crate) fetched_bytes: AtomicU64,
     settings: RwLock<Arc<TopicSettings>>,
+    /// See [`Partition::remote`]. The flag spares other partitions the lock.
+    pub(super) remote: Mutex<Option<Box<chronik_meta::RemoteLog>>>,
+    pub(super) has_remote: AtomicBool,
     pub(super) role: Mutex<RoleState>,
     /// Signals the end of a switch to another log directory.
     pub(super) switched: Condvar,
@@ -79,6 +82,8 @@ impl Partition {
             watchers: Watchers::default(),
             fetched_bytes: AtomicU64::new(0),
             settings: RwLock::new(settings),
+            remote: Mutex::default(),
+            has_remote: AtomicBool::new(false),
             role: Mutex::default(),
             switched: Condvar::new(),
             moved_to: AtomicI64::new(i64::MAX),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{Capacity, Chunk};
-use chronik_log::{LoadedRead, PartitionLog, ReadOutcome, ReadRequest};
+use chronik_log::{LoadedRead, PartitionLog, ReadError, ReadOutcome, ReadRequest};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::fetch_wait::{FetchWait, Watchers};
 use super::partition::Partition;
 use super::produce_wait::Wakers;
+use super::remote::{RemoteLocation, RemoteReads};
 
 /// The maximum number of blocking threads that load for consumers, and for followers.
 const CONSUMER_THREADS: Capacity = Capacity::new(16, 1);
@@ -34,8 +35,8 @@ const KEEP: Duration = Duration::from_secs(2);
 /// Reads partitions for one kind of client. Each kind has its own threads, so consumers cannot delay replication.
 pub(crate) struct LogReader {
     threads: Semaphore,
-    /// Whether a completed load wakes the partition's feeds.
-    wakes_feeds: bool,
+    /// `None` for followers, which copy only the local log. A completed load wakes their feeds.
+    remote: Option<Arc<RemoteReads>>,
     loads: Mutex<Loads>,
     /// The number of loads started.
     pub(super) started: Counter,
@@ -69,17 +70,17 @@ struct KeptRead {
 }
 
 impl LogReader {
-    pub(super) fn for_consumers() -> Arc<Self> {
-        Self::new(CONSUMER_THREADS.get(), false)
+    pub(super) fn for_consumers(remote: Arc<RemoteReads>) -> Arc<Self> {
+        Self::new(CONSUMER_THREADS.get(), Some(remote))
     }
 
     pub(super) fn for_followers() -> Arc<Self> {
-        Self::new(FOLLOWER_THREADS.get(), true)
+        Self::new(FOLLOWER_THREADS.get(), None)
     }
 
-    fn new(threads: usize, wakes_feeds: bool) -> Arc<Self> {
+    fn new(threads: usize, remote: Option<Arc<RemoteReads>>) -> Arc<Self> {
         let threads = Semaphore::new(threads);
-        Arc::new(Self { threads, wakes_feeds, loads: Mutex::default(), started: Counter::default() })
+        Arc::new(Self { threads, remote, loads: Mutex::default(), started: Counter::default() })
     }
 
     /// Reads without blocking. Returns `None` while the data is being loaded; `wait` is notified when to try again.
@@ -92,8 +93,31 @@ impl LogReader {
         wait: Option<&Arc<FetchWait>>,
     ) -> Option<ReadOutcome> {
         match partition.log.try_read(request) {
-            None => self.read_cold(partition, request, wait),
+            None => match self.read_cold(partition, request, wait)? {
+                Err(error @ ReadError::OutOfRange(_)) => self.read_remote(partition, request, wait, error),
+                outcome => Some(outcome),
+            },
+            Some(Err(error @ ReadError::OutOfRange(_))) => self.read_remote(partition, request, wait, error),
             outcome => outcome,
+        }
+    }
+
+    /// Reads an offset that the local log rejected with `error`.
+    #[cold]
+    fn read_remote(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        request: &ReadRequest,
+        wait: Option<&Arc<FetchWait>>,
+        error: ReadError,
+    ) -> Option<ReadOutcome> {
+        let Some(reads) = &self.remote else { return Some(Err(error)) };
+        match partition.locate_remote(request.offset).unwrap_or(Err(error)) {
+            Ok(RemoteLocation::Remote(remote)) => reads.read(partition.key(), remote, request, wait),
+            Ok(RemoteLocation::Skipped(offset)) => {
+                self.read(partition, &ReadRequest { offset, ..*request }, wait)
+            }
+            Err(error) => Some(Err(error)),
         }
     }
 
@@ -150,7 +174,7 @@ impl LogReader {
             std::mem::replace(&mut loads.is_expiring, true)
         };
         wakers.wake_all();
-        if self.wakes_feeds {
+        if self.remote.is_none() {
             partition.feeds().iter().for_each(|of| of.feed.poke(partition.key(), of.is_awaited));
         }
         if let Some((offset, bytes)) = ahead {
@@ -206,7 +230,7 @@ mod tests {
 
     #[tokio::test]
     async fn data_that_is_never_cached_is_loaded_once_and_kept() {
-        let (world, reader) = (World::leading(), LogReader::for_consumers());
+        let (world, reader) = (World::leading(), LogReader::for_followers());
         let request =
             ReadRequest { offset: 0, max_bytes: 1, upper_bound: 1, at_least_one: true, is_committed: false };
         let waits = [(); 2].map(|()| Arc::new(FetchWait::default()));

@@ -97,7 +97,9 @@ impl Partition {
             }
             // A truncation failed, for example on a full disk. A leader could append nothing, and would serve records
             // that must still be truncated.
-            if now.leader == context.node && context.is_registered && !self.log.prepare_to_lead() {
+            // A log that ends before the remote one, after a lost disk or an unclean election, would reuse its offsets.
+            let is_ready = || self.log.prepare_to_lead() && self.log.log_end_offset() >= self.uploaded_end();
+            if now.leader == context.node && context.is_registered && !is_ready() {
                 if let ReplicaRole::Follower(follower) = &mut state.role {
                     // A late response from an earlier leader must not truncate the log once this node leads.
                     follower.on_disconnected();

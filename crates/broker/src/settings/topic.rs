@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_config::{CompressionType, NodeConfig, Settings, TimestampType, TopicConfig};
 use chronik_log::{CleanupPolicy, PartitionOptions};
 use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, ProduceRules};
+use chronik_remote::TieringPolicy;
 
 use crate::schemas::{SchemaReferences, SchemaRequirement};
 use crate::util::random;
@@ -16,6 +17,9 @@ pub(crate) struct TopicSettings {
     rules: ProduceRules,
     pub(crate) log_options: Arc<PartitionOptions>,
     pub(crate) min_insync_replicas: usize,
+    pub(crate) tiering: TieringPolicy,
+    /// See [`TopicConfig::copy_lag`].
+    pub(crate) copy_lag: (i64, i64),
     /// The schema validation rule.
     pub(crate) schema_rule: Option<SchemaRequirement>,
     /// Whether the settings include random jitter, so that each new partition needs its own copy.
@@ -34,6 +38,17 @@ impl TopicSettings {
         let topic = TopicConfig::resolve(overrides, settings);
         let segment_bytes = usize::try_from(topic.segment_bytes).unwrap_or(1 << 30);
         let log_append_time = topic.message_timestamp_type == TimestampType::LogAppendTime;
+        let is_tiered = topic.remote_storage_enable;
+        let limit = |value| if topic.cleanup_policy.delete { value } else { -1 };
+        let tiering = TieringPolicy {
+            is_enabled: is_tiered,
+            // The default policy of the node may have become `compact` since the topic was validated.
+            copies: !topic.remote_log_copy_disable && !topic.cleanup_policy.compact,
+            retention_ms: limit(topic.retention_ms),
+            retention_bytes: limit(topic.retention_bytes),
+            segment_bytes: node.remote_segment_bytes,
+            interval_ms: node.remote_upload_interval_ms,
+        };
         let rules = ProduceRules {
             produce_version: i16::MAX,
             compacted: topic.cleanup_policy.compact,
@@ -57,6 +72,7 @@ impl TopicSettings {
             index_interval_bytes: u64::try_from(topic.index_interval_bytes).unwrap_or(0),
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
+            local_retention: is_tiered.then(|| topic.local_retention()),
             cleanup: CleanupPolicy {
                 delete: topic.cleanup_policy.delete,
                 compact: topic.cleanup_policy.compact,
@@ -75,6 +91,8 @@ impl TopicSettings {
         };
         Arc::new(Self {
             rules,
+            tiering,
+            copy_lag: topic.copy_lag(),
             log_options: Arc::new(log_options),
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(1).max(min_in_sync),
             schema_rule: SchemaRequirement::of(&topic),

@@ -44,11 +44,10 @@ pub(super) fn acquire(
     (room, is_first): (usize, bool),
     is_committed: bool,
 ) -> Result<AcquiredBatches, ErrorCode> {
-    let log = &partition.log;
     let bound = if is_committed { partition.last_stable_offset() } else { partition.high_watermark() };
     let mut taken = AcquiredBatches::default();
     for _ in 0..READS_MAX {
-        machine.skip(acquisition, log.log_start_offset() - 1);
+        machine.skip(acquisition, partition.log_start() - 1);
         let Some(from) = machine.next_offset(acquisition).filter(|from| *from < bound) else {
             return Ok(taken);
         };
@@ -70,7 +69,7 @@ pub(super) fn acquire(
         let (bytes, next_offset) = match read {
             Ok(read) => read,
             // Retention has just deleted the offset.
-            Err(ErrorCode::OffsetOutOfRange) if from < log.log_start_offset() => continue,
+            Err(ErrorCode::OffsetOutOfRange) if from < partition.log_start() => continue,
             Err(_) if taken.bytes > 0 => return Ok(taken),
             Err(error) => return Err(error),
         };

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_config::TopicConfig;
 use chronik_coordinator::share_partition::{DeadLetterCause, DeliveryRange};
+use chronik_log::ReadRequest;
 use chronik_meta::Topic;
 use chronik_protocol::Str;
 use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
@@ -16,6 +17,7 @@ use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
 use super::acquire::batches_of;
 use super::{LedSharePartition, ShareGroups};
 use crate::audit_topic::append_at_leader;
+use crate::replicas::Replicas;
 
 /// The topic config that allows dead letters.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -109,7 +111,9 @@ impl ShareGroups {
             TopicConfig::resolve(&target.configs, &groups.settings.now().settings).max_message_bytes;
         let limits = (usize::try_from(max_bytes).unwrap_or(0), groups.settings.fixed.max_decompressed_bytes);
         let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
-        let built = tokio::task::spawn_blocking(move || letters.build(&source, limits, wall_ms)).await;
+        let replicas = self.groups.replicas.clone();
+        let built =
+            tokio::task::spawn_blocking(move || letters.build((&replicas, &source), limits, wall_ms)).await;
         let (builder, last) = built.map_err(|error| error.to_string())??;
         let count = builder.count();
         if count > 0 {
@@ -146,15 +150,17 @@ impl DeadLetters {
     /// deleted meanwhile get no letter.
     fn build(
         self,
-        led: &LedSharePartition,
+        (replicas, led): (&Replicas, &LedSharePartition),
         (max_bytes, max_decompressed): (usize, usize),
         wall_ms: i64,
     ) -> Result<(BatchBuilder, i64), String> {
-        let (log, range) = (&led.partition.log, self.range);
+        let range = self.range;
         let mut builder = BatchBuilder::new(BatchOptions::default());
-        let from = range.first.max(log.log_start_offset());
-        let read = |bound, max_bytes, at_least_one| {
-            batches_of(log.read(from, max_bytes, bound, at_least_one).map(|plan| (plan, Vec::new())))
+        let from = range.first.max(led.partition.log_start());
+        let read = |upper_bound, max_bytes, at_least_one| {
+            let request =
+                ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed: false };
+            batches_of(replicas.read_blocking(&led.partition, request))
         };
         let (bytes, next_offset) = match read(range.last + 1, READ_BYTES, false) {
             _ if from > range.last => (Bytes::new(), from),

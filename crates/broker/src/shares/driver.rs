@@ -122,12 +122,13 @@ async fn initial_offset(
     // Like ListOffsets, this counts every acknowledged record as existing.
     let end = partition.log.log_end_offset();
     let age_ms = match reset {
-        ShareOffsetReset::Earliest => return Ok(partition.log.log_start_offset()),
+        ShareOffsetReset::Earliest => return Ok(partition.log_start()),
         ShareOffsetReset::Latest => return Ok(end),
         ShareOffsetReset::ByDuration(age_ms) => age_ms,
     };
     let since = shares.groups.node.wall_ms().saturating_sub_unsigned(age_ms).max(0);
-    match tokio::task::spawn_blocking(move || partition.log.offset_for_timestamp(since)).await {
+    let replicas = shares.groups.replicas.clone();
+    match tokio::task::spawn_blocking(move || replicas.offset_for_timestamp(&partition, since)).await {
         Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
         _ => Err(ErrorCode::KafkaStorageError),
     }

@@ -66,7 +66,12 @@ impl StatusReporter {
         };
         let dirs = self.replicas.log.all();
         let directories = dirs.iter().filter(|_| dirs.len() > 1).map(dir_status).collect();
-        let mut status = StorageStatus { remedy, directories, ..StorageStatus::default() };
+        let mut status = StorageStatus {
+            remedy,
+            directories,
+            remote_problem: self.replicas.tiering_problem(),
+            ..StorageStatus::default()
+        };
         let mut topics = self.replicas.topics.all();
         topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {

@@ -44,6 +44,7 @@ mod settings;
 mod sockets;
 mod start_and_stop;
 mod stored_formats;
+mod tiered_storage;
 mod transactional_ids;
 mod unauthenticated;
 mod user_input;

@@ -91,6 +91,21 @@ impl PartitionLog {
         self.aborted_transactions_in(ReadMode::Blocking, from, to)
     }
 
+    /// Like [`PartitionLog::aborted_transactions`], with the offset of each one's marker.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub fn aborted_with_markers(
+        &self,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<(AbortedTransaction, i64)>, LogError> {
+        let aborted = self.aborted_between(ReadMode::Blocking, from, to)?.into_iter();
+        Ok(aborted
+            .map(|a| (AbortedTransaction { producer_id: a.producer_id, first_offset: a.first }, a.marker))
+            .collect())
+    }
+
     fn aborted_transactions_in(
         &self,
         mode: ReadMode,

@@ -11,6 +11,24 @@ use crate::queue::QueueItem;
 use crate::segment::Sealed;
 
 impl PartitionLog {
+    /// Records that tiered storage has the records below `offset`, so that local retention may delete them.
+    pub fn set_uploaded(&self, offset: i64) {
+        self.lock().uploaded = offset;
+    }
+
+    /// Returns the last value passed to [`PartitionLog::set_uploaded`].
+    pub fn uploaded(&self) -> i64 {
+        self.lock().uploaded
+    }
+
+    /// Returns the size of the known segments that start at or above `offset`: a lower bound of the bytes from there.
+    pub fn segment_bytes_from(&self, offset: i64) -> u64 {
+        let state = self.lock();
+        let sealed = state.sealed.iter().rev().take_while(|segment| segment.base >= offset);
+        let active = if state.stored.segment >= offset { state.stored.position } else { 0 };
+        sealed.map(|segment| segment.size).sum::<u64>() + active
+    }
+
     /// Advances the log start offset according to `retention.ms` and `retention.bytes`. Returns whether segments can be
     /// removed once that is flushed. With `is_disk_full`, nothing is written to segments.
     pub(crate) fn expire(self: &Arc<Self>, now_ms: i64, is_disk_full: bool) -> Result<bool, LogError> {
@@ -27,12 +45,14 @@ impl PartitionLog {
         // Most partitions have at most one segment, so avoid touching their files.
         let by_time = options.cleanup.delete && options.retention_ms >= 0;
         let nothing_stays = options.cleanup.delete && options.retention_bytes == 0;
-        let active_may_expire = (active_bytes > 0 || is_disk_full) && (by_time || nothing_stays);
+        let active_may_expire = (active_bytes > 0 || is_disk_full) && (by_time || nothing_stays)
+            || active_bytes > 0 && options.local_retention.is_some();
         if sealed_bytes == 0 && !active_may_expire && !is_emptied {
             return Ok(false);
         }
         let settled = self.settled_offset();
         let log_start = self.log_start_offset();
+        let uploaded = self.uploaded();
         let mut start = log_start;
         let mut size = self.size();
         for segment in self.stored_segments()?.0 {
@@ -43,14 +63,16 @@ impl PartitionLog {
                 size = size.saturating_sub(segment.size);
                 continue;
             }
-            if !options.cleanup.delete {
-                break;
+            let total = options.cleanup.delete.then_some((options.retention_ms, options.retention_bytes));
+            let local = options.local_retention.filter(|_| segment.end <= uploaded);
+            let mut has_expired = false;
+            for (most_ms, most_bytes) in total.into_iter().chain(local) {
+                let is_over = u64::try_from(most_bytes).is_ok_and(|most| {
+                    (segment.sealed || most == 0) && size.saturating_sub(segment.size) >= most
+                });
+                has_expired |= is_over || (most_ms >= 0 && self.is_old(&segment, now_ms, most_ms)?);
             }
-            let over = options.retention_bytes >= 0
-                && (segment.sealed || nothing_stays)
-                && size.saturating_sub(segment.size) >= options.retention_bytes as u64;
-            let old = by_time && self.is_old(&segment, now_ms, options.retention_ms)?;
-            if !over && !old {
+            if !has_expired {
                 break;
             }
             if !segment.sealed && !is_disk_full {

@@ -185,6 +185,8 @@ pub(crate) struct LogState {
     pub(crate) deletions_forgotten_to: i64,
     /// The log end offset at which the last batch was last verified to reach the log end.
     pub(crate) whole_to: i64,
+    /// See [`PartitionLog::set_uploaded`](super::PartitionLog::set_uploaded).
+    pub(crate) uploaded: i64,
 }
 
 impl LogState {
@@ -231,6 +233,7 @@ impl LogState {
             truncations: 0,
             deletions_forgotten_to: i64::MIN,
             whole_to: start,
+            uploaded: 0,
         }
     }
 

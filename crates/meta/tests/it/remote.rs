@@ -45,12 +45,12 @@ fn only_the_current_leader_commits() {
 }
 
 #[test]
-fn the_version_and_the_manifest_advance_in_steps_of_one() {
+fn the_version_advances_by_one_and_the_manifest_never_goes_back() {
     let mut cluster = cluster();
     for (rejected, (version, manifest)) in [
-        ([(0, 0), (2, 0), (1, 2)], (1, 0)),
+        ([(0, 0), (2, 0), (2, 2)], (1, 0)),
         ([(1, 0), (3, 1), (u64::MAX, 0)], (2, 1)),
-        ([(3, 0), (3, 3), (3, u64::MAX)], (3, 1)),
+        ([(3, 0), (2, 3), (4, u64::MAX)], (3, 3)),
     ] {
         for (version, manifest) in rejected {
             let error = cluster.run(commit(version, manifest)).unwrap_err();

@@ -1,0 +1,51 @@
+//! Counts the requests to the object store, which cost money.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::BoxFuture;
+use chronik_store::{ObjectStore, StoreError};
+use prometheus_client::metrics::counter::Counter;
+
+pub(super) struct CountedStore {
+    store: Arc<dyn ObjectStore>,
+    creates: Counter,
+    gets: Counter,
+    deletes: Counter,
+    lists: Counter,
+}
+
+impl CountedStore {
+    pub(super) fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
+        let [creates, gets, deletes, lists] = Default::default();
+        Arc::new(Self { store, creates, gets, deletes, lists })
+    }
+
+    pub(super) fn counts(&self) -> [([&'static str; 1], f64); 4] {
+        [("create", &self.creates), ("get", &self.gets), ("delete", &self.deletes), ("list", &self.lists)]
+            .map(|(operation, count)| ([operation], count.get() as f64))
+    }
+}
+
+impl ObjectStore for CountedStore {
+    fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>> {
+        self.creates.inc();
+        self.store.create(key, parts)
+    }
+
+    fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
+        self.gets.inc();
+        self.store.get(key, range)
+    }
+
+    fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>> {
+        self.deletes.inc();
+        self.store.delete(keys)
+    }
+
+    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>> {
+        self.lists.inc();
+        self.store.list(directory)
+    }
+}

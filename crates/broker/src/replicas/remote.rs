@@ -1,0 +1,259 @@
+//! A partition's log as clients see it: the remote log, followed by the local one.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use chronik_base::{Chunk, Uuid};
+use chronik_log::{
+    AbortedTransaction, LogError, PartitionKey, ReadError, ReadOutcome, ReadPlan, ReadRequest,
+    TimestampAndOffset,
+};
+use chronik_meta::{Image, RemoteLog};
+use chronik_remote::{PartitionPrefix, RemoteError, RemoteRead, RemoteReader};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::Replicas;
+use super::fetch_wait::{FetchWait, Watchers};
+use super::partition::Partition;
+use super::produce_wait::Wakers;
+use crate::metadata::Metadata;
+
+/// The maximum number of reads of one partition that wait for the store.
+const PARTITION_READS_MAX: usize = 256;
+/// How many failures are kept, and for how long, until their reads are repeated.
+const FAILURES_MAX: usize = 1_024;
+const FAILURE_KEPT: Duration = Duration::from_secs(4);
+
+pub(super) const NOT_CONFIGURED: &str =
+    "partitions have records in tiered storage, but this node has no remote.storage.url";
+
+pub(super) fn prefix_of(cluster: Uuid, key: PartitionKey) -> PartitionPrefix {
+    PartitionPrefix::new(cluster, key.topic_id, key.partition)
+}
+
+/// Where an offset below the local log start is.
+pub(super) enum RemoteLocation {
+    Remote(RemoteLog),
+    /// The records up to this local offset expired or were lost before they were uploaded.
+    Skipped(i64),
+}
+
+impl Partition {
+    /// Returns the committed state of the remote log, if the partition has ever had one.
+    #[inline]
+    pub(crate) fn remote(&self) -> Option<RemoteLog> {
+        if self.has_remote.load(Ordering::Acquire) { self.remote.lock().as_deref().copied() } else { None }
+    }
+
+    pub(super) fn set_remote(&self, remote: Option<RemoteLog>) {
+        *self.remote.lock() = remote.map(Box::new);
+        self.has_remote.store(remote.is_some(), Ordering::Release);
+        // Last, so that readers can find whatever local retention then deletes.
+        self.log.set_uploaded(self.uploaded_end());
+    }
+
+    /// Returns the offset below which every record is uploaded or deleted.
+    pub(super) fn uploaded_end(&self) -> i64 {
+        self.remote().map_or(0, |remote| remote.end.max(remote.start))
+    }
+
+    /// Returns the first offset that clients can read.
+    #[inline]
+    pub(crate) fn log_start(&self) -> i64 {
+        let local = self.log.log_start_offset();
+        self.remote().map_or(local, |remote| chronik_remote::log_start(&remote, local))
+    }
+
+    /// Locates an offset that the local log rejected. Returns `None` if it is out of range.
+    pub(super) fn locate_remote(&self, offset: i64) -> Option<Result<RemoteLocation, ReadError>> {
+        let local = self.log.log_start_offset();
+        let remote = self.remote()?;
+        if offset >= local || offset < chronik_remote::log_start(&remote, local) {
+            return None;
+        }
+        Some(match offset < remote.end {
+            true => Ok(RemoteLocation::Remote(remote)),
+            false if self.is_leader() => Ok(RemoteLocation::Skipped(local)),
+            // A follower can learn of its leader's local log start before it learns of the upload.
+            false => Err(LogError::Remote("this replica's metadata is behind; retry".to_owned()).into()),
+        })
+    }
+}
+
+/// Reads remote logs for this node's clients.
+pub(super) struct RemoteReads {
+    /// `None` without `remote.storage.url`.
+    pub(super) reader: Option<RemoteReader>,
+    metadata: Arc<Metadata>,
+    waiting: Mutex<WaitingReads>,
+}
+
+#[derive(Default)]
+struct WaitingReads {
+    /// The offsets being read, and the fetches that are woken when any of them is done.
+    pending: HashMap<PartitionKey, (Vec<i64>, Watchers)>,
+    failures: VecDeque<(PartitionKey, i64, Instant, ReadError)>,
+}
+
+fn log_error(error: RemoteError) -> LogError {
+    LogError::Remote(error.to_string())
+}
+
+impl RemoteReads {
+    pub(super) fn new(reader: Option<RemoteReader>, metadata: Arc<Metadata>) -> Arc<Self> {
+        Arc::new(Self { reader, metadata, waiting: Mutex::default() })
+    }
+
+    fn source(&self, key: PartitionKey) -> Result<(&RemoteReader, PartitionPrefix), LogError> {
+        let reader = self.reader.as_ref().ok_or_else(|| LogError::Remote(NOT_CONFIGURED.to_owned()))?;
+        Ok((reader, prefix_of(self.metadata.image().cluster_id(), key)))
+    }
+
+    async fn load(
+        self: Arc<Self>,
+        key: PartitionKey,
+        remote: RemoteLog,
+        request: ReadRequest,
+    ) -> ReadOutcome {
+        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
+        let (reader, prefix) = self.source(key)?;
+        let read = RemoteRead { offset, upper_bound, max_bytes, at_least_one };
+        let read = reader.read(&prefix, &remote, read).await.map_err(log_error)?;
+        let aborted = read.aborted.iter().filter(|_| is_committed);
+        let aborted =
+            aborted.map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first });
+        let bytes = read.bytes.len();
+        let chunks = if bytes > 0 { vec![Chunk::Bytes(read.bytes)] } else { Vec::new() };
+        Ok((ReadPlan { chunks, bytes, next_offset: read.next_offset }, aborted.collect()))
+    }
+
+    /// Reads from the cache. Otherwise returns `None`, loads the records, and notifies `wait` when to try again.
+    pub(super) fn read(
+        self: &Arc<Self>,
+        key: PartitionKey,
+        remote: RemoteLog,
+        request: &ReadRequest,
+        wait: Option<&Arc<FetchWait>>,
+    ) -> Option<ReadOutcome> {
+        let (offset, mut waiting) = (request.offset, self.waiting.lock());
+        waiting.failures.retain(|(_, _, at, _)| at.elapsed() < FAILURE_KEPT);
+        if let Some(at) = waiting.failures.iter().position(|failure| (failure.0, failure.1) == (key, offset))
+        {
+            return waiting.failures.remove(at).map(|(.., error)| Err(error));
+        }
+        let mut load = Box::pin(self.clone().load(key, remote, *request));
+        let is_pending = waiting.pending.get(&key).is_some_and(|(offsets, _)| offsets.contains(&offset));
+        if !is_pending
+            && let Poll::Ready(outcome) = load.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        {
+            return Some(outcome);
+        }
+        let (offsets, watchers) = waiting.pending.entry(key).or_default();
+        wait.inspect(|wait| watchers.add(wait));
+        if !is_pending && offsets.len() < PARTITION_READS_MAX {
+            offsets.push(offset);
+            let reads = self.clone();
+            tokio::spawn(async move { reads.finish(key, offset, load.await.err()) });
+        }
+        None
+    }
+
+    fn finish(&self, key: PartitionKey, offset: i64, failure: Option<ReadError>) {
+        let mut wakers = Wakers::default();
+        let mut waiting = self.waiting.lock();
+        if let Some(error) = failure {
+            if waiting.failures.len() >= FAILURES_MAX {
+                waiting.failures.pop_front();
+            }
+            waiting.failures.push_back((key, offset, Instant::now(), error));
+        }
+        if let Some((offsets, watchers)) = waiting.pending.get_mut(&key) {
+            watchers.fire(&mut wakers);
+            offsets.retain(|other| *other != offset);
+            if offsets.is_empty() {
+                waiting.pending.remove(&key);
+            }
+        }
+        drop(waiting);
+        wakers.wake_all();
+    }
+}
+
+/// Apart from the first, these block on the disk and on the object store.
+impl Replicas {
+    /// Gives the local replicas the changed states of their remote logs.
+    pub(crate) fn follow_remote_logs(&self, before: &Image, after: &Image) {
+        for ((topic_id, partition), remote) in Image::changed_remote_logs(before, after) {
+            if let Some(partition) = self.hosted(PartitionKey { topic_id, partition }) {
+                partition.set_remote(remote);
+            }
+        }
+    }
+
+    /// Reads local or remote records.
+    pub(crate) fn read_blocking(&self, partition: &Partition, request: ReadRequest) -> ReadOutcome {
+        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
+        let local = match is_committed {
+            true => partition.log.read_committed(offset, max_bytes, upper_bound, at_least_one),
+            false => partition
+                .log
+                .read(offset, max_bytes, upper_bound, at_least_one)
+                .map(|plan| (plan, Vec::new())),
+        };
+        let is_rejected = matches!(local, Err(ReadError::OutOfRange(_)));
+        match is_rejected.then(|| partition.locate_remote(offset)).flatten().transpose()? {
+            None => local,
+            Some(RemoteLocation::Skipped(offset)) => {
+                self.read_blocking(partition, ReadRequest { offset, ..request })
+            }
+            Some(RemoteLocation::Remote(remote)) => {
+                self.runtime.block_on(self.remote_reads.clone().load(partition.key(), remote, request))
+            }
+        }
+    }
+
+    /// Returns the first record with a timestamp of at least `timestamp`.
+    pub(crate) fn offset_for_timestamp(
+        &self,
+        partition: &Partition,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
+        // First, because records move from the local log to the remote one.
+        let local = partition.log.offset_for_timestamp(timestamp)?;
+        let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= timestamp);
+        let Some(remote) = remote else { return Ok(local) };
+        let (reader, prefix) = self.remote_reads.source(partition.key())?;
+        let most = partition.log.options().max_decompressed_bytes;
+        let found = self.runtime.block_on(reader.offset_for_timestamp(&prefix, &remote, timestamp, most));
+        let found = found.map_err(log_error)?.map(|found| TimestampAndOffset {
+            timestamp: found.timestamp,
+            offset: found.offset,
+            leader_epoch: found.leader_epoch,
+        });
+        Ok(found.or(local))
+    }
+
+    /// Returns the first record with the largest timestamp (KIP-734).
+    pub(crate) fn max_timestamp(
+        &self,
+        partition: &Partition,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
+        let local = partition.log.max_timestamp()?;
+        let least = local.map_or(0, |local| local.timestamp);
+        let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= least);
+        let Some(remote) = remote else { return Ok(local) };
+        let (reader, prefix) = self.remote_reads.source(partition.key())?;
+        let largest = self.runtime.block_on(reader.max_timestamp(&prefix, &remote)).map_err(log_error)?;
+        Ok(self.offset_for_timestamp(partition, largest.max(least))?.or(local))
+    }
+}
+
+/// Returns the remote log, if it has records that the local log lacks.
+fn only_remote(partition: &Partition) -> Option<RemoteLog> {
+    let local = partition.log.log_start_offset();
+    partition.remote().filter(|remote| remote.start < remote.end.min(local))
+}

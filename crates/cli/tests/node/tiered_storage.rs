@@ -1,0 +1,65 @@
+//! Tiered storage in a cluster. `tests/clients/python-confluent` covers one node with a real client.
+
+use chronik_client::{Client, ClientOptions, To};
+use chronik_protocol::Str;
+use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+
+use crate::fleet::{Fleet, wait_until};
+
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// Returns an offset of partition 0 from `leader`, or `None` if that node does not lead it.
+fn offset(fleet: &Fleet, leader: u16, timestamp: i64) -> Option<i64> {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
+    let topics = vec![ListOffsetsTopic { name: Str::from("events"), partitions }];
+    let request = ListOffsetsRequest { topics, ..ListOffsetsRequest::default() };
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let options = ClientOptions { bootstrap: fleet.address(leader), ..ClientOptions::default() };
+        let client = Client::connect(options).await.ok()?;
+        let response = client.send(To::Broker(leader.into()), &request).await.ok()?;
+        Some(&response.topics[0].partitions[0])
+            .filter(|found| found.error_code == 0)
+            .map(|found| found.offset)
+    })
+}
+
+fn lines(numbers: std::ops::Range<i64>) -> String {
+    numbers.map(|number| format!("{number}\n")).collect()
+}
+
+#[test]
+fn history_survives_a_move_a_crash_and_the_loss_of_the_only_replica() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("--remote-storage-url=file://{}", bucket.path().display());
+    let flags = [&*url, "--remote-upload-interval-ms=50", "--log-retention-check-interval-ms=100"];
+    let mut fleet = Fleet::new(3);
+    (1..=3).for_each(|id| fleet.start_with(id, &flags));
+    fleet.wait_healthy();
+    fleet.topic_on("events", "1");
+    fleet.ok("topic alter events --set remote.storage.enable=true");
+    fleet.produce("events", &lines(0..100));
+    wait_until("the records are uploaded", || offset(&fleet, 1, LATEST_TIERED) == Some(99));
+    assert_eq!(offset(&fleet, 1, EARLIEST_LOCAL), Some(0));
+
+    // The new replica copies none of the uploaded records.
+    fleet.ok("topic reassign events --replicas 0=2 --watch");
+    wait_until("node 2 leads", || offset(&fleet, 2, EARLIEST).is_some());
+    let offsets = [EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD].map(|which| offset(&fleet, 2, which));
+    assert_eq!(offsets, [Some(0), Some(100), Some(100)]);
+    fleet.produce("events", &lines(100..200));
+    wait_until("the new records are uploaded", || offset(&fleet, 2, LATEST_TIERED) == Some(199));
+
+    // An empty log continues after the remote one, instead of reusing its offsets.
+    fleet.crash(2);
+    fleet.wipe(2);
+    fleet.start_with(2, &flags);
+    wait_until("node 2 leads again", || {
+        fleet.attempt("topic elect events --unclean");
+        offset(&fleet, 2, EARLIEST_LOCAL) == Some(200)
+    });
+    fleet.produce("events", &lines(200..210));
+    assert_eq!(fleet.ok("consume events"), lines(0..210));
+}

@@ -1,0 +1,132 @@
+//! Keeps parts of objects in memory within a budget, and loads each only once at a time.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_store::ObjectStore;
+use lru::LruCache;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, Semaphore};
+
+use crate::error::RemoteError;
+use crate::format::{Extent, RemoteIndex};
+
+/// The charge for an entry's bookkeeping, and for a load of unknown size.
+const ENTRY_BYTES: u64 = 512;
+const DOCUMENT_BYTES: u64 = 64 << 10;
+
+/// A verified and decoded part of an object.
+#[derive(Clone)]
+pub(crate) enum CachedPart {
+    /// Of a manifest or a page.
+    Extents(Arc<[Extent]>),
+    Index(Arc<RemoteIndex>),
+    Block(Bytes),
+}
+
+/// An object's key, and the byte range if it is not read whole.
+pub(crate) type PartKey = (String, Option<Range<u64>>);
+
+/// A quarter of the budget is for loads in progress, and the rest for entries.
+pub(crate) struct PartCache {
+    store: Arc<dyn ObjectStore>,
+    quarter: u64,
+    /// One permit per KiB.
+    loading: Semaphore,
+    entries: Mutex<CacheEntries>,
+}
+
+struct CacheEntries {
+    by_key: LruCache<PartKey, CacheEntry>,
+    bytes: u64,
+    /// The size of the prefetched parts that no reader has used yet.
+    unread_bytes: u64,
+}
+
+#[derive(Default)]
+struct CacheEntry {
+    part: Arc<OnceCell<CachedPart>>,
+    bytes: u64,
+    unread_bytes: u64,
+}
+
+impl CacheEntries {
+    fn entry(&mut self, key: &PartKey) -> &mut CacheEntry {
+        self.by_key.get_or_insert_mut_ref(key, || {
+            self.bytes += ENTRY_BYTES;
+            CacheEntry { bytes: ENTRY_BYTES, ..CacheEntry::default() }
+        })
+    }
+
+    /// Evicts down to `most` bytes. The latest entry stays, so that a batch above the budget can be read.
+    fn evict(&mut self, most: u64) {
+        while self.bytes > most
+            && self.by_key.len() > 1
+            && let Some((_, evicted)) = self.by_key.pop_lru()
+        {
+            self.bytes -= evicted.bytes;
+            self.unread_bytes -= evicted.unread_bytes;
+        }
+    }
+}
+
+fn size_of(key: &PartKey) -> u64 {
+    key.1.as_ref().map_or(DOCUMENT_BYTES, |range| range.end.saturating_sub(range.start))
+}
+
+impl PartCache {
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, budget: u64) -> Self {
+        let quarter = (budget / 4).clamp(1 << 10, 1 << 40);
+        let entries = CacheEntries { by_key: LruCache::unbounded(), bytes: 0, unread_bytes: 0 };
+        Self { store, quarter, loading: Semaphore::new((quarter >> 10) as usize), entries: entries.into() }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.entries.lock().bytes
+    }
+
+    /// Returns whether the caller should prefetch a part: it is new, and would not crowd out parts that are in use.
+    pub(crate) fn admit_prefetch(&self, key: &PartKey) -> bool {
+        let (mut entries, bytes) = (self.entries.lock(), size_of(key));
+        if entries.by_key.contains(key) || entries.unread_bytes.saturating_add(bytes) > self.quarter {
+            return false;
+        }
+        entries.entry(key).unread_bytes = bytes;
+        entries.unread_bytes += bytes;
+        true
+    }
+
+    /// Returns a part, without waiting if it is cached. Failures are not cached.
+    pub(crate) async fn get(
+        &self,
+        key: PartKey,
+        is_prefetch: bool,
+        decode: impl FnOnce(&str, Bytes) -> Result<CachedPart, RemoteError>,
+    ) -> Result<CachedPart, RemoteError> {
+        let cell = {
+            let mut entries = self.entries.lock();
+            let entry = entries.entry(&key);
+            let read = if is_prefetch { 0 } else { std::mem::take(&mut entry.unread_bytes) };
+            let cell = entry.part.clone();
+            entries.unread_bytes -= read;
+            entries.evict(3 * self.quarter);
+            cell
+        };
+        let load = async || {
+            let _permit = self.loading.acquire_many((size_of(&key).min(self.quarter) >> 10) as u32).await;
+            let bytes = self.store.get(key.0.clone(), key.1.clone()).await?;
+            let size = bytes.len() as u64;
+            let part = decode(&key.0, bytes)?;
+            // The entry may have been evicted while it was loading.
+            let mut entries = self.entries.lock();
+            let entry = entries.entry(&key);
+            entry.part = cell.clone();
+            let before = std::mem::replace(&mut entry.bytes, ENTRY_BYTES + size);
+            entries.bytes = entries.bytes - before + ENTRY_BYTES + size;
+            entries.evict(3 * self.quarter);
+            Ok(part)
+        };
+        cell.get_or_try_init(load).await.cloned()
+    }
+}

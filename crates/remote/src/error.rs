@@ -1,0 +1,34 @@
+//! The errors of remote logs.
+
+use chronik_store::StoreError;
+
+/// A failure to read or change a remote log. A later attempt may succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    /// A request to the object store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// An object fails its checks.
+    #[error("object {key} is unreadable: {what}")]
+    Unreadable {
+        /// The object's key.
+        key: String,
+        /// The cause.
+        what: String,
+    },
+    /// The store has a manifest that no earlier leader of this cluster can have written.
+    #[error(
+        "manifest {0} is from another writer: unless leadership has just moved, this cluster was copied or \
+         restored from an older state, and shares remote.storage.url with the original; stop the copy"
+    )]
+    OtherWriter(String),
+    /// The local log cannot be read, or the metadata change was not committed.
+    #[error("{0}")]
+    Local(String),
+}
+
+impl RemoteError {
+    pub(crate) fn unreadable(key: &str, what: impl ToString) -> Self {
+        Self::Unreadable { key: key.to_owned(), what: what.to_string() }
+    }
+}

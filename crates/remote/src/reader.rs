@@ -1,0 +1,298 @@
+//! Reads remote logs by offset and by time. A first read needs the manifest, the segment's index and one block.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_meta::RemoteLog;
+use chronik_records::Batches;
+use chronik_store::ObjectStore;
+
+use crate::cache::{CachedPart, PartCache, PartKey};
+use crate::error::RemoteError;
+use crate::format::{self, AbortedRange, Block, Extent, Manifest, RemoteIndex};
+use crate::names::PartitionPrefix;
+
+/// The number of blocks that are loaded ahead of a reader.
+const PREFETCHED_BLOCKS: usize = 16;
+
+/// A read by offset.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteRead {
+    /// The first offset.
+    pub offset: i64,
+    /// The offset below which the batches must end.
+    pub upper_bound: i64,
+    /// The maximum size of the batches.
+    pub max_bytes: usize,
+    /// Whether the first batch may exceed `max_bytes`.
+    pub at_least_one: bool,
+}
+
+/// The result of a [`RemoteRead`].
+#[derive(Clone, Debug, Default)]
+pub struct RemoteBatches {
+    /// Whole batches. The first may start before the offset.
+    pub bytes: Bytes,
+    /// The offset after the last record, or the requested offset if there are no batches.
+    pub next_offset: i64,
+    /// The aborted transactions that overlap the batches.
+    pub aborted: Vec<AbortedRange>,
+}
+
+/// The result of a lookup by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundRecord {
+    /// The record's timestamp.
+    pub timestamp: i64,
+    /// Its offset.
+    pub offset: i64,
+    /// The epoch of the leader that appended it.
+    pub leader_epoch: i32,
+}
+
+/// Reads all remote logs of a node through one cache. Its futures are ready at once if they need no request, and must
+/// be polled within a tokio runtime.
+#[derive(Clone)]
+pub struct RemoteReader {
+    cache: Arc<PartCache>,
+}
+
+impl RemoteReader {
+    /// Creates a reader that uses about `cache_bytes` of memory.
+    pub fn new(store: Arc<dyn ObjectStore>, cache_bytes: u64) -> Self {
+        Self { cache: Arc::new(PartCache::new(store, cache_bytes)) }
+    }
+
+    /// Returns the size of the cached data.
+    pub fn cached_bytes(&self) -> u64 {
+        self.cache.bytes()
+    }
+
+    /// Reads batches from one block. Offsets that the log lacks are skipped.
+    ///
+    /// # Errors
+    /// A request failed, or an object is corrupt.
+    pub async fn read(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+        read: RemoteRead,
+    ) -> Result<RemoteBatches, RemoteError> {
+        let mut result = RemoteBatches { next_offset: read.offset, ..RemoteBatches::default() };
+        let segment = self.segment_at(prefix, remote, read.offset).await?;
+        let index = self.index(prefix, &segment).await?;
+        let at = index.blocks.partition_point(|block| block.end <= read.offset);
+        let Some((block, later)) = index.blocks.get(at..).and_then(<[Block]>::split_first) else {
+            return Err(RemoteError::unreadable(&prefix.extent(&segment), "its index ends too early"));
+        };
+        self.prefetch(prefix, remote, &segment, later);
+        let bytes = self.block(block_key(prefix, &segment, block), block.crc, false).await?;
+        let (mut from, mut to) = (0, 0);
+        for batch in Batches::new(&bytes) {
+            let batch = batch.map_err(|error| RemoteError::unreadable(&prefix.extent(&segment), error))?;
+            let (header, size) = (batch.header(), batch.bytes().len());
+            if header.last_offset() < read.offset {
+                (from, to) = (to + size, to + size);
+                continue;
+            }
+            let fits = to - from + size <= read.max_bytes || (to == from && read.at_least_one);
+            if !fits || header.last_offset() >= read.upper_bound {
+                break;
+            }
+            (to, result.next_offset) = (to + size, header.next_offset());
+        }
+        result.bytes = bytes.slice(from..to);
+        // A transaction whose marker the consumer does not get would hide its producer's later records.
+        let overlaps = |one: &&AbortedRange| one.marker >= read.offset && one.first < result.next_offset;
+        result.aborted = index.aborted.iter().filter(overlaps).copied().collect();
+        Ok(result)
+    }
+
+    /// Returns the first record at or above the log start offset with a timestamp of at least `timestamp`.
+    ///
+    /// # Errors
+    /// A request failed, an object is corrupt, or a batch exceeds `max_decompressed_bytes`.
+    pub async fn offset_for_timestamp(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+        timestamp: i64,
+        max_decompressed_bytes: usize,
+    ) -> Result<Option<FoundRecord>, RemoteError> {
+        let may_have = |end: i64, max_timestamp: i64| end > remote.start && max_timestamp >= timestamp;
+        let mut unvisited: Vec<Extent> = self.manifest(prefix, remote).await?.iter().rev().copied().collect();
+        while let Some(extent) = unvisited.pop() {
+            if !may_have(extent.end, extent.max_timestamp) {
+                continue;
+            }
+            if extent.is_page() {
+                unvisited.extend(self.page(prefix, &extent).await?.iter().rev());
+                continue;
+            }
+            let index = self.index(prefix, &extent).await?;
+            for block in index.blocks.iter().filter(|block| may_have(block.end, block.max_timestamp)) {
+                let bytes = self.block(block_key(prefix, &extent, block), block.crc, false).await?;
+                let found = search(&bytes, remote.start, timestamp, max_decompressed_bytes)
+                    .map_err(|error| RemoteError::unreadable(&prefix.extent(&extent), error))?;
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the largest timestamp of the segments that reach above the log start offset, or -1.
+    ///
+    /// # Errors
+    /// A request failed, or the manifest is corrupt.
+    pub async fn max_timestamp(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+    ) -> Result<i64, RemoteError> {
+        let extents = self.manifest(prefix, remote).await?;
+        let live = extents.iter().filter(|extent| extent.end > remote.start);
+        Ok(live.map(|extent| extent.max_timestamp).fold(-1, i64::max))
+    }
+
+    /// Starts loading the blocks that a sequential reader needs next: the `later` ones of `segment`, and then the
+    /// first ones of the next segment.
+    fn prefetch(&self, prefix: &PartitionPrefix, remote: &RemoteLog, segment: &Extent, later: &[Block]) {
+        self.prefetch_blocks(prefix, segment, later, PREFETCHED_BLOCKS);
+        let left = PREFETCHED_BLOCKS.saturating_sub(later.len());
+        if left == 0 || segment.end >= remote.end {
+            return;
+        }
+        let (reader, prefix, remote, offset) = (self.clone(), prefix.clone(), *remote, segment.end);
+        tokio::spawn(async move {
+            // The read that needs them reports any error.
+            if let Ok(next) = reader.segment_at(&prefix, &remote, offset).await
+                && let Ok(index) = reader.index(&prefix, &next).await
+            {
+                reader.prefetch_blocks(&prefix, &next, &index.blocks, left);
+            }
+        });
+    }
+
+    fn prefetch_blocks(&self, prefix: &PartitionPrefix, segment: &Extent, blocks: &[Block], count: usize) {
+        for block in blocks.iter().take(count) {
+            let (key, crc) = (block_key(prefix, segment, block), block.crc);
+            if self.cache.admit_prefetch(&key) {
+                let reader = self.clone();
+                tokio::spawn(async move { reader.block(key, crc, true).await.is_ok() });
+            }
+        }
+    }
+
+    /// Returns the first segment that ends above `offset`.
+    async fn segment_at(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+        offset: i64,
+    ) -> Result<Extent, RemoteError> {
+        let mut extents = self.manifest(prefix, remote).await?;
+        loop {
+            match extents.get(extents.partition_point(|extent| extent.end <= offset)).copied() {
+                Some(page) if page.is_page() => extents = self.page(prefix, &page).await?,
+                Some(segment) => return Ok(segment),
+                None => {
+                    let what = format!("it has no segment for offset {offset}");
+                    return Err(RemoteError::unreadable(&prefix.manifest(remote.manifest), what));
+                }
+            }
+        }
+    }
+
+    async fn manifest(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+    ) -> Result<Arc<[Extent]>, RemoteError> {
+        if remote.start >= remote.end {
+            return Ok(Arc::default());
+        }
+        let decode = |key: &str, bytes: Bytes| Ok(format::decode::<Manifest>(key, &bytes, None)?.extents);
+        self.extents(prefix.manifest(remote.manifest), decode).await
+    }
+
+    async fn page(&self, prefix: &PartitionPrefix, page: &Extent) -> Result<Arc<[Extent]>, RemoteError> {
+        self.extents(prefix.extent(page), |key, bytes| format::decode_page(key, &bytes, page)).await
+    }
+
+    async fn extents(
+        &self,
+        key: String,
+        decode: impl FnOnce(&str, Bytes) -> Result<Vec<Extent>, RemoteError>,
+    ) -> Result<Arc<[Extent]>, RemoteError> {
+        let decode = |key: &str, bytes| Ok(CachedPart::Extents(decode(key, bytes)?.into()));
+        match self.cache.get((key, None), false, decode).await? {
+            CachedPart::Extents(extents) => Ok(extents),
+            _ => Err(overlapping_parts()),
+        }
+    }
+
+    async fn index(
+        &self,
+        prefix: &PartitionPrefix,
+        segment: &Extent,
+    ) -> Result<Arc<RemoteIndex>, RemoteError> {
+        let key =
+            (prefix.extent(segment), Some(segment.bytes..segment.bytes.saturating_add(segment.index_bytes)));
+        let decode = |key: &str, bytes: Bytes| {
+            Ok(CachedPart::Index(Arc::new(format::decode(key, &bytes, Some(segment.crc))?)))
+        };
+        match self.cache.get(key, false, decode).await? {
+            CachedPart::Index(index) => Ok(index),
+            _ => Err(overlapping_parts()),
+        }
+    }
+
+    async fn block(&self, key: PartKey, crc: u32, is_prefetch: bool) -> Result<Bytes, RemoteError> {
+        let verify = |key: &str, bytes: Bytes| match crc32c::crc32c(&bytes) == crc {
+            true => Ok(CachedPart::Block(bytes)),
+            false => Err(RemoteError::unreadable(key, "the checksum of a block does not match")),
+        };
+        match self.cache.get(key, is_prefetch, verify).await? {
+            CachedPart::Block(bytes) => Ok(bytes),
+            _ => Err(overlapping_parts()),
+        }
+    }
+}
+
+fn overlapping_parts() -> RemoteError {
+    RemoteError::Local("a remote segment's index lists its own bytes as a block".to_owned())
+}
+
+fn block_key(prefix: &PartitionPrefix, segment: &Extent, block: &Block) -> PartKey {
+    (prefix.extent(segment), Some(block.position..block.position.saturating_add(block.bytes)))
+}
+
+/// Returns the first record of a block at or above `start` with a timestamp of at least `timestamp`.
+fn search(
+    block: &[u8],
+    start: i64,
+    timestamp: i64,
+    max_decompressed_bytes: usize,
+) -> Result<Option<FoundRecord>, Box<dyn std::error::Error + Send + Sync>> {
+    for batch in Batches::new(block) {
+        let batch = batch?;
+        let header = batch.header();
+        if header.max_timestamp < timestamp || header.last_offset() < start {
+            continue;
+        }
+        for record in batch.records(max_decompressed_bytes)?.iter() {
+            let record = record?;
+            if record.timestamp >= timestamp && record.offset >= start {
+                let leader_epoch = header.partition_leader_epoch;
+                return Ok(Some(FoundRecord {
+                    timestamp: record.timestamp,
+                    offset: record.offset,
+                    leader_epoch,
+                }));
+            }
+        }
+    }
+    Ok(None)
+}

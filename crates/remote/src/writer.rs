@@ -1,0 +1,309 @@
+//! Changes a remote log, as its partition's leader.
+//!
+//! Each change writes its objects, creates the next manifest, commits that to the metadata, and only then deletes what
+//! the manifest no longer lists. A manifest lists only what its predecessor listed, and new objects, which are numbered
+//! above that predecessor. So an object numbered up to the committed manifest that it does not list is garbage for good,
+//! and even a deposed leader may delete it.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::Capacity;
+use chronik_meta::RemoteLog;
+use chronik_store::{ObjectStore, StoreError};
+
+use crate::error::RemoteError;
+use crate::format::{self, AbortedRange, Extent, Manifest, RemoteIndex, total_bytes};
+use crate::names::PartitionPrefix;
+use crate::plan::{LocalLog, Step, TieringPolicy, upload_start};
+
+/// Equal to consumers' default `max.partition.fetch.bytes`.
+const BLOCK_BYTES: Capacity = Capacity::new(1 << 20, 300);
+/// The number of extents in a page. Pages nest, so a manifest grows with the logarithm of the number of segments.
+const PAGE_EXTENTS: Capacity = Capacity::new(128, 2);
+/// The maximum number of objects that one change deletes, apart from pages.
+const TRIMMED_MAX: Capacity = Capacity::new(1_000, 2);
+
+/// Consecutive batches of the local log.
+#[derive(Debug, Default)]
+pub struct LocalBatches {
+    /// Each part holds whole batches.
+    pub parts: Vec<Bytes>,
+    /// The aborted transactions with records among them.
+    pub aborted: Vec<AbortedRange>,
+}
+
+/// A partition, as seen by its leader in one epoch.
+pub trait LedPartition: Sync {
+    /// Returns the committed state of the remote log, as far as this node knows.
+    fn remote(&self) -> Option<RemoteLog>;
+
+    /// Commits the next state. It must be rejected if this leader is deposed, or if its version is not the next one.
+    fn commit(&self, remote: RemoteLog) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Reads about `bytes` of batches, from the one that contains `from`, and below `to`.
+    fn read(
+        &self,
+        from: i64,
+        to: i64,
+        bytes: u64,
+    ) -> impl Future<Output = Result<LocalBatches, String>> + Send;
+}
+
+/// Writes one partition's remote log in one leader epoch.
+pub struct RemoteWriter {
+    store: Arc<dyn ObjectStore>,
+    prefix: PartitionPrefix,
+    leader_epoch: i32,
+    incarnation: String,
+    /// Whether an earlier leader or a failed change may have left objects behind.
+    may_have_orphans: bool,
+}
+
+impl RemoteWriter {
+    /// `incarnation` identifies this process.
+    pub fn new(
+        store: Arc<dyn ObjectStore>,
+        prefix: PartitionPrefix,
+        leader_epoch: i32,
+        incarnation: String,
+    ) -> Self {
+        Self { store, prefix, leader_epoch, incarnation, may_have_orphans: true }
+    }
+
+    /// Executes the step that [`next_step`](crate::next_step) returned for `before`, `policy` and `local`.
+    ///
+    /// # Errors
+    /// The step may or may not have been committed. The caller plans again.
+    pub async fn execute(
+        &mut self,
+        partition: &impl LedPartition,
+        (step, before): (Step, RemoteLog),
+        (policy, local): (&TieringPolicy, &LocalLog),
+        wall_ms: i64,
+    ) -> Result<(), RemoteError> {
+        if let Step::Commit(next) = step {
+            return partition.commit(next).await.map_err(RemoteError::Local);
+        }
+        let mut sweeps = std::mem::replace(&mut self.may_have_orphans, true);
+        let Manifest { extents, previous: obsolete, .. } = match before.manifest {
+            0 => Manifest::default(),
+            number => self.load(number).await?,
+        };
+        let mut manifest = Manifest {
+            number: before.manifest + 1,
+            previous: before.manifest,
+            leader_epoch: self.leader_epoch,
+            writer: self.incarnation.clone(),
+            start: before.start,
+            end: before.end,
+            end_epoch: before.end_epoch,
+            extents,
+        };
+        let mut garbage = Vec::new();
+        if step == Step::Trim {
+            garbage = self.trim(&mut manifest, policy, local, wall_ms).await?;
+        } else {
+            let from = upload_start(Some(&before), local.start);
+            let read = partition.read(from, local.stable, policy.segment_bytes).await;
+            self.append(&mut manifest, from, read.map_err(RemoteError::Local)?, wall_ms).await?;
+            self.pack(&mut manifest).await?;
+        }
+        while let Some(found) = self.create(&manifest).await? {
+            sweeps = true;
+            let is_own = found.writer == self.incarnation && found.leader_epoch == self.leader_epoch;
+            if is_own && found.previous == before.manifest {
+                // An earlier attempt got this far.
+                manifest = found;
+                break;
+            }
+            if !is_own && (found.leader_epoch >= self.leader_epoch || found.previous > before.manifest) {
+                return Err(RemoteError::OtherWriter(self.prefix.manifest(found.number)));
+            }
+            // It was never committed. After an unclean election, its records are not even this leader's.
+            manifest.number += 1;
+        }
+        // DeleteRecords may have moved the start meanwhile.
+        let now = partition.remote().filter(|now| now.manifest == before.manifest).unwrap_or(before);
+        partition.commit(manifest.committed_after(&now)).await.map_err(RemoteError::Local)?;
+        if sweeps {
+            garbage = self.find_orphans(&manifest).await?;
+        } else if obsolete > 0 {
+            // The previous manifest stays for readers whose metadata lags.
+            garbage.push(self.prefix.manifest(obsolete));
+        }
+        if !garbage.is_empty() {
+            self.store.delete(garbage).await?;
+        }
+        self.may_have_orphans = false;
+        Ok(())
+    }
+
+    /// Deletes what a failed change left behind, if no later one has.
+    ///
+    /// # Errors
+    /// A request failed. The call can be repeated.
+    pub async fn delete_orphans(&mut self, committed: &RemoteLog) -> Result<(), RemoteError> {
+        if self.may_have_orphans && committed.manifest > 0 {
+            let orphans = self.find_orphans(&self.load(committed.manifest).await?).await?;
+            self.store.delete(orphans).await?;
+            self.may_have_orphans = false;
+        }
+        Ok(())
+    }
+
+    async fn load(&self, number: u64) -> Result<Manifest, RemoteError> {
+        let key = self.prefix.manifest(number);
+        let manifest: Manifest = format::decode(&key, &self.store.get(key.clone(), None).await?, None)?;
+        if manifest.number != number {
+            return Err(RemoteError::unreadable(&key, format!("it has the number {}", manifest.number)));
+        }
+        Ok(manifest)
+    }
+
+    async fn load_page(&self, page: &Extent) -> Result<Vec<Extent>, RemoteError> {
+        let key = self.prefix.extent(page);
+        format::decode_page(&key, &self.store.get(key.clone(), None).await?, page)
+    }
+
+    /// Creates a manifest. Returns the existing one if its number is taken.
+    async fn create(&self, manifest: &Manifest) -> Result<Option<Manifest>, RemoteError> {
+        match self.store.create(self.prefix.manifest(manifest.number), vec![format::encode(manifest).0]).await
+        {
+            Ok(()) => Ok(None),
+            Err(StoreError::Exists(_)) => self.load(manifest.number).await.map(Some),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Uploads a segment, and adds it to the manifest.
+    async fn append(
+        &self,
+        manifest: &mut Manifest,
+        from: i64,
+        LocalBatches { mut parts, aborted }: LocalBatches,
+        wall_ms: i64,
+    ) -> Result<(), RemoteError> {
+        let checked = parts.clone();
+        let divided = tokio::task::spawn_blocking(move || format::divide(&checked, BLOCK_BYTES.get() as u64));
+        let (blocks, end_epoch) = divided
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(|what| RemoteError::Local(format!("the local log is corrupt: {what}")))?;
+        let Some(last) = blocks.last().copied().filter(|last| last.end > from) else {
+            return Err(RemoteError::Local(format!("the local log has no batch at offset {from}")));
+        };
+        let max_timestamp = blocks.iter().map(|block| block.max_timestamp).fold(-1, i64::max);
+        let (index, crc) = format::encode(&RemoteIndex { blocks, aborted });
+        let segment = Extent {
+            level: 0,
+            manifest: manifest.number,
+            leader_epoch: self.leader_epoch,
+            crc,
+            base: from,
+            end: last.end,
+            bytes: last.position + last.bytes,
+            index_bytes: index.len() as u64,
+            max_timestamp,
+            retention_timestamp: if max_timestamp < 0 { wall_ms } else { max_timestamp },
+        };
+        parts.push(index);
+        self.store.create(self.prefix.extent(&segment), parts).await?;
+        if manifest.start >= manifest.end {
+            manifest.start = from;
+        }
+        (manifest.end, manifest.end_epoch) = (segment.end, end_epoch);
+        manifest.extents.push(segment);
+        Ok(())
+    }
+
+    /// Moves the last extents into a page while enough of them have the same level. The first extent stays.
+    async fn pack(&self, manifest: &mut Manifest) -> Result<(), RemoteError> {
+        while let Some(at) = manifest.extents.len().checked_sub(PAGE_EXTENTS.get()).filter(|at| *at > 0)
+            && let Some(listed @ [first, .., last]) = manifest.extents.get(at..)
+            && listed.iter().all(|extent| extent.level == last.level)
+        {
+            let (bytes, crc) = format::encode(&listed);
+            let largest = |of: fn(&Extent) -> i64| listed.iter().map(of).fold(-1, i64::max);
+            let page = Extent {
+                level: last.level.saturating_add(1),
+                manifest: manifest.number,
+                leader_epoch: self.leader_epoch,
+                crc,
+                base: first.base,
+                end: last.end,
+                bytes: total_bytes(listed),
+                index_bytes: 0,
+                max_timestamp: largest(|extent| extent.max_timestamp),
+                retention_timestamp: largest(|extent| extent.retention_timestamp),
+            };
+            self.store.create(self.prefix.extent(&page), vec![bytes]).await?;
+            manifest.extents.truncate(at);
+            manifest.extents.push(page);
+        }
+        Ok(())
+    }
+
+    /// Removes the deleted and expired segments from the manifest. Returns the keys that it no longer lists.
+    async fn trim(
+        &self,
+        manifest: &mut Manifest,
+        policy: &TieringPolicy,
+        local: &LocalLog,
+        wall_ms: i64,
+    ) -> Result<Vec<String>, RemoteError> {
+        let mut later_bytes = total_bytes(&manifest.extents).saturating_add(local.pending_bytes);
+        let mut extents = VecDeque::from(std::mem::take(&mut manifest.extents));
+        let mut garbage = Vec::new();
+        while let Some(first) = extents.pop_front() {
+            if first.is_page() {
+                self.load_page(&first).await?.into_iter().rev().for_each(|listed| extents.push_front(listed));
+            } else {
+                later_bytes = later_bytes.saturating_sub(first.bytes);
+                let is_deleted = manifest.start >= first.end.min(manifest.end);
+                let goes = is_deleted || policy.has_expired(first.retention_timestamp, later_bytes, wall_ms);
+                if !goes || garbage.len() >= TRIMMED_MAX.get() {
+                    extents.push_front(first);
+                    break;
+                }
+                if !is_deleted {
+                    manifest.start = first.end;
+                }
+            }
+            garbage.push(self.prefix.extent(&first));
+        }
+        manifest.extents = extents.into();
+        Ok(garbage)
+    }
+
+    /// Returns the objects that neither the committed `manifest` nor any later one lists.
+    async fn find_orphans(&self, manifest: &Manifest) -> Result<Vec<String>, RemoteError> {
+        let is_committed = |key: &String| self.prefix.number_of(key).is_some_and(|n| n <= manifest.number);
+        let all = self.store.list(self.prefix.0.clone()).await?;
+        let mut orphans: HashSet<String> = all.into_iter().filter(is_committed).collect();
+        orphans.remove(&self.prefix.manifest(manifest.number));
+        orphans.remove(&self.prefix.manifest(manifest.previous));
+        let mut unvisited = manifest.extents.clone();
+        while let Some(extent) = unvisited.pop() {
+            orphans.remove(&self.prefix.extent(&extent));
+            if extent.is_page() {
+                unvisited.extend(self.load_page(&extent).await?);
+            }
+        }
+        Ok(orphans.into_iter().collect())
+    }
+}
+
+/// Deletes all objects of a partition whose topic was deleted.
+///
+/// # Errors
+/// A request failed. The call can be repeated.
+pub async fn delete_partition(store: &dyn ObjectStore, prefix: &PartitionPrefix) -> Result<(), RemoteError> {
+    let mut keys = store.list(prefix.0.clone()).await?;
+    keys.retain(|key| prefix.number_of(key).is_some());
+    for some in keys.chunks(TRIMMED_MAX.get()) {
+        store.delete(some.to_vec()).await?;
+    }
+    Ok(())
+}

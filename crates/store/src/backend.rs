@@ -1,0 +1,254 @@
+//! Implements [`ObjectStore`] on any store of the `object_store` crate.
+
+use std::fs::File;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::BoxFuture;
+use futures_util::{StreamExt, stream};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{Error, GetOptions, GetResult, PutMode, PutPayload};
+use tokio::time::{Instant, timeout_at};
+
+use crate::{ObjectStore, StoreError};
+
+/// An operation's timeout is this, plus the time for its bytes at [`MIN_BYTES_PER_SECOND`].
+const BASE_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
+
+/// What each listed or deleted key counts as for the timeout. Some stores need a request for each deletion.
+const BYTES_PER_LISTED_KEY: u64 = 1 << 10;
+const BYTES_PER_DELETED_KEY: u64 = 16 << 10;
+
+/// The largest object that is read without a range.
+const MAX_WHOLE_BYTES: u64 = 256 << 20;
+
+/// A proxy may respond with a whole web page.
+const MAX_ERROR_CHARACTERS: usize = 800;
+
+/// Returns an empty store in memory, for tests.
+pub fn memory() -> Arc<dyn ObjectStore> {
+    Arc::new(Backend::new(InMemory::new()))
+}
+
+#[derive(Clone)]
+pub(crate) struct Backend {
+    pub(crate) store: Arc<dyn object_store::ObjectStore>,
+    pub(crate) prefix: Path,
+    /// Removed from errors, since a response may quote the request. None is empty.
+    pub(crate) secrets: Arc<[String]>,
+    /// The root of a `file://` store.
+    pub(crate) directory: Option<Arc<std::path::Path>>,
+}
+
+impl ObjectStore for Backend {
+    fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
+            let (operation, bytes) = (Operation::start("create", &key), payload.content_length() as u64);
+            let path = this.path(&operation)?;
+            let put = this.store.put_opts(&path, payload.clone(), PutMode::Create.into());
+            match operation.run(bytes, put).await? {
+                Ok(_) => {}
+                // A retry may meet its own first attempt, and S3 also reports a concurrent request as a conflict.
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
+                    this.compare(&key, &payload).await?
+                }
+                Err(error) => return Err(this.failure(&operation, &error)),
+            }
+            this.fsync_directories(&key).await
+        })
+    }
+
+    fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let operation = Operation::start("read", &key);
+            // HTTP has no empty range.
+            if range.as_ref().is_some_and(|range| range.start == range.end) {
+                return Ok(Bytes::new());
+            }
+            let response = this.request(&operation, range.clone()).await?;
+            let size = response.meta.size;
+            match range {
+                Some(range) if range != response.range => {
+                    Err(operation.failed(&format!("the range {range:?} exceeds its {size} bytes")))
+                }
+                None if size > MAX_WHOLE_BYTES => {
+                    Err(operation.failed(&format!("it has {size} bytes, and the limit is {MAX_WHOLE_BYTES}")))
+                }
+                _ => this.body(&operation, response).await,
+            }
+        })
+    }
+
+    fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let Some(first) = keys.first() else { return Ok(()) };
+            let paths = keys.iter().map(|key| this.path(&Operation::start("delete", key)));
+            let paths = paths.collect::<Result<Vec<_>, _>>()?;
+            let subject = match keys.len() {
+                1 => first.clone(),
+                count => format!("{count} objects, starting with {first}"),
+            };
+            let operation = Operation::start("delete", &subject);
+            let bytes = keys.len() as u64 * BYTES_PER_DELETED_KEY;
+            let mut results = this.store.delete_stream(stream::iter(paths).map(Ok).boxed());
+            while let Some(result) = operation.run(bytes, results.next()).await? {
+                if let Some(error) = result.err().filter(|error| !is_missing_object(error)) {
+                    return Err(this.failure(&operation, &error));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let operation = Operation::start("list", &directory);
+            let mut objects = this.store.list(Some(&this.path(&operation)?));
+            let mut keys = Vec::new();
+            while let Some(object) =
+                operation.run(keys.len() as u64 * BYTES_PER_LISTED_KEY, objects.next()).await?
+            {
+                let object = object.map_err(|error| this.failure(&operation, &error))?;
+                keys.extend(
+                    object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
+                );
+            }
+            Ok(keys)
+        })
+    }
+}
+
+impl Backend {
+    pub(crate) fn new(store: impl object_store::ObjectStore) -> Self {
+        Self { store: Arc::new(store), prefix: Path::default(), secrets: Arc::default(), directory: None }
+    }
+
+    /// Rejects keys with an empty, `.` or `..` part, so none leaves the prefix.
+    fn path(&self, operation: &Operation) -> Result<Path, StoreError> {
+        let key = Path::parse(operation.key).map_err(|error| operation.failed(&error.to_string()))?;
+        Ok(self.prefix.parts().chain(key.parts()).collect())
+    }
+
+    async fn request(
+        &self,
+        operation: &Operation<'_>,
+        range: Option<Range<u64>>,
+    ) -> Result<GetResult, StoreError> {
+        let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+        operation.run(0, self.store.get_opts(&self.path(operation)?, options)).await?.map_err(|error| {
+            if is_missing_object(&error) {
+                return StoreError::NotFound(operation.key.to_owned());
+            }
+            self.failure(operation, &error)
+        })
+    }
+
+    async fn body(&self, operation: &Operation<'_>, response: GetResult) -> Result<Bytes, StoreError> {
+        let expected = response.range.end.saturating_sub(response.range.start);
+        let body = operation.run(expected, response.bytes()).await?;
+        let body = body.map_err(|error| self.failure(operation, &error))?;
+        if body.len() as u64 != expected {
+            return Err(operation.failed(&format!("received {} bytes instead of {expected}", body.len())));
+        }
+        Ok(body)
+    }
+
+    /// Succeeds if the object's content is `payload`.
+    async fn compare(&self, key: &str, payload: &PutPayload) -> Result<(), StoreError> {
+        let operation = Operation::start("create", key);
+        let response = self.request(&operation, None).await.map_err(|error| match error {
+            StoreError::NotFound(_) => operation.failed("it conflicted with a concurrent request"),
+            error => error,
+        })?;
+        if response.meta.size == payload.content_length() as u64 {
+            let body = self.body(&operation, response).await?;
+            if payload.iter().try_fold(body.as_ref(), |rest, part| rest.strip_prefix(part.as_ref())).is_some()
+            {
+                return Ok(());
+            }
+        }
+        Err(StoreError::Exists(key.to_owned()))
+    }
+
+    /// The file store fsyncs only the entries that a write creates. A concurrent or interrupted write may have created
+    /// the object or one of its directories without an fsync yet.
+    async fn fsync_directories(&self, key: &str) -> Result<(), StoreError> {
+        let Some(root) = self.directory.clone() else { return Ok(()) };
+        let operation = Operation::start("fsync the directories of", key);
+        let file = root.join(self.path(&operation)?.as_ref());
+        let task = tokio::task::spawn_blocking(move || {
+            let mut directories =
+                file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root));
+            directories.try_for_each(|directory| File::open(directory)?.sync_all())
+        });
+        let result = operation.run(0, task).await?.unwrap_or_else(|error| Err(error.into()));
+        result.map_err(|error| operation.failed(&error.to_string()))
+    }
+
+    fn failure(&self, operation: &Operation, error: &Error) -> StoreError {
+        // The text of these variants wraps the cause in a guess, such as "not found" for a missing bucket.
+        let text = match error {
+            Error::Generic { source, .. }
+            | Error::NotFound { source, .. }
+            | Error::PermissionDenied { source, .. }
+            | Error::Unauthenticated { source, .. } => source.to_string(),
+            error => error.to_string(),
+        };
+        let text =
+            self.secrets.iter().fold(summarize(&text), |text, secret| text.replace(secret, "[hidden]"));
+        let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        operation.failed(&format!("{line:.MAX_ERROR_CHARACTERS$}"))
+    }
+}
+
+/// A missing bucket has the same status code as a missing object, but says nothing about the object.
+fn is_missing_object(error: &Error) -> bool {
+    let Error::NotFound { source, .. } = error else { return false };
+    let text = source.to_string();
+    !matches!(element(&text, "Code"), Some("NoSuchBucket" | "ContainerNotFound"))
+}
+
+/// Reduces an XML error response to its code and message. The other elements quote the signed request and its token.
+fn summarize(text: &str) -> String {
+    let Some(start) = text.find("<?xml").or_else(|| text.find("<Error")) else { return text.to_owned() };
+    let (before, response) = text.split_at(start);
+    let details: Vec<_> = ["Code", "Message"].iter().filter_map(|name| element(response, name)).collect();
+    format!("{before}{}", details.join(": "))
+}
+
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    xml.split_once(&format!("<{name}>"))?.1.split('<').next()
+}
+
+/// A call of the store, with one deadline for all its requests and retries.
+struct Operation<'a> {
+    verb: &'static str,
+    key: &'a str,
+    start: Instant,
+}
+
+impl<'a> Operation<'a> {
+    fn start(verb: &'static str, key: &'a str) -> Self {
+        Self { verb, key, start: Instant::now() }
+    }
+
+    /// Awaits `step` until the deadline of an operation that transfers `bytes`.
+    async fn run<T>(&self, bytes: u64, step: impl Future<Output = T>) -> Result<T, StoreError> {
+        let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
+        let result = timeout_at(self.start + timeout, step).await;
+        result.map_err(|_| self.failed(&format!("timed out after {} s", timeout.as_secs())))
+    }
+
+    fn failed(&self, cause: &str) -> StoreError {
+        StoreError::Failed(format!("failed to {} {}: {cause}", self.verb, self.key))
+    }
+}

@@ -1,0 +1,35 @@
+//! What tiered storage needs from an object store.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use chronik_base::BoxFuture;
+
+/// A failed request. Its text never contains credentials.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    /// The object does not exist.
+    #[error("object {0} does not exist")]
+    NotFound(String),
+    /// An object with this key and different content exists.
+    #[error("object {0} already exists with different content")]
+    Exists(String),
+    /// Any other failure. A write may still have taken effect.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Immutable objects, by keys of `/`-separated parts below the configured prefix. Every request ends in bounded time.
+pub trait ObjectStore: Send + Sync {
+    /// Durably creates an object from `parts`, and never overwrites one. Succeeds if it exists with the same content.
+    fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>>;
+
+    /// Reads exactly `range` of an object, or all of an object of at most 256 MiB.
+    fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>>;
+
+    /// Deletes objects. Missing ones are ignored.
+    fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>>;
+
+    /// Returns the keys at any depth below `directory`, which has no trailing `/`, in no particular order.
+    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>>;
+}

@@ -1,0 +1,172 @@
+//! The store's contract, its settings, and its handling of a faulty S3 server.
+#![allow(clippy::unwrap_used)]
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions, memory, open, probe};
+
+const KEYS: &str = "\u{feff}# keys\r\n[default]\r\n aws_access_key_id = KEY-ID \r\nAWS_SECRET_ACCESS_KEY=\"KEY/SECRET=\"\r\n\
+                    aws_session_token=KEY-TOKEN\r\n[other]\r\naws_access_key_id=OTHER\r\n";
+
+fn parts(texts: &[&'static str]) -> Vec<Bytes> {
+    texts.iter().map(|text| Bytes::from(*text)).collect()
+}
+
+async fn check_contract(store: &dyn ObjectStore) {
+    let key = || "topic/0/segment".to_owned();
+    probe(store, "probe/1".into()).await.unwrap();
+    assert_eq!(store.get(key(), None).await, Err(StoreError::NotFound(key())));
+    store.create(key(), parts(&["abc", "", "def"])).await.unwrap();
+    store.create(key(), parts(&["a", "bcdef"])).await.unwrap();
+    for other in ["abcdeX", "abc", "abcdefg", ""] {
+        assert_eq!(store.create(key(), parts(&[other])).await, Err(StoreError::Exists(key())));
+    }
+    assert_eq!(store.get(key(), None).await.unwrap(), "abcdef");
+    assert_eq!(store.get(key(), Some(2..6)).await.unwrap(), "cdef");
+    assert_eq!(store.get(key(), Some(2..2)).await.unwrap(), "");
+    for (start, end) in [(2, 7), (6, 7), (4, 2)] {
+        assert!(matches!(store.get(key(), Some(start..end)).await, Err(StoreError::Failed(_))));
+    }
+    assert!(matches!(store.create("../outside".into(), vec![]).await, Err(StoreError::Failed(_))));
+
+    let mut keys = vec![key(), "topic/a b%41+c".to_owned(), "topic2/empty".to_owned()];
+    for key in &keys[1..] {
+        store.create(key.clone(), vec![]).await.unwrap();
+        assert_eq!(store.get(key.clone(), None).await.unwrap(), "");
+    }
+    let mut listed = store.list("topic".into()).await.unwrap();
+    listed.sort();
+    assert_eq!(listed, keys[..2]);
+    assert_eq!(store.list("missing".into()).await, Ok(vec![]));
+    keys.insert(0, "missing/object".to_owned());
+    store.delete(keys).await.unwrap();
+    store.delete(vec![]).await.unwrap();
+    assert_eq!(store.list(String::new()).await, Ok(vec![]));
+}
+
+#[tokio::test]
+async fn memory_meets_the_contract() {
+    check_contract(&*memory()).await;
+}
+
+#[tokio::test]
+async fn a_directory_meets_the_contract_and_ends_up_empty() {
+    let temporary = tempfile::tempdir().unwrap();
+    let root = temporary.path().join("new/object store");
+    let options = StoreOptions { url: format!("file://{}", root.display()), ..StoreOptions::default() };
+    check_contract(&*open(&options).unwrap()).await;
+    assert_eq!(root.read_dir().unwrap().count(), 0);
+}
+
+fn open_with(url: &str, endpoint: &str, keys: Option<&str>) -> Result<Arc<dyn ObjectStore>, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, keys.unwrap_or_default()).unwrap();
+    let credentials_file = keys.map(|_| file.path().to_owned());
+    open(&StoreOptions {
+        url: url.into(),
+        endpoint: Some(endpoint.into()),
+        credentials_file,
+        ..Default::default()
+    })
+}
+
+#[test]
+fn invalid_settings_are_named_without_credentials() {
+    const LOCAL: &str = "http://127.0.0.1:1";
+    let azure = |key| format!("azure_storage_account_name=account\nazure_storage_account_key={key}");
+    for (url, endpoint, keys, expected) in [
+        ("bucket", LOCAL, Some(KEYS), "remote.storage.url \"bucket\" has no scheme"),
+        ("ftp://bucket", LOCAL, Some(KEYS), "unsupported scheme"),
+        ("file://relative", LOCAL, None, "no absolute path"),
+        ("file:///dev/null/store", LOCAL, None, "not a usable directory"),
+        ("s3://", LOCAL, Some(KEYS), "no valid bucket name"),
+        ("s3://host:9000/bucket", LOCAL, Some(KEYS), "remote.storage.endpoint"),
+        ("s3://bucket/a/../b", LOCAL, Some(KEYS), "in its prefix"),
+        ("s3://id:KEY/SECRET@bucket", LOCAL, Some(KEYS), "remote.storage.url contains"),
+        ("az://container?sig=SECRET", LOCAL, Some(KEYS), "remote.storage.url contains"),
+        ("s3://bucket", "http://id:SECRET@127.0.0.1:1", Some(KEYS), "remote.storage.endpoint contains"),
+        ("s3://bucket", "127.0.0.1:1", Some(KEYS), "not an HTTP URL"),
+        ("s3://bucket", "http://127.0.0.1:99999", Some(KEYS), "not an HTTP URL"),
+        ("s3://bucket", LOCAL, Some(""), "has no aws_access_key_id"),
+        ("s3://bucket", LOCAL, Some("aws_access_key_id=SECRET"), "has no aws_secret_access_key"),
+        ("s3://bucket", LOCAL, Some("aws_access_key_id=SECRET\u{1}"), "printable ASCII"),
+        ("s3://bucket", LOCAL, Some("\nSECRET"), "in line 2"),
+        ("gs://bucket", LOCAL, None, "remote.storage.instance.role"),
+        ("gs://bucket", LOCAL, Some("\"SECRET\""), "not a service account key"),
+        ("az://container", LOCAL, None, "needs credentials"),
+        ("az://container", LOCAL, Some(&azure("")), "remote.storage.instance.role"),
+        ("az://container", LOCAL, Some(&azure("SECRET!")), "not base64"),
+    ] {
+        let error = open_with(url, endpoint, keys).err().unwrap();
+        assert!(error.contains(expected) && !error.contains("SECRET"), "{url} {endpoint}: {error}");
+    }
+    assert!(open_with("az://container/prefix", LOCAL, Some(&azure("a2V5"))).is_ok());
+}
+
+/// Returns an S3 store on a mock server, which maps the head of each request to a status code and a body.
+fn mock(respond: fn(&str) -> (u16, String)) -> Arc<dyn ObjectStore> {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let mut head = String::new();
+            while stream.read_line(&mut head).unwrap() > 2 {}
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+            stream.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+            let (status, body) = respond(&head);
+            let headers = format!("etag: \"1\"\r\nconnection: close\r\ncontent-length: {}", body.len());
+            write!(stream.get_mut(), "HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{body}").unwrap();
+        }
+    });
+    open_with("s3://bucket/prefix/", &endpoint, Some(KEYS)).unwrap()
+}
+
+fn failure<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
+    match result {
+        Err(StoreError::Failed(text)) => text,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_ignores_conditional_writes_is_unsuitable() {
+    let result = probe(&*mock(|_| (200, String::new())), "probe".into()).await;
+    assert!(matches!(result, Err(ProbeError::Unsuitable(_))), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_conflict_without_an_object_is_a_failure() {
+    let store =
+        mock(|head| (if head.starts_with("PUT /bucket/prefix/key ") { 409 } else { 404 }, String::new()));
+    assert!(failure(store.create("key".into(), parts(&["a"])).await).contains("concurrent request"));
+}
+
+#[tokio::test]
+async fn a_missing_bucket_is_not_a_missing_object() {
+    let store = mock(|_| (404, "<Error><Code>NoSuchBucket</Code></Error>".into()));
+    assert!(failure(store.get("key".into(), None).await).contains("NoSuchBucket"));
+    assert!(failure(store.delete(vec!["key".into()]).await).contains("NoSuchBucket"));
+    assert!(matches!(probe(&*store, "probe".into()).await, Err(ProbeError::Unavailable(_))));
+}
+
+#[tokio::test]
+async fn errors_omit_credentials_that_the_server_quotes() {
+    let xml =
+        mock(|head| (403, format!("<Error><Code>AccessDenied</Code><Request>{head}</Request></Error>")));
+    let error = failure(xml.get("key".into(), None).await);
+    assert!(error.ends_with("AccessDenied"), "{error}");
+    let error = failure(mock(|head| (403, head.to_owned())).get("key".into(), None).await);
+    assert!(error.contains("Credential=[hidden]/") && !error.contains("KEY"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_to_a_silent_server_times_out() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let store = open_with("s3://bucket", &format!("http://{}", listener.local_addr().unwrap()), Some(KEYS));
+    let error = failure(store.unwrap().create("key".into(), vec![vec![0; 512 << 10].into()]).await);
+    assert_eq!(error, "failed to create key: timed out after 32 s");
+}
