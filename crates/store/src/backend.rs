@@ -188,7 +188,7 @@ impl Backend {
         let task = tokio::task::spawn_blocking(move || {
             let mut directories =
                 file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root));
-            directories.try_for_each(|directory| File::open(directory)?.sync_all())
+            directories.try_for_each(|directory| chronik_platform::sync_all(&File::open(directory)?))
         });
         let result = operation.run(0, task).await?.unwrap_or_else(|error| Err(error.into()));
         result.map_err(|error| operation.failed(&error.to_string()))

@@ -253,7 +253,7 @@ fn directory(path: &Path) -> io::Result<Backend> {
     let missing = path.ancestors().take_while(|directory| !directory.exists()).count();
     fs::create_dir_all(path)?;
     for parent in path.ancestors().skip(1).take(missing) {
-        File::open(parent)?.sync_all()?;
+        chronik_platform::sync_all(&File::open(parent)?)?;
     }
     let store = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
     Ok(Backend { directory: Some(path.into()), ..Backend::new(store) })

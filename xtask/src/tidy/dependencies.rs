@@ -23,7 +23,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-metrics", &[]),
     ("chronik-otlp", &["chronik-metrics"]),
     ("chronik-identity", &["chronik-base"]),
-    ("chronik-store", &["chronik-auth", "chronik-base"]),
+    ("chronik-store", &["chronik-auth", "chronik-base", "chronik-platform"]),
     ("chronik-remote", &["chronik-base", "chronik-meta", "chronik-records", "chronik-store"]),
     (
         "chronik-peer",

@@ -1,0 +1,115 @@
+//! Single scenarios on the model of the simulation.
+
+use super::*;
+
+/// Returns a simulation without faults that has uploaded `segments` segments, and its leader.
+async fn uploaded(segments: u64) -> (Simulation, Leader) {
+    let simulation = Simulation::new(0);
+    let mut leader = simulation.elect();
+    for _ in 0..segments {
+        simulation.produce(1);
+        leader.settle().await;
+    }
+    assert_eq!(simulation.model.lock().count(".segment") as u64, segments);
+    (simulation, leader)
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_segments_form_pages_that_are_read_swept_and_trimmed() {
+    let (simulation, _) = uploaded(135).await;
+    assert!(simulation.model.lock().count(".page") > 0);
+    simulation.produce(1);
+    let mut leader = simulation.elect();
+    leader.settle().await;
+    simulation.check_remote_log().await;
+    simulation.model.lock().check_no_orphans();
+    for kept in [130, 60, 3] {
+        let bytes: usize =
+            simulation.model.lock().batches[136 - kept..].iter().map(|one| one.bytes.len()).sum();
+        simulation.policy.lock().retention_bytes = bytes as i64;
+        leader.settle().await;
+        assert_eq!(simulation.committed().bytes, bytes as u64);
+        assert_eq!(simulation.model.lock().count(".segment"), kept);
+        simulation.check_remote_log().await;
+        simulation.model.lock().check_no_orphans();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_from_another_writer_stops_the_leader_and_nothing_is_deleted() {
+    // The original cluster is one manifest ahead of its copy in the same epoch, or two ahead in an older epoch.
+    for (ahead, later_epochs) in [(1, 0), (2, 1)] {
+        let (simulation, mut original) = uploaded(3).await;
+        let copied = simulation.committed();
+        simulation.produce(ahead);
+        original.settle().await;
+        let (objects, epoch) = {
+            let mut model = simulation.model.lock();
+            model.remote = Some(copied);
+            model.leader_epoch += later_epochs;
+            (model.objects.clone(), model.leader_epoch)
+        };
+        let mut copy = original;
+        copy.writer = RemoteWriter::new(Arc::new(simulation.clone()), prefix(), epoch, "copy".to_owned());
+        copy.partition.epoch = epoch;
+        if !objects.contains_key(&manifest_key(copied.manifest)) {
+            // The original has deleted the copy's manifest.
+            assert!(matches!(copy.step().await, Err(RemoteError::Store(StoreError::NotFound(_)))));
+            let (earlier, _) = uploaded(3).await;
+            let manifest = earlier.model.lock().objects[&manifest_key(copied.manifest)].clone();
+            simulation.model.lock().objects.insert(manifest_key(copied.manifest), manifest);
+        }
+        assert_eq!(copy.step().await, Err(RemoteError::OtherWriter(manifest_key(copied.manifest + ahead))));
+        let model = simulation.model.lock();
+        assert_eq!(model.remote, Some(copied));
+        assert!(objects.iter().all(|(key, bytes)| model.objects.get(key) == Some(bytes)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_flipped_byte_in_a_segment_is_an_error() {
+    let (simulation, _) = uploaded(1).await;
+    let (remote, objects) = (simulation.committed(), simulation.model.lock().objects.clone());
+    let (key, segment) = objects.iter().find(|(key, _)| key.ends_with(".segment")).unwrap();
+    for at in 0..segment.len() {
+        let mut flipped = segment.to_vec();
+        flipped[at] ^= 1;
+        simulation.model.lock().objects.insert(key.clone(), flipped.into());
+        let reader = simulation.reader();
+        let read = reader.read(&prefix(), &remote, read_from(0)).await;
+        assert!(matches!(read, Err(RemoteError::Unreadable { .. })), "byte {at}: {read:?}");
+        let found = reader.offset_for_timestamp(&prefix(), &remote, 0, 1 << 20).await;
+        assert!(matches!(found, Err(RemoteError::Unreadable { .. })), "byte {at}: {found:?}");
+        // The failure is not cached.
+        simulation.model.lock().objects.insert(key.clone(), segment.clone());
+        simulation.check_read(&reader, &remote, read_from(0)).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_advances_the_start_while_the_store_is_down() {
+    let (simulation, mut leader) = uploaded(3).await;
+    let before = simulation.committed();
+    simulation.model.lock().is_store_down = true;
+    simulation.policy.lock().retention_ms = 10_000;
+    assert_eq!(leader.step().await, Ok(None));
+    simulation.sleep(20_000 / TICK_MS, 0).await;
+    assert!(matches!(leader.step().await, Ok(Some(Step::Commit(_)))));
+    assert_eq!(log_start(&simulation.committed(), 0), before.end);
+    assert!(matches!(leader.step().await, Err(RemoteError::Store(_))));
+    simulation.model.lock().is_store_down = false;
+    leader.settle().await;
+    assert_eq!(simulation.model.lock().count(".segment"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cold_read_makes_three_requests_and_a_warm_read_none() {
+    // With one segment of one block, nothing is prefetched.
+    let (simulation, _) = uploaded(1).await;
+    let (reader, remote) = (simulation.reader(), simulation.committed());
+    for expected in [3, 0] {
+        simulation.model.lock().store_requests = 0;
+        simulation.check_read(&reader, &remote, read_from(0)).await.unwrap();
+        assert_eq!(simulation.model.lock().store_requests, expected);
+    }
+}
