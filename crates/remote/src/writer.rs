@@ -89,7 +89,16 @@ impl RemoteWriter {
         let mut sweeps = std::mem::replace(&mut self.may_have_orphans, true);
         let Manifest { extents, previous: obsolete, .. } = match before.manifest {
             0 => Manifest::default(),
-            number => self.load(number).await?,
+            number => match self.load(number).await {
+                // Discarding all records is the remedy for a lost manifest. The sweep finds their objects.
+                Err(RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Unreadable { .. })
+                    if before.start >= before.end =>
+                {
+                    sweeps = true;
+                    Manifest::default()
+                }
+                loaded => loaded?,
+            },
         };
         let mut manifest = Manifest {
             number: before.manifest + 1,

@@ -119,11 +119,13 @@ impl Tiering {
 
     /// Repeats the probe until it passes. On the metadata leader, deletes the objects of deleted topics.
     pub(super) async fn maintain(weak: Weak<Replicas>) {
-        let mut clean_at = None;
+        let (mut clean_at, mut has_history) = (None, false);
         while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.node.is_closing()) {
             let Some(tiering) = &replicas.tiering else { return };
             let offset = replicas.metadata.image().offset();
-            if tiering.is_probed.load(Ordering::Acquire) || tiering.probe().await.is_ok() {
+            let is_probed = tiering.is_probed.load(Ordering::Acquire) || tiering.probe().await.is_ok();
+            has_history = has_history || (is_probed && tiering.finds_history(&replicas).await);
+            if has_history {
                 let is_due = replicas.metadata.controller() == replicas.node.id && clean_at != Some(offset);
                 let deleted = if is_due { tiering.delete_topics(&replicas).await } else { Ok(()) };
                 clean_at = if is_due && deleted.is_ok() { Some(offset) } else { clean_at };
@@ -133,6 +135,24 @@ impl Tiering {
             drop(replicas);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    /// Checks that the store has a committed manifest, if there is any. With a wrong URL, deleting a topic would
+    /// succeed and leave its objects behind.
+    async fn finds_history(&self, replicas: &Replicas) -> bool {
+        let image = replicas.metadata.image();
+        let live = image
+            .remote_logs()
+            .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
+        let (Some(((topic_id, partition), remote)), Some(reader)) = (live, &replicas.remote_reads.reader)
+        else {
+            return true;
+        };
+        let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id, partition });
+        let Err(error) = reader.max_timestamp(&prefix, &remote).await else { return true };
+        *self.problem.lock() =
+            Some(format!("{error}; is remote.storage.url the one that the records were uploaded to?"));
+        false
     }
 
     async fn delete_topics(&self, replicas: &Replicas) -> Result<(), RemoteError> {
@@ -291,9 +311,14 @@ impl Leadership {
         if lag_ms == 0 || u64::try_from(lag_bytes).is_ok_and(|lag| later_bytes.unwrap_or(0) >= lag) {
             return stable;
         }
-        let recent = self.replicas.node.wall_ms().saturating_sub(lag_ms).max(0);
+        let wall_ms = self.replicas.node.wall_ms();
+        let recent = wall_ms.saturating_sub(lag_ms).max(0);
         let find = move || -> Result<i64, ReadError> {
-            let end = log.offset_for_timestamp(recent)?.map_or(stable, |found| found.offset.min(stable));
+            // As in Kafka, a timestamp in the future delays nothing.
+            let found = log
+                .offset_for_timestamp(recent)?
+                .filter(|found| found.timestamp <= wall_ms.saturating_add(TICK_MS as i64));
+            let end = found.map_or(stable, |found| found.offset.min(stable));
             Ok(if log.read(from, 0, end, true)?.bytes > 0 { end } else { from })
         };
         if lag_ms < 0 {
