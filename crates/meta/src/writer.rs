@@ -48,7 +48,7 @@ enum WriterJob {
     },
     /// An image from another node.
     Install {
-        image: Image,
+        image: Box<Image>,
         done: DurableCallback,
     },
     /// Makes this node the leader, and raises the partition epochs by the given amount.
@@ -120,7 +120,7 @@ impl MetaHandle {
     /// Replaces everything by an image: see [`MetaStore::install`]. `done` is called when it is durable, or
     /// with the error.
     pub fn install(&self, image: Image, done: impl FnOnce(Result<(), MetaError>) + Send + 'static) {
-        self.give(WriterJob::Install { image, done: Box::new(done) });
+        self.give(WriterJob::Install { image: Box::new(image), done: Box::new(done) });
     }
 
     fn give(&self, work: WriterJob) {
@@ -226,7 +226,7 @@ fn run(
             }
             WriterJob::Install { image, done } => {
                 let before = Arc::clone(store.image());
-                let result = store.install(Arc::new(image));
+                let result = store.install(Arc::from(image));
                 publish(store, &before, &[], published, &mut on_change);
                 done(result.map_err(|error| MetaError::Storage(error.to_string())));
             }

@@ -202,6 +202,8 @@ impl PartitionLog {
         state.note_dirty_segment(point.segment);
         state.files_truncated = true;
         state.settled_segment = state.settled_segment.min(point.segment);
+        // A read that started since `settle` still has the old sizes, and must not report the shorter file as corrupt.
+        state.forget_hints();
         state.sealed = sealed;
         state.stored = StoredEnd {
             end: point.end,
