@@ -223,7 +223,15 @@ async fn create(
         let topic = MetadataResponseTopic { name: Some(name.as_str().into()), ..Default::default() };
         return Ok(Json(topic_of(&cluster, &topic)).into_response());
     }
-    let made = topic_of(&cluster, &find(&cluster, &name).await?);
+    // The metadata leader has created the topic, and this node may learn of it a moment later.
+    let mut found = find(&cluster, &name).await;
+    for delay_ms in [5, 20, 100, 400, 1_500] {
+        if found.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(delay_ms)).await;
+            found = find(&cluster, &name).await;
+        }
+    }
+    let made = topic_of(&cluster, &found?);
     Ok((StatusCode::CREATED, Json(made)).into_response())
 }
 
