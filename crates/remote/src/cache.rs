@@ -114,6 +114,7 @@ impl PartCache {
             cell
         };
         let load = async || {
+            // `quarter` is at most 2^40, so the KiB fit.
             let _permit = self.loading.acquire_many((size_of(&key).min(self.quarter) >> 10) as u32).await;
             let bytes = self.store.get(key.0.clone(), key.1.clone()).await?;
             let size = bytes.len() as u64;
