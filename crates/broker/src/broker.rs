@@ -40,6 +40,7 @@ use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
+use crate::remote_storage::RemoteStorage;
 use crate::replicas::{OpenLog, Replicas, Tiering, Traffic};
 use crate::requests::{Requests, TraceSink};
 use crate::settings::NodeSettings;
@@ -112,7 +113,9 @@ impl Broker {
             log_dirs, clock, membership, peers, peer_handler, administrator, bearers, ..
         } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
-        let tiering = Tiering::open(&settings.fixed).await.map_err(BrokerError::RemoteStorage)?;
+        let tiering = Tiering::open(&settings.fixed, log_dirs.first_path())
+            .await
+            .map_err(BrokerError::RemoteStorage)?;
         let registration = &membership.registration;
         let (id, incarnation, data_path) =
             (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
@@ -156,6 +159,14 @@ impl Broker {
         );
         let transactional_ids =
             TransactionalIds::new(&settings.fixed, peers.clone(), producers.clone(), groups.clone());
+        let transactions = Transactions::new(
+            transactional_ids,
+            node.clone(),
+            audit.clone(),
+            settings.clone(),
+            metadata.clone(),
+            replicas.clone(),
+        );
         let administration =
             Arc::new(Administration::new(node.clone(), settings.clone(), metadata.clone(), peers.clone()));
         let parts = Arc::new(Parts {
@@ -171,14 +182,8 @@ impl Broker {
                 cluster.clone(),
                 replicas.clone(),
             )),
-            transactions: Transactions::new(
-                transactional_ids,
-                node.clone(),
-                audit.clone(),
-                settings.clone(),
-                metadata.clone(),
-                replicas.clone(),
-            ),
+            remote_storage: RemoteStorage::new(transactions.clone(), peers.clone()),
+            transactions,
             balancer: Balancer::new(BalancerParts {
                 node: node.clone(),
                 settings: settings.clone(),
@@ -218,6 +223,7 @@ impl Broker {
         parts.metadata.quorum().set_ready(true);
         tokio::spawn(parts.replicas.clone().remove_strays());
         tokio::spawn(parts.balancer.clone().run());
+        tokio::spawn(parts.remote_storage.clone().run());
         let audit_writer = AuditWriter::start(AuditTopic {
             node: parts.node.clone(),
             settings: parts.settings.clone(),
@@ -350,6 +356,11 @@ impl Broker {
         &self.parts.replicas
     }
 
+    /// Returns the cluster's view of the object store.
+    pub fn remote_storage(&self) -> &Arc<RemoteStorage> {
+        &self.parts.remote_storage
+    }
+
     /// Returns a handle to a topic that all nodes write to.
     pub fn shared_topic(&self, name: &'static str) -> SharedTopic {
         SharedTopic {
@@ -391,6 +402,7 @@ impl Broker {
         self.parts.access.write_metrics(page);
         self.parts.audit.write_metrics(page);
         self.parts.replicas.write_metrics(page);
+        self.parts.remote_storage.write_metrics(page);
         self.parts.fetches.write_metrics(page);
         self.parts.groups.write_metrics(page);
         self.parts.shares.write_metrics(page);

@@ -81,11 +81,13 @@ families! {
 
 families! {
     REMOTE_SECTION, "Tiered storage", "Sizes and lag are those of the partitions that the node leads.";
-    REMOTE_FAILING = gauge "chronik_remote_storage_failing" [], "1 while uploads or deletions fail; chronik cluster status has the cause";
+    REMOTE_FAILING = gauge "chronik_remote_storage_failing" [], "1 while uploads or deletions fail, or recovery points are overdue; chronik cluster status has the cause";
     REMOTE_BYTES = gauge "chronik_remote_log_bytes" [], "Bytes of record batches in the object store";
     REMOTE_PENDING = gauge "chronik_remote_pending_bytes" [], "Estimated bytes of committed records that are not uploaded yet";
     REMOTE_LAG = gauge "chronik_remote_upload_lag_seconds" [], "The longest time since a partition with pending records was fully uploaded";
     REMOTE_CACHE = gauge "chronik_remote_cache_bytes" [], "Bytes of remote data cached in memory";
+    REMOTE_CACHE_DISK = gauge "chronik_remote_cache_disk_bytes" [], "Bytes of remote data cached on disk";
+    RECOVERY_POINT_AGE = gauge "chronik_remote_recovery_point_age_seconds" [], "On the metadata leader, the age of the latest recovery point; otherwise 0";
     REMOTE_OPERATIONS = counter "chronik_remote_operations" ["operation"], "Operations on the object store: create, get, delete or list. Retries and long listings make further requests";
 }
 

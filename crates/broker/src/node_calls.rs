@@ -28,5 +28,7 @@ pub(crate) const READ_FOR_REPAIR: u8 = 58;
 pub(crate) const SHARE_STATE: u8 = 59;
 /// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.
 pub(crate) const BALANCE: u8 = 62;
+/// Takes part in a recovery point, or reports on tiered storage; `remote_storage/mod.rs` has the JSON.
+pub(crate) const REMOTE_STORAGE: u8 = 63;
 /// Calls for services outside the broker, such as search.
 pub const BESIDE_BROKER: u8 = 64;

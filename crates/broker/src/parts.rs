@@ -16,6 +16,7 @@ use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
+use crate::remote_storage::RemoteStorage;
 use crate::replicas::Replicas;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
@@ -67,6 +68,8 @@ pub(crate) struct Parts {
     pub(crate) balancer: Arc<Balancer>,
     /// Delegation tokens.
     pub(crate) tokens: Arc<Tokens>,
+    /// Recovery points, restores and read replicas.
+    pub(crate) remote_storage: Arc<RemoteStorage>,
     /// Node and cluster status.
     pub(crate) status: StatusReporter,
 }

@@ -11,7 +11,8 @@ use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_mark
 use crate::audit_topic;
 use crate::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, DESCRIBE_QUORUM, FORWARD_REQUEST, GET_END_OFFSETS,
-    GET_LAG_HISTORY, JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, SHARE_STATE, WRITE_MARKERS,
+    GET_LAG_HISTORY, JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, REMOTE_STORAGE, SHARE_STATE,
+    WRITE_MARKERS,
 };
 use crate::on_behalf;
 use crate::parts::Parts;
@@ -63,6 +64,7 @@ impl PeerHandler for BrokerPeerHandler {
             READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
             SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
+            REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
             BESIDE_BROKER => match self.beside.get() {
                 Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),

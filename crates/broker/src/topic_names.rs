@@ -6,6 +6,15 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic of transaction state: an ordinary compacted topic, written only by the transaction coordinators.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The schema registry's topic.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
+/// Returns whether a topic is copied to the object store. Committed offsets and schemas are, unless they opt out.
+pub(crate) fn is_tiered(name: &str, configs: &chronik_meta::Configs) -> bool {
+    let value = configs.get("remote.storage.enable");
+    value.map_or(name == OFFSETS_TOPIC || name == SCHEMAS_TOPIC, |value| value == "true")
+}
+
 /// Returns whether clients may read but not write the topic.
 pub(crate) fn is_internal(name: &str) -> bool {
     name == OFFSETS_TOPIC || name == TRANSACTIONS_TOPIC

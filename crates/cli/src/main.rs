@@ -27,6 +27,7 @@ mod schema;
 mod search;
 mod setting_flags;
 mod standalone;
+mod storage;
 mod systemd;
 mod tls;
 mod topic;
@@ -76,6 +77,8 @@ enum TopLevelCommand {
     Topic(topic::TopicArgs),
     /// Show cluster health, reassign replicas, and manage nodes and voters
     Cluster(cluster::ClusterArgs),
+    /// Show, synchronize and verify tiered storage
+    Storage(storage::StorageArgs),
     /// List, describe, configure, reset and delete consumer, share and Streams groups
     Group(group::GroupArgs),
     /// List, describe and abort transactions
@@ -131,6 +134,7 @@ fn main() -> ExitCode {
         }
         TopLevelCommand::Topic(args) => topic::run(&args),
         TopLevelCommand::Cluster(args) => cluster::run(&args),
+        TopLevelCommand::Storage(args) => storage::run(&args),
         TopLevelCommand::Group(args) => group::run(&args),
         TopLevelCommand::Transaction(args) => transaction::run(&args),
         TopLevelCommand::User(args) => user::run(&args),

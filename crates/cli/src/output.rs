@@ -1,6 +1,6 @@
 //! Command output: tables, JSON and one-line errors.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
@@ -21,6 +21,13 @@ pub fn warning(text: &str) {
 /// Prints context for the reader on standard error.
 pub fn note(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Replaces the current line of standard error, if that is a terminal. An empty text clears it.
+pub fn progress(text: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr().lock(), "\r\x1b[K{text}");
+    }
 }
 
 /// Prints a line. A closed pipe is not an error.

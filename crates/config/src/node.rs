@@ -639,8 +639,14 @@ node_settings! {
     remote_storage_instance_role: bool = "remote.storage.instance.role", ValueType::Bool, None, Some("false"), AtStart, TieredStorage;
     /// A partition uploads a remote segment when this much data is pending.
     remote_segment_bytes: u64 = "remote.segment.bytes", ValueType::Long { min: 1 << 10, max: 128 << 20 }, Bytes, Some("32MiB"), AtStart, TieredStorage;
-    /// A partition with less than `remote.segment.bytes` pending uploads it after this long.
+    /// A partition with less than `remote.segment.bytes` pending uploads it after this long. This is also the interval
+    /// between recovery points.
     remote_upload_interval_ms: u64 = "remote.upload.interval.ms", ValueType::long_from(10), Millis, Some("5m"), AtStart, TieredStorage;
+    /// Makes this cluster a read replica, which serves another cluster's tiered topics from `remote.storage.url` and
+    /// never writes there. The value is that cluster's id, or `auto` if the bucket has only one.
+    remote_storage_follow: Option<String> = "remote.storage.follow", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// Disk space in the data directory for records that were read from remote storage. 0 disables this cache.
+    remote_cache_disk_bytes: u64 = "remote.cache.disk.bytes", ValueType::long_from(0), Bytes, Some("0"), AtStart, TieredStorage;
     /// Memory for reads from remote storage.
     remote_cache_bytes: u64 = "remote.cache.bytes", ValueType::long_from(16 << 20), Bytes, Some("128MiB"), AtStart, TieredStorage;
 

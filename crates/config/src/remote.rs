@@ -8,6 +8,7 @@ use crate::topic::TopicConfig;
 use crate::value::Value;
 
 pub(crate) const URL: &str = "remote.storage.url";
+pub(crate) const FOLLOW: &str = "remote.storage.follow";
 pub(crate) const ENDPOINT: &str = "remote.storage.endpoint";
 
 /// The local retention that stands for the total retention.
@@ -36,7 +37,8 @@ impl TopicConfig {
     }
 }
 
-/// Validates a topic with `remote.storage.enable=true`. The checks, their order and their messages are Kafka's.
+/// Validates a topic with `remote.storage.enable=true`. Apart from read replicas and compaction, the checks, their
+/// order and their messages are Kafka's.
 pub(crate) fn validate_tiered_topic(config: &TopicConfig, settings: &Settings) -> Result<(), ConfigError> {
     if settings.get(URL).is_none() {
         return Err(ConfigError::conflict(format!(
@@ -44,13 +46,21 @@ pub(crate) fn validate_tiered_topic(config: &TopicConfig, settings: &Settings) -
              storage. Set {URL} on every node to enable it."
         )));
     }
-    if config.cleanup_policy.compact {
+    if settings.get(FOLLOW).is_some() {
+        return Err(ConfigError::conflict(format!(
+            "This cluster is a read replica ({FOLLOW}), so it uploads nothing: remove remote.storage.enable=true."
+        )));
+    }
+    let (local_ms, local_bytes) = config.local_retention();
+    if config.cleanup_policy.compact
+        && (local_ms, local_bytes) != (config.retention_ms, config.retention_bytes)
+    {
         return Err(ConfigError::conflict(
-            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list."
+            "A compacted topic stays whole on the local disks, and the object store has a copy of it: set \
+             local.retention.ms and local.retention.bytes to -2."
                 .to_owned(),
         ));
     }
-    let (local_ms, local_bytes) = config.local_retention();
     let limits = [
         ("bytes", config.retention_bytes, local_bytes, config.remote_copy_lag_bytes),
         ("ms", config.retention_ms, local_ms, config.remote_copy_lag_ms),
@@ -87,7 +97,8 @@ pub(crate) fn validate_tiered_topic(config: &TopicConfig, settings: &Settings) -
 /// [`validate_topic`](crate::validate_topic) checks `after` itself.
 ///
 /// # Errors
-/// `remote.storage.enable` is turned off or deleted without `remote.log.delete.on.disable=true` in `after`.
+/// `remote.storage.enable` is turned off or deleted without `remote.log.delete.on.disable=true` in `after`, or a tiered
+/// topic becomes compacted.
 pub fn validate_topic_change(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
@@ -103,15 +114,32 @@ pub fn validate_topic_change(
                 .to_owned(),
         ));
     }
+    let stays_tiered = before.remote_storage_enable && after.remote_storage_enable;
+    if stays_tiered && after.cleanup_policy.compact && !before.cleanup_policy.compact {
+        return Err(ConfigError::conflict(
+            "A topic with remote.storage.enable=true cannot change to cleanup.policy=compact, because records that are \
+             only in the object store cannot be compacted: copy them to a new compacted topic."
+                .to_owned(),
+        ));
+    }
     Ok(())
 }
 
-/// Returns an error if Kafka's switch for tiered storage is on, but no store is configured.
+/// Validates `remote.storage.follow`.
+pub(crate) fn check_follow(source: &str) -> Result<(), String> {
+    match source == "auto" || source.parse::<chronik_base::Uuid>().is_ok() {
+        true => Ok(()),
+        false => Err("expected auto, or a cluster id as `chronik cluster status` shows it".to_owned()),
+    }
+}
+
+/// Returns an error if a setting needs an object store, but none is configured.
 pub(crate) fn missing_url(settings: &Settings) -> Option<ConfigError> {
-    let switch = "remote.log.storage.system.enable";
-    (settings.get(switch) == Some(&Value::Bool(true)) && settings.get(URL).is_none()).then(|| {
+    let is_on = |name: &&str| settings.get(name).is_some_and(|value| *value != Value::Bool(false));
+    let switch = ["remote.log.storage.system.enable", FOLLOW].into_iter().find(is_on)?;
+    settings.get(URL).is_none().then(|| {
         ConfigError::conflict(format!(
-            "{switch} = true ({}): tiered storage needs an object store: set {URL}, for example to s3://BUCKET/PREFIX",
+            "{switch} is set ({}): tiered storage needs an object store: set {URL}, for example to s3://BUCKET/PREFIX",
             settings.source(switch)
         ))
     })
@@ -182,7 +210,7 @@ mod tests {
         let check =
             |pairs| validate_topic(&overrides(&format!("remote.storage.enable=true {pairs}")), &settings);
         for (pairs, expected) in [
-            ("cleanup.policy=compact,delete", "only supports topics with cleanup.policy=delete"),
+            ("cleanup.policy=compact,delete local.retention.ms=5", "stays whole on the local disks"),
             ("retention.ms=5 local.retention.ms=6", "must not be more than retention.ms property value: 5"),
             ("retention.bytes=5 local.retention.bytes=-1", "not be -1 as retention.bytes value is set as 5."),
             ("retention.ms=5 remote.copy.lag.ms=6", "not exceed local.retention.ms (effective value: 5)"),
@@ -197,6 +225,7 @@ mod tests {
         for pairs in [
             "",
             "cleanup.policy=",
+            "cleanup.policy=compact",
             "retention.ms=5 local.retention.ms=5 remote.copy.lag.ms=5 remote.log.copy.disable=true",
             "retention.ms=-1 local.retention.ms=-1 remote.copy.lag.ms=7 local.retention.bytes=9",
             "remote.log.copy.disable=true",
@@ -217,6 +246,8 @@ mod tests {
         assert!(!is_allowed(on, "") && !is_allowed(on, "remote.storage.enable=false"));
         assert!(!is_allowed("remote.storage.enable=true remote.log.delete.on.disable=true", ""));
         assert!(is_allowed(on, "remote.log.delete.on.disable=true"));
+        let compacted = "remote.storage.enable=true cleanup.policy=compact";
+        assert!(is_allowed("", compacted) && is_allowed(compacted, on) && !is_allowed(on, compacted));
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod reports;
 mod samples;
 mod schemas;
 mod session;
+mod storage;
 mod topic;
 mod topics;
 mod transactions;
@@ -38,7 +39,7 @@ use chronik_http::axum::http::{StatusCode, Uri};
 use chronik_http::{ApiError, Routes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, TopicSummary};
+use chronik_status::{ClusterStatus, RemoteStatus, TopicSummary};
 
 use crate::page::page;
 
@@ -56,6 +57,9 @@ pub trait ConsoleBackend: Send + Sync + 'static {
 
     /// Returns a group's lag over the last hour from its coordinator, as (age in seconds, records).
     fn group_lags(&self, coordinator: NodeId, group: String) -> BoxFuture<Vec<(u32, u64)>>;
+
+    /// Returns the cluster's use of the object store, by topic.
+    fn remote_storage(&self) -> BoxFuture<Result<RemoteStatus, String>>;
 
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;
@@ -115,6 +119,7 @@ pub fn routes(
         records::add,
         schemas::add,
         session::add,
+        storage::add,
         topic::add,
         topics::add,
         transactions::add,

@@ -23,11 +23,12 @@ pub(crate) enum MenuSection {
     Schemas,
     Access,
     Audit,
+    Storage,
     Nodes,
 }
 
 impl MenuSection {
-    const ALL: [(MenuSection, &'static str, &'static str); 8] = [
+    const ALL: [(MenuSection, &'static str, &'static str); 9] = [
         (MenuSection::Overview, "/console", "Overview"),
         (MenuSection::Topics, "/console/topics", "Topics"),
         (MenuSection::Groups, "/console/groups", "Groups"),
@@ -35,6 +36,7 @@ impl MenuSection {
         (MenuSection::Schemas, "/console/schemas", "Schemas"),
         (MenuSection::Access, "/console/access", "Access"),
         (MenuSection::Audit, "/console/audit", "Audit log"),
+        (MenuSection::Storage, "/console/storage", "Storage"),
         (MenuSection::Nodes, "/console/nodes", "Nodes"),
     ];
 
@@ -42,7 +44,7 @@ impl MenuSection {
     fn is_open_to(self, requester: &Requester) -> bool {
         let on_cluster = |right| requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME);
         match self {
-            Self::Nodes => on_cluster(Right::Describe),
+            Self::Nodes | Self::Storage => on_cluster(Right::Describe),
             Self::Access => on_cluster(Right::Describe) || on_cluster(Right::DescribeConfigs),
             Self::Audit => !requester.rights.is_audit_topic_denied(),
             Self::Overview | Self::Topics | Self::Groups | Self::Transactions | Self::Schemas => true,

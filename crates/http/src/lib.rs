@@ -38,6 +38,7 @@ mod requester;
 mod routes;
 mod session;
 mod slots;
+mod storage;
 mod streaming;
 #[cfg(test)]
 mod tests;
@@ -72,6 +73,7 @@ pub use requester::{CallerPresence, Requester, Rights};
 pub use routes::Routes;
 pub use session::{Credentials, SessionHandle};
 pub use slots::{NoSlot, Slot, Slots};
+pub use storage::{RemoteStorageBackend, storage_routes};
 pub use streaming::{StreamContext, StreamingConnection};
 pub use value_count::has_too_many_values;
 

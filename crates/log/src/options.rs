@@ -126,6 +126,8 @@ pub struct PartitionOptions {
     /// With tiered storage, `local.retention.ms` and `local.retention.bytes`; negative means unlimited. They apply only
     /// below [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
     pub local_retention: Option<(i64, i64)>,
+    /// Whether compaction stops at [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
+    pub compacts_only_uploaded: bool,
     /// `cleanup.policy`.
     pub cleanup: CleanupPolicy,
     /// `message.timestamp.type`.
@@ -151,6 +153,7 @@ impl Default for PartitionOptions {
             retention_ms: 7 * 86_400_000,
             retention_bytes: -1,
             local_retention: None,
+            compacts_only_uploaded: false,
             cleanup: CleanupPolicy { delete: true, compact: false },
             timestamp_type: TimestampType::CreateTime,
             delete_retention_ms: 86_400_000,

@@ -28,15 +28,16 @@ impl Image {
             }
             Command::UnregisterBroker { id } => self.check_unregister(*id),
             Command::CreateTopic { name, id, assignments, .. } => {
-                self.check_name(name)?;
-                if id.is_zero() || *id == Uuid::METADATA_TOPIC || self.topics_by_id.contains_key(id) {
-                    return Err(MetaError::TopicIdTaken(*id));
-                }
+                self.check_new_topic(name, *id)?;
                 self.check_assignments(0, assignments)
             }
             Command::DeleteTopic { id } => self.known(id).map(|_| ()),
             Command::CreatePartitions { topic, first, assignments } => {
-                let actual = self.known(topic)?.partitions.len();
+                let known = self.known(topic)?;
+                if self.is_mirror(*topic) {
+                    return Err(MetaError::Mirror(known.name.to_string()));
+                }
+                let actual = known.partitions.len();
                 if usize::try_from(*first) != Ok(actual) {
                     return Err(MetaError::PartitionCountChanged { topic: *topic, expected: *first, actual });
                 }
@@ -82,6 +83,7 @@ impl Image {
                 self.check_remote_commit(*topic, *partition, *leader, *leader_epoch, log)
             }
             Command::ForgetRemoteLog { topic, partition } => self.check_remote_forget(*topic, *partition),
+            Command::ImportTopic(topic) => self.check_import(topic),
             Command::ChangePartition(change) => self.check_change(change),
         }
     }
@@ -100,11 +102,19 @@ impl Image {
         }
     }
 
+    pub(crate) fn check_new_topic(&self, name: &str, id: TopicId) -> Result<(), MetaError> {
+        self.check_name(name)?;
+        if id.is_zero() || id == Uuid::METADATA_TOPIC || self.topics_by_id.contains_key(&id) {
+            return Err(MetaError::TopicIdTaken(id));
+        }
+        Ok(())
+    }
+
     fn known(&self, id: &TopicId) -> Result<&Arc<Topic>, MetaError> {
         self.topic_by_id(id).ok_or(MetaError::UnknownTopic(*id))
     }
 
-    fn check_assignments(&self, first: i32, assignments: &[Vec<NodeId>]) -> Result<(), MetaError> {
+    pub(crate) fn check_assignments(&self, first: i32, assignments: &[Vec<NodeId>]) -> Result<(), MetaError> {
         if assignments.is_empty() {
             return Err(MetaError::NoPartitions);
         }
@@ -270,6 +280,7 @@ impl Image {
             Command::ForgetRemoteLog { topic, partition } => {
                 self.remote_logs.remove(&(*topic, *partition));
             }
+            Command::ImportTopic(topic) => self.import(topic),
             Command::ChangePartition(change) => self.change_topic(&change.topic, |topic| {
                 if let Some(partition) = topic.partitions.get_mut(change.partition) {
                     partition.change(change);
@@ -279,7 +290,7 @@ impl Image {
         Reply::Done
     }
 
-    fn add_partitions(&self, topic: &mut Topic, assignments: &Assignments) {
+    pub(crate) fn add_partitions(&self, topic: &mut Topic, assignments: &Assignments) {
         let rules = self.rules(topic);
         let new = assignments
             .iter()

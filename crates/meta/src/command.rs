@@ -5,6 +5,7 @@ use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey, ScramCredential, ScramMe
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::image::{Configs, Endpoint};
+use crate::import::ImportedTopic;
 use crate::level::FeatureLevel;
 use crate::remote::RemoteLog;
 use crate::resource_configs::ConfigResourceKind;
@@ -260,6 +261,9 @@ pub enum Command {
         /// The partition's index.
         partition: i32,
     },
+    /// Creates a topic together with its remote logs, so that no leader appends below them. For a mirror that exists,
+    /// it replaces remote logs and adds partitions.
+    ImportTopic(ImportedTopic),
     /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
     /// for its check of the partition epoch.
     ChangePartition(PartitionChange),

@@ -6,6 +6,7 @@ use chronik_base::Uuid;
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault};
 use crate::image::{Configs, Endpoint};
+use crate::import::{get_imported, put_imported};
 use crate::level::FeatureLevel;
 use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ConfigResourceKind;
@@ -47,6 +48,7 @@ const ALTER_RESOURCE_CONFIGS: u8 = 29;
 const YIELD_PARTITIONS: u8 = 30;
 const COMMIT_REMOTE_LOG: u8 = 31;
 const FORGET_REMOTE_LOG: u8 = 32;
+const IMPORT_TOPIC: u8 = 33;
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -81,8 +83,9 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         RAISE_EPOCHS => ("RaiseEpochs", 0),
         ALTER_RESOURCE_CONFIGS => ("AlterResourceConfigs", 0),
         YIELD_PARTITIONS => ("YieldPartitions", 0),
-        COMMIT_REMOTE_LOG => ("CommitRemoteLog", 0),
+        COMMIT_REMOTE_LOG => ("CommitRemoteLog", 1),
         FORGET_REMOTE_LOG => ("ForgetRemoteLog", 0),
+        IMPORT_TOPIC => ("ImportTopic", 0),
         _ => return None,
     })
 }
@@ -191,6 +194,7 @@ impl Command {
                 out.uuid(topic);
                 out.signed(i64::from(*partition));
             }
+            Command::ImportTopic(topic) => put_imported(&mut out, topic),
             Command::ChangePartition(change) => put_change(&mut out, change),
         }
         out.bytes
@@ -312,12 +316,13 @@ impl Command {
                 partition: input.number("a partition's index")?,
                 leader: input.number("a leader")?,
                 leader_epoch: input.number("a leader epoch")?,
-                log: get_remote_log(&mut input)?,
+                log: get_remote_log(&mut input, version == 0)?,
             },
             FORGET_REMOTE_LOG => Command::ForgetRemoteLog {
                 topic: input.uuid("a topic id")?,
                 partition: input.number("a partition's index")?,
             },
+            IMPORT_TOPIC => Command::ImportTopic(get_imported(&mut input)?),
             _ => Command::ChangePartition(get_change(&mut input)?),
         };
         input.finish()?;
@@ -358,6 +363,7 @@ impl Command {
             Command::AlterResourceConfigs { .. } => ALTER_RESOURCE_CONFIGS,
             Command::CommitRemoteLog { .. } => COMMIT_REMOTE_LOG,
             Command::ForgetRemoteLog { .. } => FORGET_REMOTE_LOG,
+            Command::ImportTopic(_) => IMPORT_TOPIC,
         }
     }
 

@@ -146,6 +146,9 @@ pub enum MetaError {
         /// The partition.
         partition: i32,
     },
+    /// The topic with this name is a mirror.
+    #[error("topic {0} is a read-only mirror: change it in the cluster that this one follows")]
+    Mirror(String),
     /// A proposed ISR member is ineligible.
     #[error("broker {broker} cannot join the ISR of partition {partition} of topic {topic}: {problem}")]
     IneligibleReplica {
@@ -380,6 +383,7 @@ impl MetaError {
             MetaError::NotPartitionLeader { .. } => ErrorCode::NotLeaderOrFollower,
             MetaError::RemoteLogVersion { .. } => ErrorCode::InvalidUpdateVersion,
             MetaError::RemoteLogInUse { .. } => ErrorCode::InvalidRequest,
+            MetaError::Mirror(_) => ErrorCode::PolicyViolation,
             MetaError::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
             MetaError::StaleBrokerEpoch { current: None, .. } => ErrorCode::BrokerIdNotRegistered,
             MetaError::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,

@@ -20,8 +20,8 @@ use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
 /// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;
-/// 6 added remote logs, and is written only if there are any.
-const VERSION: u8 = 6;
+/// 6 added remote logs; 7 extended them, and is written only if there are any.
+const VERSION: u8 = 7;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -135,7 +135,7 @@ impl Image {
         if version > 5 {
             for _ in 0..input.count("remote logs")? {
                 let key = (input.uuid("a topic id")?, input.number("a partition's index")?);
-                image.remote_logs.insert(key, get_remote_log(&mut input)?);
+                image.remote_logs.insert(key, get_remote_log(&mut input, version == 6)?);
             }
         }
         input.finish()?;

@@ -32,6 +32,7 @@ impl Command {
             Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => 4,
             Command::AlterResourceConfigs { .. }
             | Command::YieldPartitions { .. }
+            | Command::ImportTopic(_)
             | Command::CommitRemoteLog { .. }
             | Command::ForgetRemoteLog { .. } => 5,
             Command::UpdateFeatures { levels } => {

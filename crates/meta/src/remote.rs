@@ -1,10 +1,22 @@
 //! The committed state of each partition's log in remote storage (KIP-405).
 
-use chronik_base::{NodeId, TopicId};
+use chronik_base::{NodeId, TopicId, Uuid};
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::error::MetaError;
 use crate::image::Image;
+
+/// How a remote log relates to the local one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RemoteLogKind {
+    /// It holds the older records, which the local log may lack.
+    #[default]
+    Tier = 0,
+    /// It is a copy of a compacted log, which the replicas keep whole.
+    Snapshot = 1,
+    /// It belongs to the cluster that this one follows. The local log stays empty.
+    Mirror = 2,
+}
 
 /// The part of a partition's log that is in remote storage. A manifest in the object store lists its segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,6 +41,23 @@ pub struct RemoteLog {
     pub first_timestamp: i64,
     /// The largest timestamp in all of the manifest's segments, in milliseconds.
     pub max_timestamp: i64,
+    /// How it relates to the local log.
+    pub kind: RemoteLogKind,
+    /// The cluster that wrote the manifest. [`Uuid::ZERO`] stands for this cluster.
+    pub cluster: Uuid,
+    /// The number of the manifest's segments.
+    pub segments: u64,
+    /// The offset below which the segments are another cluster's objects, which this one never deletes.
+    pub inherited_end: i64,
+    /// The log end offset at a recovery point. The local log must reach it, and is not compacted beyond it.
+    pub recovery_offset: i64,
+}
+
+impl RemoteLog {
+    /// Returns the offset below which no record waits for an upload.
+    pub fn uploaded_end(&self) -> i64 {
+        self.end.max(self.start).max(self.recovery_offset)
+    }
 }
 
 impl Image {
@@ -41,6 +70,11 @@ impl Image {
     /// Returns all remote logs, including those of deleted topics, ordered by topic id and partition.
     pub fn remote_logs(&self) -> impl Iterator<Item = ((TopicId, i32), RemoteLog)> {
         self.remote_logs.iter().map(|(key, log)| (*key, *log))
+    }
+
+    /// Returns whether a topic is a read-only mirror of another cluster's.
+    pub fn is_mirror(&self, topic: TopicId) -> bool {
+        self.remote_log(topic, 0).is_some_and(|log| log.kind == RemoteLogKind::Mirror)
     }
 
     /// Whether any partition has a remote log, including those of deleted topics.
@@ -100,10 +134,16 @@ pub(crate) fn put_remote_log(out: &mut MetaEncoder, log: &RemoteLog) {
     out.unsigned(log.first_bytes);
     out.signed(log.first_timestamp);
     out.signed(log.max_timestamp);
+    out.u8(log.kind as u8);
+    out.uuid(&log.cluster);
+    out.unsigned(log.segments);
+    out.signed(log.inherited_end);
+    out.signed(log.recovery_offset);
 }
 
-pub(crate) fn get_remote_log(input: &mut MetaDecoder<'_>) -> Result<RemoteLog, CodecError> {
-    Ok(RemoteLog {
+/// Decodes a remote log. In the short form, it ends with `max_timestamp`.
+pub(crate) fn get_remote_log(input: &mut MetaDecoder<'_>, is_short: bool) -> Result<RemoteLog, CodecError> {
+    let short = RemoteLog {
         version: input.unsigned("a remote log's version")?,
         manifest: input.unsigned("a manifest's number")?,
         start: input.signed("an offset")?,
@@ -114,5 +154,19 @@ pub(crate) fn get_remote_log(input: &mut MetaDecoder<'_>) -> Result<RemoteLog, C
         first_bytes: input.unsigned("a size")?,
         first_timestamp: input.signed("a time")?,
         max_timestamp: input.signed("a time")?,
+        ..RemoteLog::default()
+    };
+    if is_short {
+        return Ok(short);
+    }
+    let code = input.u8("a remote log's kind")?;
+    let kinds = [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Mirror];
+    Ok(RemoteLog {
+        kind: *kinds.get(usize::from(code)).ok_or(CodecError::Malformed("a remote log's kind"))?,
+        cluster: input.uuid("a cluster id")?,
+        segments: input.unsigned("a number of segments")?,
+        inherited_end: input.signed("an offset")?,
+        recovery_offset: input.signed("an offset")?,
+        ..short
     })
 }

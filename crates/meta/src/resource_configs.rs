@@ -21,7 +21,7 @@ pub enum ConfigResourceKind {
 }
 
 impl ConfigResourceKind {
-    const ALL: [Self; 2] = [Self::Group, Self::ClientMetrics];
+    pub(crate) const ALL: [Self; 2] = [Self::Group, Self::ClientMetrics];
 
     pub(crate) fn decode(input: &mut MetaDecoder<'_>) -> Result<Self, CodecError> {
         let code = input.u8("a resource type")?;

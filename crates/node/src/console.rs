@@ -36,6 +36,11 @@ impl ConsoleBackend for ConsoleNode {
         Box::pin(async move { broker.group_lags(coordinator, &group).await })
     }
 
+    fn remote_storage(&self) -> BoxFuture<Result<chronik_status::RemoteStatus, String>> {
+        let storage = self.0.remote_storage().clone();
+        Box::pin(async move { storage.status(None).await })
+    }
+
     fn node_id(&self) -> NodeId {
         self.0.node_id()
     }

@@ -31,6 +31,7 @@ mod owner;
 mod probe;
 mod proxy_protocol;
 mod registry;
+mod remote_storage;
 mod schema_registry;
 mod search;
 mod secrets;

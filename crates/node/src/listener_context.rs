@@ -115,6 +115,7 @@ pub(crate) fn listener_contexts(
             (shared.clone(), search.clone(), history.clone(), registry.clone());
         let routes: MakeRoutes = Box::new(move || {
             let mut routes = vec![
+                crate::remote_storage::routes(&node.broker),
                 chronik_search::http::routes(search.clone()),
                 console::routes(&node.broker, &history, &registry, &search),
             ];

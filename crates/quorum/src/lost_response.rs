@@ -50,6 +50,10 @@ pub(crate) fn is_done_already(image: &Image, command: &Command) -> bool {
     match command {
         Command::SetClusterId { id } => image.cluster_id() == *id,
         Command::CreateTopic { id, .. } => image.topic_by_id(id).is_some(),
+        Command::ImportTopic(topic) => {
+            image.topic_by_id(&topic.id).is_some()
+                && topic.partitions.iter().all(|one| image.remote_log(topic.id, one.index) == one.log)
+        }
         Command::DeleteTopic { id } => image.topic_by_id(id).is_none(),
         Command::UnregisterBroker { id } => image.broker(*id).is_none(),
         Command::CreatePartitions { topic, first, assignments } => {

@@ -9,8 +9,9 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 
+use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
-use crate::format::{Extent, RemoteIndex};
+use crate::format::{Extent, Manifest, RemoteIndex};
 
 /// The charge for an entry's bookkeeping, and for a load of unknown size.
 const ENTRY_BYTES: u64 = 512;
@@ -19,8 +20,8 @@ const DOCUMENT_BYTES: u64 = 64 << 10;
 /// A verified and decoded part of an object.
 #[derive(Clone)]
 pub(crate) enum CachedPart {
-    /// Of a manifest or a page.
-    Extents(Arc<[Extent]>),
+    Manifest(Arc<Manifest>),
+    Page(Arc<[Extent]>),
     Index(Arc<RemoteIndex>),
     Block(Bytes),
 }
@@ -31,6 +32,7 @@ pub(crate) type PartKey = (String, Option<Range<u64>>);
 /// A quarter of the budget is for loads in progress, and the rest for entries.
 pub(crate) struct PartCache {
     store: Arc<dyn ObjectStore>,
+    disk: Option<Arc<DiskCache>>,
     quarter: u64,
     /// One permit per KiB.
     loading: Semaphore,
@@ -76,14 +78,46 @@ fn size_of(key: &PartKey) -> u64 {
 }
 
 impl PartCache {
-    pub(crate) fn new(store: Arc<dyn ObjectStore>, budget: u64) -> Self {
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, budget: u64, disk: Option<DiskCache>) -> Self {
         let quarter = (budget / 4).clamp(1 << 10, 1 << 40);
         let entries = CacheEntries { by_key: LruCache::unbounded(), bytes: 0, unread_bytes: 0 };
-        Self { store, quarter, loading: Semaphore::new((quarter >> 10) as usize), entries: entries.into() }
+        Self {
+            store,
+            disk: disk.map(Arc::new),
+            quarter,
+            loading: Semaphore::new((quarter >> 10) as usize),
+            entries: entries.into(),
+        }
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.entries.lock().bytes
+    pub(crate) fn store(&self) -> &dyn ObjectStore {
+        &*self.store
+    }
+
+    /// Returns the size of the entries in memory, and on disk.
+    pub(crate) fn bytes(&self) -> (u64, u64) {
+        (self.entries.lock().bytes, self.disk.as_ref().map_or(0, |disk| disk.bytes()))
+    }
+
+    /// Loads and decodes a part, and also returns its size. The disk has only parts of segments.
+    async fn load(
+        &self,
+        key: &PartKey,
+        decode: impl Fn(&str, Bytes) -> Result<CachedPart, RemoteError>,
+    ) -> Result<(CachedPart, u64), RemoteError> {
+        let disk = self.disk.as_ref().filter(|_| key.1.is_some());
+        if let Some(disk) = disk
+            && let Some(bytes) = disk.get(key).await
+            && let Ok(part) = decode(&key.0, bytes.clone())
+        {
+            return Ok((part, bytes.len() as u64));
+        }
+        let bytes = self.store.get(key.0.clone(), key.1.clone()).await?;
+        let (part, size) = (decode(&key.0, bytes.clone())?, bytes.len() as u64);
+        if let Some(disk) = disk {
+            disk.put(key.clone(), bytes).await;
+        }
+        Ok((part, size))
     }
 
     /// Returns whether the caller should prefetch a part: it is new, and would not crowd out parts that are in use.
@@ -102,7 +136,7 @@ impl PartCache {
         &self,
         key: PartKey,
         is_prefetch: bool,
-        decode: impl FnOnce(&str, Bytes) -> Result<CachedPart, RemoteError>,
+        decode: impl Fn(&str, Bytes) -> Result<CachedPart, RemoteError>,
     ) -> Result<CachedPart, RemoteError> {
         let cell = {
             let mut entries = self.entries.lock();
@@ -116,9 +150,7 @@ impl PartCache {
         let load = async || {
             // `quarter` is at most 2^40, so the KiB fit.
             let _permit = self.loading.acquire_many((size_of(&key).min(self.quarter) >> 10) as u32).await;
-            let bytes = self.store.get(key.0.clone(), key.1.clone()).await?;
-            let size = bytes.len() as u64;
-            let part = decode(&key.0, bytes)?;
+            let (part, size) = self.load(&key, decode).await?;
             // The entry may have been evicted while it was loading.
             let mut entries = self.entries.lock();
             let entry = entries.entry(&key);

@@ -1,6 +1,7 @@
 //! The contents of manifests, pages and remote segments.
 
 use bytes::Bytes;
+use chronik_base::Uuid;
 use chronik_meta::RemoteLog;
 use chronik_records::Batches;
 use serde::de::DeserializeOwned;
@@ -11,6 +12,29 @@ use crate::error::RemoteError;
 /// The start of the first line of a document. The version and the CRC-32C of the JSON follow.
 const MAGIC: &str = "chronik-remote";
 const VERSION: u32 = 1;
+
+/// An id that is written in hex, as in keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct HexId(pub(crate) Uuid);
+
+impl From<HexId> for String {
+    fn from(id: HexId) -> Self {
+        id.0.to_hex()
+    }
+}
+
+impl TryFrom<String> for HexId {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Uuid::from_hex(&text).map(Self).ok_or("an id must have 32 hex digits")
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// The offset range of a segment, or of a page that lists other extents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +56,9 @@ pub(crate) struct Extent {
     pub(crate) max_timestamp: i64,
     /// The time from which retention counts: the largest timestamp, or without one the time of the upload.
     pub(crate) retention_timestamp: i64,
+    /// The cluster whose object this is, if that is not the cluster of the manifest or page that lists it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) origin: Option<HexId>,
 }
 
 impl Extent {
@@ -54,11 +81,30 @@ pub(crate) struct Manifest {
     pub(crate) end_epoch: i32,
     /// In offset order, without overlaps. The first is a segment.
     pub(crate) extents: Vec<Extent>,
+    /// The number of segments, including those in pages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) segments: u64,
+    /// The offset after the last transactional batch or marker.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) transactional_end: i64,
+    /// Records at or above this offset have superseded none by compaction.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) compacted_end: i64,
+    /// The transactions that were open at a restore. They have no marker, and count as aborted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) aborted: Vec<AbortedRange>,
 }
 
 impl Manifest {
-    /// Returns the metadata that commits this manifest as the successor of `before`.
-    pub(crate) fn committed_after(&self, before: &RemoteLog) -> RemoteLog {
+    /// Marks the objects as those of `cluster`, unless they are yet another cluster's.
+    pub(crate) fn owned_by(mut self, cluster: Uuid) -> Self {
+        self.extents.iter_mut().for_each(|extent| extent.origin = extent.origin.or(Some(HexId(cluster))));
+        self
+    }
+
+    /// Returns the metadata that commits this manifest of `cluster` as the successor of `before`.
+    pub(crate) fn committed_after(&self, before: &RemoteLog, cluster: Uuid) -> RemoteLog {
+        let inherited = self.extents.iter().rfind(|extent| extent.origin.is_some());
         let first = self.extents.first().copied().unwrap_or_default();
         RemoteLog {
             version: before.version + 1,
@@ -71,6 +117,10 @@ impl Manifest {
             first_bytes: first.bytes,
             first_timestamp: first.retention_timestamp,
             max_timestamp: self.extents.iter().map(|extent| extent.retention_timestamp).max().unwrap_or(-1),
+            cluster,
+            segments: self.segments,
+            inherited_end: inherited.map_or(0, |extent| extent.end),
+            ..*before
         }
     }
 }
@@ -101,6 +151,19 @@ pub(crate) struct Block {
     pub(crate) crc: u32,
 }
 
+impl Block {
+    pub(crate) fn range(&self) -> std::ops::Range<u64> {
+        self.position..self.position.saturating_add(self.bytes)
+    }
+
+    pub(crate) fn verify(&self, key: &str, bytes: &[u8]) -> Result<(), RemoteError> {
+        match crc32c::crc32c(bytes) == self.crc {
+            true => Ok(()),
+            false => Err(RemoteError::unreadable(key, "the checksum of a block does not match")),
+        }
+    }
+}
+
 /// The trailer of a remote segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RemoteIndex {
@@ -108,11 +171,21 @@ pub(crate) struct RemoteIndex {
     pub(crate) aborted: Vec<AbortedRange>,
 }
 
-/// Divides batches into blocks of at most `block_bytes`, or of one batch. Also returns the last batch's leader epoch.
+/// The contents of a segment.
+#[derive(Default)]
+pub(crate) struct SegmentLayout {
+    pub(crate) blocks: Vec<Block>,
+    /// The last batch's leader epoch.
+    pub(crate) end_epoch: i32,
+    /// See [`Manifest::transactional_end`].
+    pub(crate) transactional_end: i64,
+}
+
+/// Divides batches into blocks of at most `block_bytes`, or of one batch.
 ///
 /// Verifies each batch, because the upload may become the only copy.
-pub(crate) fn divide(parts: &[Bytes], block_bytes: u64) -> Result<(Vec<Block>, i32), String> {
-    let (mut blocks, mut position, mut epoch) = (Vec::<Block>::new(), 0, -1);
+pub(crate) fn divide(parts: &[Bytes], block_bytes: u64) -> Result<SegmentLayout, String> {
+    let (mut blocks, mut position, mut end_epoch, mut transactional_end) = (Vec::<Block>::new(), 0, -1, 0);
     for batch in parts.iter().flat_map(|part| Batches::new(part)) {
         let batch = batch.map_err(|error| error.to_string())?;
         let (header, bytes) = (batch.header(), batch.bytes().len() as u64);
@@ -129,9 +202,12 @@ pub(crate) fn divide(parts: &[Bytes], block_bytes: u64) -> Result<(Vec<Block>, i
             max_timestamp: open.max_timestamp.max(header.max_timestamp),
             crc: crc32c::crc32c_append(open.crc, batch.bytes()),
         });
-        (position, epoch) = (position + bytes, header.partition_leader_epoch);
+        (position, end_epoch) = (position + bytes, header.partition_leader_epoch);
+        if header.attributes.is_transactional() {
+            transactional_end = header.next_offset();
+        }
     }
-    Ok((blocks, epoch))
+    Ok(SegmentLayout { blocks, end_epoch, transactional_end })
 }
 
 /// Encodes a document, and returns it with its CRC.
@@ -167,7 +243,8 @@ pub(crate) fn decode<T: DeserializeOwned>(
 
 /// Decodes a page. Its extents must be of a lower level, so that a descent ends.
 pub(crate) fn decode_page(key: &str, bytes: &[u8], page: &Extent) -> Result<Vec<Extent>, RemoteError> {
-    let extents: Vec<Extent> = decode(key, bytes, Some(page.crc))?;
+    let mut extents: Vec<Extent> = decode(key, bytes, Some(page.crc))?;
+    extents.iter_mut().for_each(|extent| extent.origin = extent.origin.or(page.origin));
     if extents.iter().any(|extent| extent.level >= page.level) {
         return Err(RemoteError::unreadable(key, "it lists an extent of its own level"));
     }

@@ -5,20 +5,31 @@
 //!
 //! - `plan`: what a partition's leader does next, without I/O
 //! - `writer`: executes those steps
-//! - `reader`, `cache`: reads by offset and by time
-//! - `format`, `names`: the objects and their keys
+//! - `reader`, `cache`, `disk_cache`: reads by offset and by time
+//! - `recovery_point`, `restore`: what another cluster needs to take over the logs
+//! - `verify`: checks the objects
+//! - `format`, `names`, `manifests`: the objects and their keys
 
 mod cache;
+mod disk_cache;
 mod error;
 mod format;
+mod manifests;
 mod names;
 mod plan;
 mod reader;
+mod recovery_point;
+mod restore;
+mod verify;
 mod writer;
 
+pub use disk_cache::DiskCache;
 pub use error::RemoteError;
 pub use format::AbortedRange;
 pub use names::PartitionPrefix;
 pub use plan::{LocalLog, Step, TieringPolicy, log_start, next_step, upload_start};
 pub use reader::{FoundRecord, RemoteBatches, RemoteRead, RemoteReader};
+pub use recovery_point::{PartitionCut, RecoveryPoint};
+pub use restore::InheritedLog;
+pub use verify::{VerifiedSegments, verify_segments};
 pub use writer::{LedPartition, LocalBatches, RemoteWriter, delete_partition};

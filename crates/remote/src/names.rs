@@ -1,32 +1,53 @@
 //! The keys of a partition's objects.
 
 use chronik_base::{TopicId, Uuid};
+use chronik_meta::RemoteLog;
 
 use crate::format::Extent;
 
-/// The directory of one partition's objects. Each name starts with a manifest number.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionPrefix(pub(crate) String);
+/// The directory of one partition's objects in one cluster. Each name starts with a manifest number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct PartitionPrefix {
+    pub(crate) cluster: Uuid,
+    topic: TopicId,
+    partition: i32,
+}
 
 impl PartitionPrefix {
-    /// Ids are written in hex, because some file systems ignore case.
+    /// Returns the prefix that `cluster` writes to.
     pub fn new(cluster: Uuid, topic: TopicId, partition: i32) -> Self {
-        Self(format!("{}/{}/{partition}", cluster.to_hex(), topic.to_hex()))
+        Self { cluster, topic, partition }
+    }
+
+    /// Returns the prefix that has the manifest of `remote`.
+    pub(crate) fn of(self, remote: &RemoteLog) -> Self {
+        if remote.cluster.is_zero() { self } else { Self { cluster: remote.cluster, ..self } }
+    }
+
+    /// Ids are written in hex, because some file systems ignore case.
+    pub(crate) fn directory(&self) -> String {
+        format!("{}/{}/{}", self.cluster.to_hex(), self.topic.to_hex(), self.partition)
+    }
+
+    /// Returns what the keys with this manifest number start with.
+    pub(crate) fn numbered(&self, number: u64) -> String {
+        format!("{}/{number:020}", self.directory())
     }
 
     pub(crate) fn manifest(&self, number: u64) -> String {
-        format!("{}/{number:020}.manifest", self.0)
+        self.numbered(number) + ".manifest"
     }
 
     pub(crate) fn extent(&self, extent: &Extent) -> String {
-        let Extent { manifest, leader_epoch, base, end, crc, .. } = extent;
+        let Extent { manifest, leader_epoch, base, end, crc, origin, .. } = extent;
         let suffix = if extent.is_page() { "page" } else { "segment" };
-        format!("{}/{manifest:020}-{leader_epoch}-{base}-{end}-{crc:08x}.{suffix}", self.0)
+        let owner = Self { cluster: origin.map_or(self.cluster, |origin| origin.0), ..*self };
+        format!("{}-{leader_epoch}-{base}-{end}-{crc:08x}.{suffix}", owner.numbered(*manifest))
     }
 
     /// Returns the manifest number in a key, or `None` if the object is not one of this partition's.
     pub(crate) fn number_of(&self, key: &str) -> Option<u64> {
-        let name = key.strip_prefix(&self.0)?.strip_prefix('/')?;
+        let name = key.strip_prefix(&self.directory())?.strip_prefix('/')?;
         let (_, suffix) = name.split_once('.')?;
         name.get(..20).filter(|_| matches!(suffix, "manifest" | "page" | "segment"))?.parse().ok()
     }

@@ -1,19 +1,26 @@
 //! Reads remote logs by offset and by time. A first read needs the manifest, the segment's index and one block.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_meta::RemoteLog;
+use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::Batches;
-use chronik_store::ObjectStore;
+use chronik_store::{ObjectStore, StoreError};
+use lru::LruCache;
+use parking_lot::Mutex;
 
 use crate::cache::{CachedPart, PartCache, PartKey};
+use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Block, Extent, Manifest, RemoteIndex};
+use crate::manifests;
 use crate::names::PartitionPrefix;
 
 /// The number of blocks that are loaded ahead of a reader.
 const PREFETCHED_BLOCKS: usize = 16;
+/// The number of partitions for which a later manifest of another cluster is remembered.
+const SUCCESSORS_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4_095);
 
 /// A read by offset.
 #[derive(Clone, Copy, Debug)]
@@ -55,17 +62,47 @@ pub struct FoundRecord {
 #[derive(Clone)]
 pub struct RemoteReader {
     cache: Arc<PartCache>,
+    /// The latest known manifests of other clusters, which delete older ones without regard to this one.
+    successors: Arc<Mutex<LruCache<PartitionPrefix, u64>>>,
 }
 
 impl RemoteReader {
     /// Creates a reader that uses about `cache_bytes` of memory.
-    pub fn new(store: Arc<dyn ObjectStore>, cache_bytes: u64) -> Self {
-        Self { cache: Arc::new(PartCache::new(store, cache_bytes)) }
+    pub fn new(store: Arc<dyn ObjectStore>, cache_bytes: u64, disk: Option<DiskCache>) -> Self {
+        let successors = Arc::new(LruCache::sparse(SUCCESSORS_MAX).into());
+        Self { cache: Arc::new(PartCache::new(store, cache_bytes, disk)), successors }
     }
 
-    /// Returns the size of the cached data.
-    pub fn cached_bytes(&self) -> u64 {
+    /// Returns the size of the cached data in memory, and on disk.
+    pub fn cached_bytes(&self) -> (u64, u64) {
         self.cache.bytes()
+    }
+
+    /// Runs a read. If another cluster has deleted an object that it needs, repeats it with that cluster's latest
+    /// manifest. The read gets the prefix of the manifest.
+    async fn with_manifest<T, F: Future<Output = Result<T, RemoteError>>>(
+        &self,
+        own: &PartitionPrefix,
+        remote: &RemoteLog,
+        read: impl Fn(PartitionPrefix, RemoteLog) -> F,
+    ) -> Result<T, RemoteError> {
+        let prefix = own.of(remote);
+        if prefix == *own {
+            return read(prefix, *remote).await;
+        }
+        let known = self
+            .successors
+            .lock()
+            .get(&prefix)
+            .map_or(remote.manifest, |number| remote.manifest.max(*number));
+        match read(prefix, RemoteLog { manifest: known, ..*remote }).await {
+            Err(RemoteError::Store(StoreError::NotFound(_))) => {
+                let manifest = manifests::newest_number(self.cache.store(), &prefix, known).await?;
+                self.successors.lock().put(prefix, manifest);
+                read(prefix, RemoteLog { manifest, ..*remote }).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// Reads batches from one block. Offsets that the log lacks are skipped.
@@ -78,15 +115,36 @@ impl RemoteReader {
         remote: &RemoteLog,
         read: RemoteRead,
     ) -> Result<RemoteBatches, RemoteError> {
+        let read = RemoteRead { upper_bound: read.upper_bound.min(remote.end), ..read };
+        self.with_manifest(prefix, remote, |prefix, remote| async move {
+            self.read_block(&prefix, &remote, read).await
+        })
+        .await
+    }
+
+    async fn read_block(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+        read: RemoteRead,
+    ) -> Result<RemoteBatches, RemoteError> {
         let mut result = RemoteBatches { next_offset: read.offset, ..RemoteBatches::default() };
-        let segment = self.segment_at(prefix, remote, read.offset).await?;
+        let manifest = self.manifest(prefix, remote).await?;
+        let Some(segment) = self.segment_at(prefix, &manifest, read.offset).await? else {
+            // Compaction, or retention in the cluster that a mirror follows, has removed the last records.
+            if remote.kind != RemoteLogKind::Tier {
+                return Ok(result);
+            }
+            let what = format!("it has no segment for offset {}", read.offset);
+            return Err(RemoteError::unreadable(&prefix.manifest(remote.manifest), what));
+        };
         let index = self.index(prefix, &segment).await?;
         let at = index.blocks.partition_point(|block| block.end <= read.offset);
         let Some((block, later)) = index.blocks.get(at..).and_then(<[Block]>::split_first) else {
             return Err(RemoteError::unreadable(&prefix.extent(&segment), "its index ends too early"));
         };
-        self.prefetch(prefix, remote, &segment, later);
-        let bytes = self.block(block_key(prefix, &segment, block), block.crc, false).await?;
+        self.prefetch(prefix, &manifest, &segment, later);
+        let bytes = self.block(block_key(prefix, &segment, block), *block, false).await?;
         let (mut from, mut to) = (0, 0);
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|error| RemoteError::unreadable(&prefix.extent(&segment), error))?;
@@ -104,7 +162,15 @@ impl RemoteReader {
         result.bytes = bytes.slice(from..to);
         // A transaction whose marker the consumer does not get would hide its producer's later records.
         let overlaps = |one: &&AbortedRange| one.marker >= read.offset && one.first < result.next_offset;
-        result.aborted = index.aborted.iter().filter(overlaps).copied().collect();
+        // After a restore, the segment's index may list the transaction too.
+        let is_new = |one: &&AbortedRange| {
+            !manifest
+                .aborted
+                .iter()
+                .any(|open| (open.producer_id, open.first) == (one.producer_id, one.first))
+        };
+        let aborted = index.aborted.iter().filter(overlaps).filter(is_new);
+        result.aborted = aborted.chain(manifest.aborted.iter().filter(overlaps)).copied().collect();
         Ok(result)
     }
 
@@ -119,8 +185,22 @@ impl RemoteReader {
         timestamp: i64,
         max_decompressed_bytes: usize,
     ) -> Result<Option<FoundRecord>, RemoteError> {
+        let find = |prefix, remote| async move {
+            self.find(&prefix, &remote, timestamp, max_decompressed_bytes).await
+        };
+        Ok(self.with_manifest(prefix, remote, find).await?.filter(|found| found.offset < remote.end))
+    }
+
+    async fn find(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+        timestamp: i64,
+        max_decompressed_bytes: usize,
+    ) -> Result<Option<FoundRecord>, RemoteError> {
         let may_have = |end: i64, max_timestamp: i64| end > remote.start && max_timestamp >= timestamp;
-        let mut unvisited: Vec<Extent> = self.manifest(prefix, remote).await?.iter().rev().copied().collect();
+        let mut unvisited: Vec<Extent> =
+            self.manifest(prefix, remote).await?.extents.iter().rev().copied().collect();
         while let Some(extent) = unvisited.pop() {
             if !may_have(extent.end, extent.max_timestamp) {
                 continue;
@@ -131,7 +211,7 @@ impl RemoteReader {
             }
             let index = self.index(prefix, &extent).await?;
             for block in index.blocks.iter().filter(|block| may_have(block.end, block.max_timestamp)) {
-                let bytes = self.block(block_key(prefix, &extent, block), block.crc, false).await?;
+                let bytes = self.block(block_key(prefix, &extent, block), *block, false).await?;
                 let found = search(&bytes, remote.start, timestamp, max_decompressed_bytes)
                     .map_err(|error| RemoteError::unreadable(&prefix.extent(&extent), error))?;
                 if found.is_some() {
@@ -151,23 +231,31 @@ impl RemoteReader {
         prefix: &PartitionPrefix,
         remote: &RemoteLog,
     ) -> Result<i64, RemoteError> {
-        let extents = self.manifest(prefix, remote).await?;
-        let live = extents.iter().filter(|extent| extent.end > remote.start);
+        let load = |prefix, remote| async move { self.manifest(&prefix, &remote).await };
+        let manifest = self.with_manifest(prefix, remote, load).await?;
+        let live =
+            manifest.extents.iter().filter(|extent| extent.end > remote.start && extent.base < remote.end);
         Ok(live.map(|extent| extent.max_timestamp).fold(-1, i64::max))
     }
 
     /// Starts loading the blocks that a sequential reader needs next: the `later` ones of `segment`, and then the
     /// first ones of the next segment.
-    fn prefetch(&self, prefix: &PartitionPrefix, remote: &RemoteLog, segment: &Extent, later: &[Block]) {
+    fn prefetch(
+        &self,
+        prefix: &PartitionPrefix,
+        manifest: &Arc<Manifest>,
+        segment: &Extent,
+        later: &[Block],
+    ) {
         self.prefetch_blocks(prefix, segment, later, PREFETCHED_BLOCKS);
         let left = PREFETCHED_BLOCKS.saturating_sub(later.len());
-        if left == 0 || segment.end >= remote.end {
+        if left == 0 || segment.end >= manifest.end {
             return;
         }
-        let (reader, prefix, remote, offset) = (self.clone(), prefix.clone(), *remote, segment.end);
+        let (reader, prefix, manifest, offset) = (self.clone(), *prefix, manifest.clone(), segment.end);
         tokio::spawn(async move {
             // The read that needs them reports any error.
-            if let Ok(next) = reader.segment_at(&prefix, &remote, offset).await
+            if let Ok(Some(next)) = reader.segment_at(&prefix, &manifest, offset).await
                 && let Ok(index) = reader.index(&prefix, &next).await
             {
                 reader.prefetch_blocks(&prefix, &next, &index.blocks, left);
@@ -177,10 +265,10 @@ impl RemoteReader {
 
     fn prefetch_blocks(&self, prefix: &PartitionPrefix, segment: &Extent, blocks: &[Block], count: usize) {
         for block in blocks.iter().take(count) {
-            let (key, crc) = (block_key(prefix, segment, block), block.crc);
+            let (key, block) = (block_key(prefix, segment, block), *block);
             if self.cache.admit_prefetch(&key) {
                 let reader = self.clone();
-                tokio::spawn(async move { reader.block(key, crc, true).await.is_ok() });
+                tokio::spawn(async move { reader.block(key, block, true).await.is_ok() });
             }
         }
     }
@@ -189,46 +277,39 @@ impl RemoteReader {
     async fn segment_at(
         &self,
         prefix: &PartitionPrefix,
-        remote: &RemoteLog,
+        manifest: &Manifest,
         offset: i64,
-    ) -> Result<Extent, RemoteError> {
-        let mut extents = self.manifest(prefix, remote).await?;
-        loop {
-            match extents.get(extents.partition_point(|extent| extent.end <= offset)).copied() {
-                Some(page) if page.is_page() => extents = self.page(prefix, &page).await?,
-                Some(segment) => return Ok(segment),
-                None => {
-                    let what = format!("it has no segment for offset {offset}");
-                    return Err(RemoteError::unreadable(&prefix.manifest(remote.manifest), what));
-                }
-            }
+    ) -> Result<Option<Extent>, RemoteError> {
+        let first =
+            |extents: &[Extent]| extents.get(extents.partition_point(|one| one.end <= offset)).copied();
+        let mut found = first(&manifest.extents);
+        while let Some(page) = found.filter(Extent::is_page) {
+            found = first(&self.page(prefix, &page).await?);
         }
+        Ok(found)
     }
 
     async fn manifest(
         &self,
         prefix: &PartitionPrefix,
         remote: &RemoteLog,
-    ) -> Result<Arc<[Extent]>, RemoteError> {
+    ) -> Result<Arc<Manifest>, RemoteError> {
         if remote.start >= remote.end {
             return Ok(Arc::default());
         }
-        let decode = |key: &str, bytes: Bytes| Ok(format::decode::<Manifest>(key, &bytes, None)?.extents);
-        self.extents(prefix.manifest(remote.manifest), decode).await
+        let decode =
+            |key: &str, bytes: Bytes| Ok(CachedPart::Manifest(Arc::new(format::decode(key, &bytes, None)?)));
+        match self.cache.get((prefix.manifest(remote.manifest), None), false, decode).await? {
+            CachedPart::Manifest(manifest) => Ok(manifest),
+            _ => Err(overlapping_parts()),
+        }
     }
 
     async fn page(&self, prefix: &PartitionPrefix, page: &Extent) -> Result<Arc<[Extent]>, RemoteError> {
-        self.extents(prefix.extent(page), |key, bytes| format::decode_page(key, &bytes, page)).await
-    }
-
-    async fn extents(
-        &self,
-        key: String,
-        decode: impl FnOnce(&str, Bytes) -> Result<Vec<Extent>, RemoteError>,
-    ) -> Result<Arc<[Extent]>, RemoteError> {
-        let decode = |key: &str, bytes| Ok(CachedPart::Extents(decode(key, bytes)?.into()));
-        match self.cache.get((key, None), false, decode).await? {
-            CachedPart::Extents(extents) => Ok(extents),
+        let decode =
+            |key: &str, bytes: Bytes| Ok(CachedPart::Page(format::decode_page(key, &bytes, page)?.into()));
+        match self.cache.get((prefix.extent(page), None), false, decode).await? {
+            CachedPart::Page(extents) => Ok(extents),
             _ => Err(overlapping_parts()),
         }
     }
@@ -249,11 +330,8 @@ impl RemoteReader {
         }
     }
 
-    async fn block(&self, key: PartKey, crc: u32, is_prefetch: bool) -> Result<Bytes, RemoteError> {
-        let verify = |key: &str, bytes: Bytes| match crc32c::crc32c(&bytes) == crc {
-            true => Ok(CachedPart::Block(bytes)),
-            false => Err(RemoteError::unreadable(key, "the checksum of a block does not match")),
-        };
+    async fn block(&self, key: PartKey, block: Block, is_prefetch: bool) -> Result<Bytes, RemoteError> {
+        let verify = |key: &str, bytes: Bytes| block.verify(key, &bytes).map(|()| CachedPart::Block(bytes));
         match self.cache.get(key, is_prefetch, verify).await? {
             CachedPart::Block(bytes) => Ok(bytes),
             _ => Err(overlapping_parts()),
@@ -266,7 +344,7 @@ fn overlapping_parts() -> RemoteError {
 }
 
 fn block_key(prefix: &PartitionPrefix, segment: &Extent, block: &Block) -> PartKey {
-    (prefix.extent(segment), Some(block.position..block.position.saturating_add(block.bytes)))
+    (prefix.extent(segment), Some(block.range()))
 }
 
 /// Returns the first record of a block at or above `start` with a timestamp of at least `timestamp`.

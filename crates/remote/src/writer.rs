@@ -14,7 +14,8 @@ use chronik_meta::RemoteLog;
 use chronik_store::{ObjectStore, StoreError};
 
 use crate::error::RemoteError;
-use crate::format::{self, AbortedRange, Extent, Manifest, RemoteIndex, total_bytes};
+use crate::format::{self, AbortedRange, Extent, Manifest, RemoteIndex, SegmentLayout, total_bytes};
+use crate::manifests;
 use crate::names::PartitionPrefix;
 use crate::plan::{LocalLog, Step, TieringPolicy, upload_start};
 
@@ -32,6 +33,8 @@ pub struct LocalBatches {
     pub parts: Vec<Bytes>,
     /// The aborted transactions with records among them.
     pub aborted: Vec<AbortedRange>,
+    /// A value that changes with each compaction of the log.
+    pub compaction: (i64, i64),
 }
 
 /// A partition, as seen by its leader in one epoch.
@@ -87,19 +90,12 @@ impl RemoteWriter {
             return partition.commit(next).await.map_err(RemoteError::Local);
         }
         let mut sweeps = std::mem::replace(&mut self.may_have_orphans, true);
-        let Manifest { extents, previous: obsolete, .. } = match before.manifest {
-            0 => Manifest::default(),
-            number => match self.load(number).await {
-                // Discarding all records is the remedy for a lost manifest. The sweep finds their objects.
-                Err(RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Unreadable { .. })
-                    if before.start >= before.end =>
-                {
-                    sweeps = true;
-                    Manifest::default()
-                }
-                loaded => loaded?,
-            },
-        };
+        let is_foreign = self.prefix.of(&before) != self.prefix;
+        // A rewrite replaces all segments. The sweep finds the old ones.
+        let previous = if step == Step::Rewrite { None } else { self.committed(&before).await? };
+        sweeps |= previous.is_none() || is_foreign;
+        let previous = previous.unwrap_or_default();
+        let obsolete = previous.previous;
         let mut manifest = Manifest {
             number: before.manifest + 1,
             previous: before.manifest,
@@ -108,16 +104,26 @@ impl RemoteWriter {
             start: before.start,
             end: before.end,
             end_epoch: before.end_epoch,
-            extents,
+            ..previous
         };
         let mut garbage = Vec::new();
-        if step == Step::Trim {
-            garbage = self.trim(&mut manifest, policy, local, wall_ms).await?;
-        } else {
-            let from = upload_start(Some(&before), local.start);
-            let read = partition.read(from, local.stable, policy.segment_bytes).await;
-            self.append(&mut manifest, from, read.map_err(RemoteError::Local)?, wall_ms).await?;
-            self.pack(&mut manifest).await?;
+        match step {
+            Step::Trim => garbage = self.trim(&mut manifest, policy, local, wall_ms).await?,
+            Step::Rewrite => {
+                manifest.compacted_end = before.recovery_offset;
+                self.rewrite(partition, &mut manifest, (policy, local), wall_ms).await?;
+            }
+            Step::Upload | Step::Commit(_) => {
+                let from = upload_start(Some(&before), local.start);
+                let read = partition.read(from, local.stable, policy.segment_bytes).await;
+                let read = read.map_err(RemoteError::Local)?;
+                if read.parts.is_empty() && policy.is_compacted {
+                    // Compaction has removed the last records.
+                    (manifest.end, manifest.end_epoch) = (local.stable, -1);
+                } else {
+                    self.append(&mut manifest, from, read, wall_ms).await?;
+                }
+            }
         }
         while let Some(found) = self.create(&manifest).await? {
             sweeps = true;
@@ -135,7 +141,10 @@ impl RemoteWriter {
         }
         // DeleteRecords may have moved the start meanwhile.
         let now = partition.remote().filter(|now| now.manifest == before.manifest).unwrap_or(before);
-        partition.commit(manifest.committed_after(&now)).await.map_err(RemoteError::Local)?;
+        partition
+            .commit(manifest.committed_after(&now, self.prefix.cluster))
+            .await
+            .map_err(RemoteError::Local)?;
         if sweeps {
             garbage = self.find_orphans(&manifest).await?;
         } else if obsolete > 0 {
@@ -154,7 +163,7 @@ impl RemoteWriter {
     /// # Errors
     /// A request failed. The call can be repeated.
     pub async fn delete_orphans(&mut self, committed: &RemoteLog) -> Result<(), RemoteError> {
-        if self.may_have_orphans && committed.manifest > 0 {
+        if self.may_have_orphans && committed.manifest > 0 && self.prefix.of(committed) == self.prefix {
             let orphans = self.find_orphans(&self.load(committed.manifest).await?).await?;
             self.store.delete(orphans).await?;
             self.may_have_orphans = false;
@@ -163,17 +172,61 @@ impl RemoteWriter {
     }
 
     async fn load(&self, number: u64) -> Result<Manifest, RemoteError> {
-        let key = self.prefix.manifest(number);
-        let manifest: Manifest = format::decode(&key, &self.store.get(key.clone(), None).await?, None)?;
-        if manifest.number != number {
-            return Err(RemoteError::unreadable(&key, format!("it has the number {}", manifest.number)));
-        }
-        Ok(manifest)
+        manifests::load(&*self.store, &self.prefix, number).await
     }
 
     async fn load_page(&self, page: &Extent) -> Result<Vec<Extent>, RemoteError> {
-        let key = self.prefix.extent(page);
-        format::decode_page(&key, &self.store.get(key.clone(), None).await?, page)
+        manifests::load_page(&*self.store, &self.prefix, page).await
+    }
+
+    /// Loads the committed manifest. After `chronik cluster new-id`, it is the former cluster's.
+    async fn committed(&self, remote: &RemoteLog) -> Result<Option<Manifest>, RemoteError> {
+        let inherit = async || {
+            let mut manifest = manifests::load_foreign(&*self.store, &self.prefix, remote).await?;
+            manifests::truncate(&*self.store, &self.prefix, &mut manifest, (remote.end, false)).await?;
+            Ok(manifest)
+        };
+        let loaded = match remote.manifest {
+            0 => return Ok(None),
+            number if self.prefix.of(remote) == self.prefix => self.load(number).await,
+            _ => inherit().await,
+        };
+        match loaded {
+            // Discarding all records is the remedy for a lost manifest.
+            Err(RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Unreadable { .. })
+                if remote.start >= remote.end =>
+            {
+                Ok(None)
+            }
+            loaded => loaded.map(Some),
+        }
+    }
+
+    /// Uploads the whole compacted log into an empty manifest.
+    async fn rewrite(
+        &self,
+        partition: &impl LedPartition,
+        manifest: &mut Manifest,
+        (policy, local): (&TieringPolicy, &LocalLog),
+        wall_ms: i64,
+    ) -> Result<(), RemoteError> {
+        (manifest.start, manifest.end) = (local.start, local.start);
+        let mut compaction = None;
+        while manifest.end < local.stable {
+            let from = manifest.end;
+            let read = partition.read(from, local.stable, policy.segment_bytes).await;
+            let read = read.map_err(RemoteError::Local)?;
+            // Otherwise the copy could have a value, but not the tombstone that deleted it.
+            if *compaction.get_or_insert(read.compaction) != read.compaction {
+                return Err(RemoteError::Local("the log was compacted during its upload".to_owned()));
+            }
+            if read.parts.is_empty() {
+                (manifest.end, manifest.end_epoch) = (local.stable, -1);
+            } else {
+                self.append(manifest, from, read, wall_ms).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Creates a manifest. Returns the existing one if its number is taken.
@@ -191,12 +244,12 @@ impl RemoteWriter {
         &self,
         manifest: &mut Manifest,
         from: i64,
-        LocalBatches { mut parts, aborted }: LocalBatches,
+        LocalBatches { mut parts, aborted, .. }: LocalBatches,
         wall_ms: i64,
     ) -> Result<(), RemoteError> {
         let checked = parts.clone();
         let divided = tokio::task::spawn_blocking(move || format::divide(&checked, BLOCK_BYTES.get() as u64));
-        let (blocks, end_epoch) = divided
+        let SegmentLayout { blocks, end_epoch, transactional_end } = divided
             .await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|what| RemoteError::Local(format!("the local log is corrupt: {what}")))?;
@@ -216,6 +269,7 @@ impl RemoteWriter {
             index_bytes: index.len() as u64,
             max_timestamp,
             retention_timestamp: if max_timestamp < 0 { wall_ms } else { max_timestamp },
+            origin: None,
         };
         parts.push(index);
         self.store.create(self.prefix.extent(&segment), parts).await?;
@@ -224,14 +278,17 @@ impl RemoteWriter {
         }
         (manifest.end, manifest.end_epoch) = (segment.end, end_epoch);
         manifest.extents.push(segment);
-        Ok(())
+        manifest.segments = manifest.segments.saturating_add(1);
+        manifest.transactional_end = manifest.transactional_end.max(transactional_end);
+        self.pack(manifest).await
     }
 
-    /// Moves the last extents into a page while enough of them have the same level. The first extent stays.
+    /// Moves the last extents into a page while enough of them have the same level. The first extent stays, and so do
+    /// inherited ones.
     async fn pack(&self, manifest: &mut Manifest) -> Result<(), RemoteError> {
         while let Some(at) = manifest.extents.len().checked_sub(PAGE_EXTENTS.get()).filter(|at| *at > 0)
             && let Some(listed @ [first, .., last]) = manifest.extents.get(at..)
-            && listed.iter().all(|extent| extent.level == last.level)
+            && listed.iter().all(|extent| extent.level == last.level && extent.origin.is_none())
         {
             let (bytes, crc) = format::encode(&listed);
             let largest = |of: fn(&Extent) -> i64| listed.iter().map(of).fold(-1, i64::max);
@@ -246,6 +303,7 @@ impl RemoteWriter {
                 index_bytes: 0,
                 max_timestamp: largest(|extent| extent.max_timestamp),
                 retention_timestamp: largest(|extent| extent.retention_timestamp),
+                origin: None,
             };
             self.store.create(self.prefix.extent(&page), vec![bytes]).await?;
             manifest.extents.truncate(at);
@@ -254,7 +312,8 @@ impl RemoteWriter {
         Ok(())
     }
 
-    /// Removes the deleted and expired segments from the manifest. Returns the keys that it no longer lists.
+    /// Removes the deleted and expired segments from the manifest. Returns this cluster's keys that it no
+    /// longer lists.
     async fn trim(
         &self,
         manifest: &mut Manifest,
@@ -279,24 +338,29 @@ impl RemoteWriter {
                 if !is_deleted {
                     manifest.start = first.end;
                 }
+                manifest.segments = manifest.segments.saturating_sub(1);
             }
-            garbage.push(self.prefix.extent(&first));
+            if first.origin.is_none() {
+                garbage.push(self.prefix.extent(&first));
+            }
         }
         manifest.extents = extents.into();
+        let start = manifest.start;
+        manifest.aborted.retain(|transaction| transaction.marker > start);
         Ok(garbage)
     }
 
     /// Returns the objects that neither the committed `manifest` nor any later one lists.
     async fn find_orphans(&self, manifest: &Manifest) -> Result<Vec<String>, RemoteError> {
         let is_committed = |key: &String| self.prefix.number_of(key).is_some_and(|n| n <= manifest.number);
-        let all = self.store.list(self.prefix.0.clone()).await?;
+        let all = self.store.list(self.prefix.directory(), None).await?;
         let mut orphans: HashSet<String> = all.into_iter().filter(is_committed).collect();
         orphans.remove(&self.prefix.manifest(manifest.number));
         orphans.remove(&self.prefix.manifest(manifest.previous));
         let mut unvisited = manifest.extents.clone();
         while let Some(extent) = unvisited.pop() {
             orphans.remove(&self.prefix.extent(&extent));
-            if extent.is_page() {
+            if extent.is_page() && extent.origin.is_none() {
                 unvisited.extend(self.load_page(&extent).await?);
             }
         }
@@ -309,7 +373,7 @@ impl RemoteWriter {
 /// # Errors
 /// A request failed. The call can be repeated.
 pub async fn delete_partition(store: &dyn ObjectStore, prefix: &PartitionPrefix) -> Result<(), RemoteError> {
-    let mut keys = store.list(prefix.0.clone()).await?;
+    let mut keys = store.list(prefix.directory(), None).await?;
     keys.retain(|key| prefix.number_of(key).is_some());
     for some in keys.chunks(TRIMMED_MAX.get()) {
         store.delete(some.to_vec()).await?;

@@ -18,6 +18,7 @@ mod find;
 mod lag;
 mod problem;
 mod promote;
+mod remote;
 mod stop;
 mod storage;
 mod text;
@@ -31,6 +32,10 @@ pub use cluster::{
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
+pub use remote::{
+    DamagedObject, RecoveryPointStatus, RemoteNodeStatus, RemoteStatus, RemoteUsage, RestoreRequest,
+    RestoreResponse, RestoredPartition, RestoredRecords, VerifyPosition, VerifyRequest, VerifyResponse,
+};
 pub use stop::StopCheck;
 pub use storage::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};

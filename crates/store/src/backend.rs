@@ -72,12 +72,21 @@ impl ObjectStore for Backend {
             if range.as_ref().is_some_and(|range| range.start == range.end) {
                 return Ok(Bytes::new());
             }
-            let response = this.request(&operation, range.clone()).await?;
+            let response = match (this.request(&operation, range.clone()).await, &range) {
+                // Each store has its own error for a range that starts beyond the end.
+                (Err(error @ StoreError::Failed(_)), Some(range))
+                    if error.to_string().to_lowercase().contains("range") =>
+                {
+                    let head = GetOptions { head: true, ..GetOptions::default() };
+                    let found = operation.run(0, this.store.get_opts(&this.path(&operation)?, head)).await?;
+                    let is_truncated = found.is_ok_and(|found| found.meta.size < range.end);
+                    return Err(if is_truncated { StoreError::Truncated(key.clone()) } else { error });
+                }
+                (response, _) => response?,
+            };
             let size = response.meta.size;
             match range {
-                Some(range) if range != response.range => {
-                    Err(operation.failed(&format!("the range {range:?} exceeds its {size} bytes")))
-                }
+                Some(range) if range != response.range => Err(StoreError::Truncated(key.clone())),
                 None if size > MAX_WHOLE_BYTES => {
                     Err(operation.failed(&format!("it has {size} bytes, and the limit is {MAX_WHOLE_BYTES}")))
                 }
@@ -108,11 +117,17 @@ impl ObjectStore for Backend {
         })
     }
 
-    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>> {
+    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>> {
         let this = self.clone();
         Box::pin(async move {
             let operation = Operation::start("list", &directory);
-            let mut objects = this.store.list(Some(&this.path(&operation)?));
+            let path = this.path(&operation)?;
+            let mut objects = match after {
+                Some(after) => {
+                    this.store.list_with_offset(Some(&path), &this.path(&Operation::start("list", &after))?)
+                }
+                None => this.store.list(Some(&path)),
+            };
             let mut keys = Vec::new();
             while let Some(object) =
                 operation.run(keys.len() as u64 * BYTES_PER_LISTED_KEY, objects.next()).await?

@@ -14,6 +14,9 @@ pub enum StoreError {
     /// An object with this key and different content exists.
     #[error("object {0} already exists with different content")]
     Exists(String),
+    /// The object ends before the requested range does.
+    #[error("object {0} is truncated")]
+    Truncated(String),
     /// Any other failure. A write may still have taken effect.
     #[error("{0}")]
     Failed(String),
@@ -31,5 +34,6 @@ pub trait ObjectStore: Send + Sync {
     fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>>;
 
     /// Returns the keys at any depth below `directory`, which has no trailing `/`, in no particular order.
-    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>>;
+    /// With `after`, only keys that sort after that one are listed.
+    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>>;
 }

@@ -37,14 +37,14 @@ async fn check_contract(store: &dyn ObjectStore) {
         store.create(key.clone(), vec![]).await.unwrap();
         assert_eq!(store.get(key.clone(), None).await.unwrap(), "");
     }
-    let mut listed = store.list("topic".into()).await.unwrap();
+    let mut listed = store.list("topic".into(), None).await.unwrap();
     listed.sort();
     assert_eq!(listed, keys[..2]);
-    assert_eq!(store.list("missing".into()).await, Ok(vec![]));
+    assert_eq!(store.list("missing".into(), None).await, Ok(vec![]));
     keys.insert(0, "missing/object".to_owned());
     store.delete(keys).await.unwrap();
     store.delete(vec![]).await.unwrap();
-    assert_eq!(store.list(String::new()).await, Ok(vec![]));
+    assert_eq!(store.list(String::new(), None).await, Ok(vec![]));
 }
 
 #[tokio::test]

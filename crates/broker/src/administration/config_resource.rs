@@ -16,7 +16,7 @@ use chronik_quorum::is_in_maintenance;
 use super::Administration;
 use crate::client_metrics::Subscription;
 use crate::refusal::RequestError;
-use crate::topic_names::is_internal;
+use crate::topic_names::{TRANSACTIONS_TOPIC, is_tiered};
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -63,10 +63,9 @@ fn check_size(name: &str, configs: &Configs, max: usize) -> Result<(), RequestEr
     Err(RequestError::new(ErrorCode::PolicyViolation, message))
 }
 
-/// Rejects tiered storage for internal topics, whose coordinators load them from the local log. `configs` are in their
-/// stored form.
+/// Rejects tiered storage for the transaction state, which a restore does not use. `configs` are in their stored form.
 pub(crate) fn check_remote_storage(topic: &str, configs: &Configs) -> Result<(), RequestError> {
-    if is_internal(topic) && configs.get("remote.storage.enable").is_some_and(|value| value == "true") {
+    if topic == TRANSACTIONS_TOPIC && is_tiered(topic, configs) {
         let message = format!(
             "The internal topic {topic} cannot use tiered storage: remove remote.storage.enable=true."
         );

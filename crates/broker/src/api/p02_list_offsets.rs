@@ -207,7 +207,8 @@ fn look_up(
         EARLIEST | EARLIEST_LOCAL => {
             let (local, epoch) = partition.log.log_start();
             let first = partition.log_start();
-            let start = if requested.timestamp == EARLIEST { first } else { first.max(local) };
+            let start =
+                if requested.timestamp == EARLIEST { first } else { first.max(partition.local_start()) };
             // Only the object store has the epoch of a remote offset.
             Ok(at(start, epoch.filter(|_| start == local).unwrap_or(-1)))
         }
@@ -216,8 +217,7 @@ fn look_up(
             Ok(remote.map_or(nothing, |remote| at(remote.end - 1, remote.end_epoch)))
         }
         EARLIEST_PENDING_UPLOAD if partition.settings().tiering.is_enabled => {
-            let from =
-                chronik_remote::upload_start(partition.remote().as_ref(), partition.log.log_start_offset());
+            let from = chronik_remote::upload_start(partition.remote().as_ref(), partition.local_start());
             Ok(at(from, -1))
         }
         EARLIEST_PENDING_UPLOAD => Ok(nothing),

@@ -191,7 +191,7 @@ fn delete(
     requested: &DeleteRecordsPartition,
 ) -> Result<(i64, i64), ErrorCode> {
     let cleanup = partition.settings().log_options.cleanup;
-    if cleanup.compact && !cleanup.delete {
+    if (cleanup.compact && !cleanup.delete) || partition.is_mirror() {
         return Err(ErrorCode::PolicyViolation);
     }
     let end = partition.high_watermark();

@@ -104,9 +104,9 @@ fn end_of_epoch(
         (-1, -1)
     } else if epoch == partition.leader_epoch() {
         // The log records an epoch only with its first record, but the leader is already in it.
-        (epoch, partition.log.log_end_offset())
+        (epoch, partition.log_end())
     } else {
         let found = partition.log.end_offset_for_epoch(epoch);
-        found.unwrap_or((epoch, partition.log.log_start_offset()))
+        found.unwrap_or((epoch, partition.local_start()))
     })
 }

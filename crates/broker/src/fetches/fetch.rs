@@ -401,7 +401,7 @@ impl Fetch {
             data.diverging_epoch = diverging;
             return data.into();
         }
-        let beyond = params.fetch_offset > partition.log.log_end_offset();
+        let beyond = params.fetch_offset > partition.log_end();
         if beyond && !partition.is_leader() {
             // The leader may have the offset. Either this replica gets it soon, or the consumer switches to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
@@ -521,7 +521,7 @@ fn diverging(partition: &Partition, params: &FetchParams) -> Option<EpochEndOffs
     let (epoch, end_offset) = if last_epoch == partition.leader_epoch() {
         // A follower's log records an epoch only with its first record. Some clients send the leader's epoch regardless
         // of their last record's.
-        (last_epoch, partition.log.log_end_offset())
+        (last_epoch, partition.log_end())
     } else {
         partition.log.end_offset_for_epoch(last_epoch)?
     };

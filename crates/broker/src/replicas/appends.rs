@@ -89,6 +89,9 @@ pub(crate) enum PartitionAppendError {
          partition, regardless of max.message.bytes; send smaller batches"
     )]
     TooLargeToReplicate(usize),
+    /// The partition is a mirror.
+    #[error("this topic is a read-only mirror: write to the cluster that this one follows")]
+    Mirror,
     /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
@@ -104,6 +107,7 @@ impl PartitionAppendError {
                 ErrorCode::NotLeaderOrFollower
             }
             PartitionAppendError::TooLargeToReplicate(_) => ErrorCode::MessageTooLarge,
+            PartitionAppendError::Mirror => ErrorCode::InvalidTopicException,
             PartitionAppendError::Log(error) => error.error_code(),
         }
     }
@@ -214,6 +218,11 @@ impl Partition {
         share: ProduceShare,
         time: AppendTime,
     ) -> Result<Option<LogAppendInfo>, PartitionAppendError> {
+        if self.is_mirror() {
+            // It has rejected all of the transaction's records.
+            share.settle_now(ErrorCode::None);
+            return Ok(None);
+        }
         self.append_with(Bytes::new(), Acks::All, None, share, time, |log, _, epoch| {
             let appended = log.append_marker(
                 marker.producer_id,
@@ -260,6 +269,7 @@ impl Partition {
         // queued.
         let mut state = self.lock_for_log();
         let led = match &mut state.role {
+            _ if self.is_mirror() => Err(PartitionAppendError::Mirror),
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
                 // This includes `acks=1`: the record would be truncated when this node learns of its successor.
                 if time.is_isolated && leader.is_stalled(time.now_ms) {

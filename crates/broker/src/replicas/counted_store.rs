@@ -10,6 +10,8 @@ use prometheus_client::metrics::counter::Counter;
 
 pub(super) struct CountedStore {
     store: Arc<dyn ObjectStore>,
+    /// Whether the node is a read replica, which must never change the bucket.
+    is_read_only: bool,
     creates: Counter,
     gets: Counter,
     deletes: Counter,
@@ -17,19 +19,27 @@ pub(super) struct CountedStore {
 }
 
 impl CountedStore {
-    pub(super) fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
+    pub(super) fn new(store: Arc<dyn ObjectStore>, is_read_only: bool) -> Arc<Self> {
         let [creates, gets, deletes, lists] = Default::default();
-        Arc::new(Self { store, creates, gets, deletes, lists })
+        Arc::new(Self { store, is_read_only, creates, gets, deletes, lists })
     }
 
-    pub(super) fn counts(&self) -> [([&'static str; 1], f64); 4] {
+    pub(super) fn counts(&self) -> [(&'static str, u64); 4] {
         [("create", &self.creates), ("get", &self.gets), ("delete", &self.deletes), ("list", &self.lists)]
-            .map(|(operation, count)| ([operation], count.get() as f64))
+            .map(|(operation, count)| (operation, count.get()))
     }
+}
+
+fn rejected() -> BoxFuture<Result<(), StoreError>> {
+    let error = "this node is a read replica (remote.storage.follow), and does not write to the object store";
+    Box::pin(std::future::ready(Err(StoreError::Failed(error.to_owned()))))
 }
 
 impl ObjectStore for CountedStore {
     fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>> {
+        if self.is_read_only {
+            return rejected();
+        }
         self.creates.inc();
         self.store.create(key, parts)
     }
@@ -40,12 +50,15 @@ impl ObjectStore for CountedStore {
     }
 
     fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>> {
+        if self.is_read_only {
+            return rejected();
+        }
         self.deletes.inc();
         self.store.delete(keys)
     }
 
-    fn list(&self, directory: String) -> BoxFuture<Result<Vec<String>, StoreError>> {
+    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>> {
         self.lists.inc();
-        self.store.list(directory)
+        self.store.list(directory, after)
     }
 }

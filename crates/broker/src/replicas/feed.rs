@@ -283,7 +283,7 @@ impl Feed {
     /// Returns whether the high watermark or the log start offset has moved since it was last sent.
     pub(super) fn owes_marks(&self, key: PartitionKey) -> bool {
         self.state.lock().followed.get(&key).is_some_and(|one| {
-            one.high_watermark < one.partition.high_watermark()
+            one.high_watermark < one.partition.log.high_watermark()
                 || one.log_start < one.partition.log.log_start_offset()
         })
     }
@@ -297,7 +297,7 @@ impl Feed {
         may_log: impl Fn() -> Option<u64>,
     ) -> FeedTurn {
         let partition = &one.partition;
-        let high_watermark = partition.high_watermark();
+        let high_watermark = partition.log.high_watermark();
         let log_start = partition.log.log_start_offset();
         let end = partition.log.written_offset();
         // Check this after reading the offsets: a successor's offsets do not apply to records from this leader.

@@ -413,7 +413,7 @@ impl Partition {
         // Readers must never see the log start offset above the high watermark.
         self.publish(role);
         let ReplicaRole::Follower(follower) = role else { return Ok(()) };
-        let log_start = follower.leader_log_start().min(self.high_watermark());
+        let log_start = follower.leader_log_start().min(self.log.high_watermark());
         if log_start <= self.log.log_start_offset() {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
 use chronik_log::{DirChoice, LogError, PartitionKey};
-use chronik_meta::{Image, TopicChange};
+use chronik_meta::{Image, RemoteLog, TopicChange};
 use chronik_protocol::Str;
 
 use super::Replicas;
@@ -86,7 +86,7 @@ impl Replicas {
         let dynamic = self.settings.now();
         // Elections assume that leaders commit with at least as many replicas as the metadata requires.
         let agreed = self.metadata.image().min_in_sync(topic);
-        TopicSettings::new(&topic.configs, &dynamic.settings, &dynamic.config, agreed)
+        TopicSettings::new(&topic.name, &topic.configs, &dynamic.settings, &dynamic.config, agreed)
     }
 
     /// Returns the inputs of replica roles other than the metadata.
@@ -256,31 +256,47 @@ impl Replicas {
         }
     }
 
-    /// Completes a failed truncation before this node leads the partition. Retries until it succeeds or another node
-    /// leads.
+    /// Completes a failed truncation, or brings the log up to the remote one, before this node leads the partition.
+    /// Retries until it succeeds or another node leads.
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
-        self.runtime.spawn_blocking(move || {
-            let (end, uploaded) = (partition.log.log_end_offset(), partition.uploaded_end());
-            let done = if end < uploaded {
-                tracing::warn!(topic = %partition.topic, partition = partition.index, from = end, to = uploaded, "restarting the local log at the end of the remote log");
+        self.runtime.spawn(async move {
+            let snapshot = partition.missing_snapshot();
+            let _turn = match snapshot {
+                Some(_) => replicas.downloads.clone().acquire_owned().await.ok(),
+                None => None,
+            };
+            let _ = tokio::task::spawn_blocking(move || replicas.prepare_log(&partition, snapshot)).await;
+        });
+    }
+
+    fn prepare_log(self: &Arc<Self>, partition: &Arc<Partition>, snapshot: Option<RemoteLog>) {
+        let (end, uploaded) = (partition.log_end(), partition.uploaded_end());
+        let done = match snapshot {
+            Some(snapshot) => self.download_snapshot(partition, &snapshot),
+            None if end < uploaded => {
+                if end > 0 {
+                    tracing::warn!(topic = %partition.topic, partition = partition.index, from = end, to = uploaded, "restarting the local log at the end of the remote log");
+                }
                 partition.log.reset_to(uploaded)
-            } else {
-                partition.log.truncate_to(end)
-            };
-            let Err(error) = done else {
-                return replicas.finish_truncation(&partition);
-            };
-            let what = "failed to truncate the log before becoming leader; retrying";
-            replicas.following.log_failure(&replicas, &partition, replicas.node.id, what, &error);
-            let weak = Arc::downgrade(&replicas);
-            replicas.later(TRUNCATE_RETRY, move || {
-                // This may block on the metadata.
-                tokio::task::spawn_blocking(move || {
-                    if let Some(replicas) = weak.upgrade() {
-                        replicas.finish_truncation(&partition);
-                    }
-                });
+            }
+            None => partition.log.truncate_to(partition.log.log_end_offset()),
+        };
+        let Err(error) = done else {
+            return self.finish_truncation(partition);
+        };
+        let what = match snapshot {
+            Some(_) => "failed to download the compacted log before becoming leader; retrying",
+            None => "failed to truncate the log before becoming leader; retrying",
+        };
+        self.following.log_failure(self, partition, self.node.id, what, &error);
+        let (weak, partition) = (Arc::downgrade(self), partition.clone());
+        self.later(TRUNCATE_RETRY, move || {
+            // This may block on the metadata.
+            tokio::task::spawn_blocking(move || {
+                if let Some(replicas) = weak.upgrade() {
+                    replicas.finish_truncation(&partition);
+                }
             });
         });
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId};
+use chronik_meta::RemoteLogKind;
 use chronik_peer::InboundLink;
 use chronik_replica::{
     FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
@@ -53,8 +54,8 @@ pub(super) fn on_subscribe(
                 };
                 let start = partition.log.log_start_offset();
                 // A replica that starts from nothing copies only what is not uploaded yet (KIP-1023).
-                let uploaded =
-                    partition.remote().map_or(0, |remote| remote.end).min(partition.log.log_end_offset());
+                let tier = partition.remote().filter(|remote| remote.kind == RemoteLogKind::Tier);
+                let uploaded = tier.map_or(0, |remote| remote.end).min(partition.log.log_end_offset());
                 let is_new = subscription.log_end == 0 || subscription.log_end < start;
                 let skips = is_new && uploaded > start && partition.led_epoch() == Some(subscription.epoch);
                 if skips && partition.settings().tiering.is_enabled {

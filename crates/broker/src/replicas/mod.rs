@@ -12,6 +12,7 @@ mod counted_store;
 mod counters;
 mod current_log;
 mod diverged;
+mod download;
 mod feed;
 mod fetch_wait;
 mod follow;
@@ -37,6 +38,7 @@ mod stages;
 mod storage;
 mod tail;
 mod throttle;
+mod tiered_store;
 mod tiering;
 mod topics;
 mod waits;
@@ -91,8 +93,10 @@ pub(crate) use partition::Partition;
 pub(crate) use partition_tests::World;
 pub(crate) use produce_wait::{ProduceCompletion, ProduceShare, ProduceWait, Wakers};
 pub(crate) use reader::{KEPT_READS_MAX, LogReader};
+pub(crate) use remote::prefix_of;
 pub use stages::STAGES;
 pub(crate) use stages::Stages;
+pub(crate) use tiered_store::TieredStore;
 pub(crate) use tiering::Tiering;
 pub(crate) use topics::{Topic, TopicRegistry};
 
@@ -104,7 +108,9 @@ pub struct Replicas {
     follower_reader: Arc<LogReader>,
     remote_reads: Arc<RemoteReads>,
     /// `None` without `remote.storage.url`.
-    tiering: Option<Tiering>,
+    pub(crate) tiering: Option<Tiering>,
+    downloads: Arc<tokio::sync::Semaphore>,
+    download_failure: Mutex<Option<(String, Weak<Partition>)>>,
     pub(crate) log: LogDirs,
     storage: Arc<Storage>,
     node: Arc<Node>,
@@ -205,7 +211,7 @@ impl Replicas {
         let is_replaying = metadata.quorum().is_repairing()
             || metadata.image().offset() == 0
                 && !(opened.log.partitions().is_empty() && opened.log.absent().is_empty());
-        let reader = tiering.as_ref().map(|tiering| tiering.reader(&settings.fixed));
+        let reader = tiering.as_ref().map(|tiering| tiering.store.reader.clone());
         let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
@@ -215,6 +221,8 @@ impl Replicas {
             consumer_reader: LogReader::for_consumers(remote_reads.clone()),
             remote_reads,
             tiering,
+            downloads: Arc::new(tokio::sync::Semaphore::new(download::DOWNLOADS_MAX)),
+            download_failure: Mutex::default(),
             follower_reader: LogReader::for_followers(),
             storage: opened.storage,
             balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
@@ -250,7 +258,7 @@ impl Replicas {
         self.runtime.spawn(AbsentReplicas::run(Arc::downgrade(self)));
         self.runtime.spawn(Moves::run(Arc::downgrade(self)));
         self.runtime.spawn(Tiering::run(Arc::downgrade(self)));
-        self.runtime.spawn(Tiering::maintain(Arc::downgrade(self)));
+        self.runtime.spawn(TieredStore::maintain(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());

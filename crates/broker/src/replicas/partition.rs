@@ -40,6 +40,8 @@ pub(crate) struct Partition {
     /// See [`Partition::remote`]. The flag spares other partitions the lock.
     pub(super) remote: Mutex<Option<Box<chronik_meta::RemoteLog>>>,
     pub(super) has_remote: AtomicBool,
+    /// The end of the remote log if the partition is a mirror, whose local log stays empty; otherwise -1.
+    pub(super) mirrored_end: AtomicI64,
     pub(super) role: Mutex<RoleState>,
     /// Signals the end of a switch to another log directory.
     pub(super) switched: Condvar,
@@ -84,6 +86,7 @@ impl Partition {
             settings: RwLock::new(settings),
             remote: Mutex::default(),
             has_remote: AtomicBool::new(false),
+            mirrored_end: AtomicI64::new(-1),
             role: Mutex::default(),
             switched: Condvar::new(),
             moved_to: AtomicI64::new(i64::MAX),
@@ -140,10 +143,10 @@ impl Partition {
         wakers: &mut Wakers,
         change: impl FnOnce(&mut RoleState, &mut Wakers) -> T,
     ) -> (T, bool) {
-        let before = self.high_watermark();
+        let before = self.log.high_watermark();
         let outcome = change(&mut state, wakers);
         self.publish(&state.role);
-        let advanced = self.high_watermark() > before;
+        let advanced = self.log.high_watermark() > before;
         drop(state);
         if advanced {
             self.watchers.fire(wakers);
@@ -179,13 +182,18 @@ impl Partition {
 
     /// Returns the high watermark, below which consumers read.
     pub(crate) fn high_watermark(&self) -> i64 {
-        self.log.high_watermark()
+        self.log.high_watermark().max(self.mirrored_end())
+    }
+
+    /// Returns the log end offset that clients see.
+    pub(crate) fn log_end(&self) -> i64 {
+        self.log.log_end_offset().max(self.mirrored_end())
     }
 
     /// Returns the last stable offset, below which no transaction is open. Without transactions it equals the high
     /// watermark.
     pub(crate) fn last_stable_offset(&self) -> i64 {
-        self.log.last_stable_offset()
+        self.log.last_stable_offset().max(self.mirrored_end())
     }
 
     /// Returns the high watermark for a "latest" lookup. A new leader does not know it until its followers have

@@ -111,7 +111,7 @@ pub(crate) struct World {
 const KEY: PartitionKey = PartitionKey { topic_id: Uuid([7; 16]), partition: 0 };
 
 fn settings(min_in_sync: usize) -> Arc<TopicSettings> {
-    TopicSettings::new(&Default::default(), &Settings::defaults(), &NodeConfig::default(), min_in_sync)
+    TopicSettings::new("t", &Default::default(), &Settings::defaults(), &NodeConfig::default(), min_in_sync)
 }
 
 fn batch() -> Bytes {

@@ -92,6 +92,9 @@ impl LogReader {
         request: &ReadRequest,
         wait: Option<&Arc<FetchWait>>,
     ) -> Option<ReadOutcome> {
+        if self.remote.is_some() && request.offset < partition.mirrored_end() {
+            return self.read_remote(partition, request, wait, partition.out_of_range(request.offset));
+        }
         match partition.log.try_read(request) {
             None => match self.read_cold(partition, request, wait)? {
                 Err(error @ ReadError::OutOfRange(_)) => self.read_remote(partition, request, wait, error),

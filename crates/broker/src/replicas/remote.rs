@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use chronik_base::{Chunk, Uuid};
 use chronik_log::{
-    AbortedTransaction, LogError, PartitionKey, ReadError, ReadOutcome, ReadPlan, ReadRequest,
-    TimestampAndOffset,
+    AbortedTransaction, LogError, OffsetOutOfRange, PartitionKey, ReadError, ReadOutcome, ReadPlan,
+    ReadRequest, TimestampAndOffset,
 };
-use chronik_meta::{Image, RemoteLog};
+use chronik_meta::{Image, RemoteLog, RemoteLogKind};
 use chronik_remote::{PartitionPrefix, RemoteError, RemoteRead, RemoteReader};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ const FAILURE_KEPT: Duration = Duration::from_secs(4);
 pub(super) const NOT_CONFIGURED: &str =
     "partitions have records in tiered storage, but this node has no remote.storage.url";
 
-pub(super) fn prefix_of(cluster: Uuid, key: PartitionKey) -> PartitionPrefix {
+pub(crate) fn prefix_of(cluster: Uuid, key: PartitionKey) -> PartitionPrefix {
     PartitionPrefix::new(cluster, key.topic_id, key.partition)
 }
 
@@ -52,27 +52,60 @@ impl Partition {
     pub(super) fn set_remote(&self, remote: Option<RemoteLog>) {
         *self.remote.lock() = remote.map(Box::new);
         self.has_remote.store(remote.is_some(), Ordering::Release);
+        let mirror = remote.filter(|remote| remote.kind == RemoteLogKind::Mirror);
+        self.mirrored_end.store(mirror.map_or(-1, |mirror| mirror.uploaded_end()), Ordering::Release);
         // Last, so that readers can find whatever local retention then deletes.
-        self.log.set_uploaded(self.uploaded_end());
+        self.log.set_uploaded(remote.map_or(0, |remote| match remote.kind {
+            // Compaction beyond the recovery point would remove values that a restore needs.
+            RemoteLogKind::Snapshot => remote.recovery_offset,
+            RemoteLogKind::Tier | RemoteLogKind::Mirror => remote.uploaded_end(),
+        }));
     }
 
     /// Returns the offset below which every record is uploaded or deleted.
     pub(super) fn uploaded_end(&self) -> i64 {
-        self.remote().map_or(0, |remote| remote.end.max(remote.start))
+        self.remote().map_or(0, |remote| remote.uploaded_end())
+    }
+
+    #[inline]
+    pub(super) fn mirrored_end(&self) -> i64 {
+        self.mirrored_end.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the partition is a read-only mirror of another cluster's.
+    #[inline]
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.mirrored_end() >= 0
+    }
+
+    /// Returns the offset from which records are read locally.
+    pub(crate) fn local_start(&self) -> i64 {
+        self.log.log_start_offset().max(self.mirrored_end())
+    }
+
+    #[cold]
+    pub(super) fn out_of_range(&self, offset: i64) -> ReadError {
+        ReadError::OutOfRange(OffsetOutOfRange {
+            offset,
+            log_start: self.log_start(),
+            log_end: self.log_end(),
+        })
     }
 
     /// Returns the first offset that clients can read.
     #[inline]
     pub(crate) fn log_start(&self) -> i64 {
         let local = self.log.log_start_offset();
-        self.remote().map_or(local, |remote| chronik_remote::log_start(&remote, local))
+        // Replicas do not read a snapshot, whose start follows theirs.
+        let remote = self.remote().filter(|remote| remote.kind != RemoteLogKind::Snapshot);
+        remote.map_or(local, |remote| chronik_remote::log_start(&remote, local))
     }
 
     /// Locates an offset that the local log rejected. Returns `None` if it is out of range.
     pub(super) fn locate_remote(&self, offset: i64) -> Option<Result<RemoteLocation, ReadError>> {
-        let local = self.log.log_start_offset();
+        let local = self.local_start();
         let remote = self.remote()?;
-        if offset >= local || offset < chronik_remote::log_start(&remote, local) {
+        if offset >= local || offset < self.log_start() {
             return None;
         }
         Some(match offset < remote.end {
@@ -108,7 +141,7 @@ impl RemoteReads {
         Arc::new(Self { reader, metadata, waiting: Mutex::default() })
     }
 
-    fn source(&self, key: PartitionKey) -> Result<(&RemoteReader, PartitionPrefix), LogError> {
+    pub(super) fn source(&self, key: PartitionKey) -> Result<(&RemoteReader, PartitionPrefix), LogError> {
         let reader = self.reader.as_ref().ok_or_else(|| LogError::Remote(NOT_CONFIGURED.to_owned()))?;
         Ok((reader, prefix_of(self.metadata.image().cluster_id(), key)))
     }
@@ -190,6 +223,11 @@ impl Replicas {
         for ((topic_id, partition), remote) in Image::changed_remote_logs(before, after) {
             if let Some(partition) = self.hosted(PartitionKey { topic_id, partition }) {
                 partition.set_remote(remote);
+                if partition.is_mirror() {
+                    let mut wakers = Wakers::default();
+                    partition.watchers.fire(&mut wakers);
+                    wakers.wake_all();
+                }
             }
         }
     }
@@ -198,6 +236,7 @@ impl Replicas {
     pub(crate) fn read_blocking(&self, partition: &Partition, request: ReadRequest) -> ReadOutcome {
         let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
         let local = match is_committed {
+            _ if offset < partition.mirrored_end() => Err(partition.out_of_range(offset)),
             true => partition.log.read_committed(offset, max_bytes, upper_bound, at_least_one),
             false => partition
                 .log
@@ -254,6 +293,6 @@ impl Replicas {
 
 /// Returns the remote log, if it has records that the local log lacks.
 fn only_remote(partition: &Partition) -> Option<RemoteLog> {
-    let local = partition.log.log_start_offset();
-    partition.remote().filter(|remote| remote.start < remote.end.min(local))
+    let (start, local) = (partition.log_start(), partition.local_start());
+    partition.remote().filter(|remote| start < remote.end.min(local))
 }

@@ -98,7 +98,7 @@ impl Partition {
             // A truncation failed, for example on a full disk. A leader could append nothing, and would serve records
             // that must still be truncated.
             // A log that ends before the remote one, after a lost disk or an unclean election, would reuse its offsets.
-            let is_ready = || self.log.prepare_to_lead() && self.log.log_end_offset() >= self.uploaded_end();
+            let is_ready = || self.log.prepare_to_lead() && self.log_end() >= self.uploaded_end();
             if now.leader == context.node && context.is_registered && !is_ready() {
                 if let ReplicaRole::Follower(follower) = &mut state.role {
                     // A late response from an earlier leader must not truncate the log once this node leads.
@@ -183,7 +183,7 @@ impl Partition {
         }
         self.keep_feeds(|_| None);
         // A log that was reset may start above the previously known high watermark.
-        let known = self.high_watermark().max(self.log.log_start_offset());
+        let known = self.log.high_watermark().max(self.log.log_start_offset());
         let log_end = self.log.log_end_offset();
         if !leads {
             self.failed_subscriptions.store(0, Ordering::Relaxed);

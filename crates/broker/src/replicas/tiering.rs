@@ -1,30 +1,28 @@
 //! Runs tiered storage for the partitions that this node leads. A partition has a task only while a step is due.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::NodeConfig;
 use chronik_log::{PartitionKey, ReadError};
-use chronik_meta::{Command, RemoteLog};
+use chronik_meta::{Command, RemoteLog, RemoteLogKind};
 use chronik_metrics::MetricsPage;
 use chronik_remote::{
-    AbortedRange, LedPartition, LocalBatches, LocalLog, RemoteError, RemoteReader, RemoteWriter, Step,
+    AbortedRange, LedPartition, LocalBatches, LocalLog, PartitionCut, RemoteError, RemoteWriter, Step,
     delete_partition, next_step, upload_start,
 };
-use chronik_store::{ObjectStore, ProbeError, StoreOptions};
+use chronik_status::RemoteUsage;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::Replicas;
-use super::counted_store::CountedStore;
 use super::partition::Partition;
 use super::remote::{NOT_CONFIGURED, prefix_of};
+use super::{Replicas, TieredStore};
 use crate::metric_families as families;
 use crate::util::chunks::join_chunks;
-use crate::util::random;
 
 /// The longest interval between checks for due steps.
 const TICK_MS: u64 = 500;
@@ -34,19 +32,23 @@ const WRITERS_MAX: usize = 4;
 const TURN_WAIT: Duration = Duration::from_secs(10);
 /// The delay after a failure doubles up to this.
 const BACKOFF_MAX_MS: u64 = 10_000;
-/// How long the start waits for the probe. An unavailable store must not stop local traffic.
-const PROBE_WAIT: Duration = Duration::from_secs(3);
 
 /// The node's object store, and the state of the partitions that write to it.
 pub(crate) struct Tiering {
-    store: Arc<CountedStore>,
-    /// Nothing is written before the store has passed the probe.
-    is_probed: AtomicBool,
+    pub(crate) store: TieredStore,
     turns: Semaphore,
     led: Mutex<HashMap<PartitionKey, LedRemoteLog>>,
-    /// The last failure of the probe, or of deleting a topic's objects.
-    problem: Mutex<Option<String>>,
+    /// Why recovery points are overdue, or a read replica cannot follow them.
+    pub(crate) recovery_problem: Mutex<Option<String>>,
     failure_lines: LogLimiter,
+}
+
+/// The end offset of a partition in a recovery point that is being written.
+#[derive(Clone, Copy)]
+struct PendingCut {
+    attempt: u64,
+    end: i64,
+    is_awaited: bool,
 }
 
 /// A tiered partition that this node leads.
@@ -59,6 +61,9 @@ struct LedRemoteLog {
     pending_since_ms: Option<u64>,
     pending_bytes: u64,
     remote_bytes: u64,
+    cut: Option<PendingCut>,
+    /// See [`LocalLog::recovery_offset`].
+    recovery_offset: i64,
     failure: Option<String>,
     backoff_ms: u64,
     retry_at_ms: u64,
@@ -66,106 +71,82 @@ struct LedRemoteLog {
 
 impl Tiering {
     /// Opens and probes the store, if `remote.storage.url` is set.
-    pub(crate) async fn open(config: &NodeConfig) -> Result<Option<Self>, String> {
-        let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
-        let store = chronik_store::open(&StoreOptions {
-            url,
-            endpoint: config.remote_storage_endpoint.clone(),
-            region: config.remote_storage_region.clone(),
-            credentials_file: config.remote_storage_credentials_file.clone(),
-            ca_file: config.remote_storage_ca_file.clone(),
-            instance_role: config.remote_storage_instance_role,
-        })?;
-        let tiering = Self {
-            store: CountedStore::new(store),
-            is_probed: AtomicBool::new(false),
+    pub(crate) async fn open(config: &NodeConfig, data_path: &Path) -> Result<Option<Self>, String> {
+        Ok(TieredStore::open(config, data_path).await?.map(|store| Self {
+            store,
             turns: Semaphore::new(WRITERS_MAX),
             led: Mutex::default(),
-            problem: Mutex::default(),
+            recovery_problem: Mutex::default(),
             failure_lines: LogLimiter::default(),
-        };
-        match tokio::time::timeout(PROBE_WAIT, tiering.probe()).await {
-            Ok(Ok(())) => return Ok(Some(tiering)),
-            Ok(Err(ProbeError::Unsuitable(why))) => return Err(why),
-            Ok(Err(ProbeError::Unavailable(_))) => {}
-            Err(_) => *tiering.problem.lock() = Some("the object store has not responded yet".to_owned()),
+        }))
+    }
+
+    /// Returns a partition's state for a recovery point, and whether it is about to be uploaded that far. In any case,
+    /// no segment will cross it.
+    pub(crate) fn cut(&self, partition: &Partition, epoch: i32, attempt: u64) -> (PartitionCut, bool) {
+        // Under this lock, no upload is planned beyond the high watermark that is read here.
+        let mut all = self.led.lock();
+        let (end, settings) = (partition.high_watermark(), partition.settings());
+        let uploads = settings.tiering.is_enabled && settings.tiering.copies;
+        let is_delayed = settings.copy_lag.0 != 0 && settings.copy_lag.1 != 0;
+        let is_awaited = uploads
+            && !is_delayed
+            && upload_start(partition.remote().as_ref(), partition.local_start()) < end;
+        if uploads {
+            let led = all.entry(partition.key()).or_insert_with(|| LedRemoteLog::new(epoch));
+            if led.epoch != epoch {
+                *led = LedRemoteLog::new(epoch);
+            }
+            led.cut = Some(PendingCut { attempt, end, is_awaited });
         }
-        let error = tiering.problem.lock().clone().unwrap_or_default();
-        tracing::warn!(%error, "the object store is unavailable; uploads wait for it");
-        Ok(Some(tiering))
+        drop(all);
+        let producers =
+            if partition.log.first_unstable_offset() < end { partition.log.producers() } else { Vec::new() };
+        let open = producers.iter().map(|producer| (producer.producer_id, producer.current_txn_start_offset));
+        let mut open: Vec<_> = open.filter(|(_, first)| (0..end).contains(first)).collect();
+        open.sort_unstable();
+        (PartitionCut { start: partition.log_start(), end, open }, is_awaited)
     }
 
-    async fn probe(&self) -> Result<(), ProbeError> {
-        let probed = chronik_store::probe(&*self.store, format!("probe-{}", random::uuid().to_hex())).await;
-        self.is_probed.store(probed.is_ok(), Ordering::Release);
-        *self.problem.lock() = probed.as_ref().err().map(ToString::to_string);
-        probed
+    /// Lets compaction proceed up to the cuts of a recovery point that is now in the store.
+    pub(crate) fn on_published(&self, attempt: u64) {
+        for led in self.led.lock().values_mut() {
+            if let Some(cut) = led.cut.filter(|cut| cut.attempt == attempt) {
+                led.recovery_offset = cut.end;
+            }
+        }
     }
 
-    pub(super) fn reader(&self, config: &NodeConfig) -> RemoteReader {
-        RemoteReader::new(self.store.clone(), config.remote_cache_bytes)
+    /// Returns the figures of a partition that this node leads.
+    pub(crate) fn usage(&self, partition: &Partition, now_ms: u64) -> RemoteUsage {
+        let remote = partition.remote().unwrap_or_default();
+        let pending =
+            self.led.lock().get(&partition.key()).map(|led| (led.pending_bytes, led.lag_ms(now_ms)));
+        let (pending_bytes, upload_lag_ms) = pending.unwrap_or_default();
+        RemoteUsage {
+            topic: partition.topic.to_string(),
+            partition: Some(partition.index),
+            local_bytes: partition.log.size(),
+            remote_bytes: remote.bytes,
+            segments: remote.segments,
+            pending_bytes,
+            upload_lag_ms,
+            uses_other_cluster: remote.inherited_end > 0 || partition.is_mirror(),
+        }
     }
 
     /// Starts the due steps of all partitions. Runs as long as the replicas exist.
     pub(super) async fn run(weak: Weak<Replicas>) {
         while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.node.is_closing()) {
-            let Some(tiering) = &replicas.tiering else { return };
+            let Some(tiering) = replicas.tiering.as_ref().filter(|tiering| !tiering.store.is_read_replica)
+            else {
+                return;
+            };
             tiering.start_due(&replicas);
             let tick = replicas.settings.fixed.remote_upload_interval_ms.min(TICK_MS);
             drop(replicas);
             tokio::time::sleep(Duration::from_millis(tick)).await;
         }
-    }
-
-    /// Repeats the probe until it passes. On the metadata leader, deletes the objects of deleted topics.
-    pub(super) async fn maintain(weak: Weak<Replicas>) {
-        let (mut clean_at, mut has_history) = (None, false);
-        while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.node.is_closing()) {
-            let Some(tiering) = &replicas.tiering else { return };
-            let offset = replicas.metadata.image().offset();
-            let is_probed = tiering.is_probed.load(Ordering::Acquire) || tiering.probe().await.is_ok();
-            has_history = has_history || (is_probed && tiering.finds_history(&replicas).await);
-            if has_history {
-                let is_due = replicas.metadata.controller() == replicas.node.id && clean_at != Some(offset);
-                let deleted = if is_due { tiering.delete_topics(&replicas).await } else { Ok(()) };
-                clean_at = if is_due && deleted.is_ok() { Some(offset) } else { clean_at };
-                *tiering.problem.lock() =
-                    deleted.err().map(|error| format!("deleting a topic's objects: {error}"));
-            }
-            drop(replicas);
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-
-    /// Checks that the store has a committed manifest, if there is any. With a wrong URL, deleting a topic would
-    /// succeed and leave its objects behind.
-    async fn finds_history(&self, replicas: &Replicas) -> bool {
-        let image = replicas.metadata.image();
-        let live = image
-            .remote_logs()
-            .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
-        let (Some(((topic_id, partition), remote)), Some(reader)) = (live, &replicas.remote_reads.reader)
-        else {
-            return true;
-        };
-        let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id, partition });
-        let Err(error) = reader.max_timestamp(&prefix, &remote).await else { return true };
-        *self.problem.lock() =
-            Some(format!("{error}; is remote.storage.url the one that the records were uploaded to?"));
-        false
-    }
-
-    async fn delete_topics(&self, replicas: &Replicas) -> Result<(), RemoteError> {
-        let image = replicas.metadata.image();
-        let deleted = image.remote_logs().filter(|((topic, _), _)| image.topic_by_id(topic).is_none());
-        for (topic, partition) in deleted.map(|(key, _)| key).collect::<Vec<_>>() {
-            let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id: topic, partition });
-            delete_partition(&*self.store, &prefix).await?;
-            let mut results =
-                replicas.metadata.commit(vec![Command::ForgetRemoteLog { topic, partition }]).await;
-            results.pop().transpose().map_err(|error| RemoteError::Local(error.to_string()))?;
-        }
-        Ok(())
     }
 
     fn start_due(&self, replicas: &Arc<Replicas>) {
@@ -176,13 +157,14 @@ impl Tiering {
             for partition in topic.partitions() {
                 let Some(epoch) = partition.led_epoch() else { continue };
                 let (policy, remote) = (partition.settings().tiering, partition.remote());
-                if !policy.is_enabled && remote.is_none() {
+                if (!policy.is_enabled
+                    && remote.is_none_or(|remote| remote.start >= remote.end && remote.bytes == 0))
+                    || partition.is_mirror()
+                {
                     continue;
                 }
                 let known = before.remove(&partition.key()).filter(|led| led.epoch == epoch);
-                let led = all
-                    .entry(partition.key())
-                    .or_insert(known.unwrap_or(LedRemoteLog { epoch, ..Default::default() }));
+                let led = all.entry(partition.key()).or_insert(known.unwrap_or(LedRemoteLog::new(epoch)));
                 remote.inspect(|remote| replicas.align_local_start(partition, remote));
                 let local = led.observe(partition, remote.as_ref(), now_ms);
                 match next_step(&policy, remote.as_ref(), &local, wall_ms) {
@@ -201,7 +183,22 @@ impl Tiering {
     }
 }
 
+/// Returns whether the local log has other records than the remote one, after an unclean election.
+fn diverges(partition: &Partition, remote: &RemoteLog) -> bool {
+    let found = partition.log.end_offset_for_epoch(remote.end_epoch).filter(|_| remote.end_epoch >= 0);
+    remote.start < remote.end
+        && found.is_some_and(|(epoch, end)| epoch != remote.end_epoch || end < remote.end)
+}
+
 impl LedRemoteLog {
+    fn new(epoch: i32) -> Self {
+        Self { epoch, ..Self::default() }
+    }
+
+    fn lag_ms(&self, now_ms: u64) -> u64 {
+        self.pending_since_ms.map_or(0, |since| now_ms.saturating_sub(since))
+    }
+
     /// Updates the figures, and returns the state of the local log.
     fn observe(&mut self, partition: &Partition, remote: Option<&RemoteLog>, now_ms: u64) -> LocalLog {
         let (log, policy) = (&partition.log, partition.settings().tiering);
@@ -214,11 +211,22 @@ impl LedRemoteLog {
         self.pending_since_ms = is_pending.then(|| self.pending_since_ms.unwrap_or(now_ms));
         self.remote_bytes = remote.map_or(0, |remote| remote.bytes);
         // The estimate may start an upload. Retention gets a lower bound, so that it never deletes too much.
-        let pending_ms = match self.pending_bytes >= policy.segment_bytes {
-            true => u64::MAX,
-            false => self.pending_since_ms.map_or(0, |since| now_ms.saturating_sub(since)),
-        };
-        LocalLog { start, stable, pending_bytes: log.segment_bytes_from(from), pending_ms }
+        let cut = self.cut.filter(|cut| from < cut.end);
+        let is_awaited = cut.is_some_and(|cut| cut.is_awaited && cut.end <= stable);
+        let is_due = is_awaited || self.pending_bytes >= policy.segment_bytes;
+        let snapshot = remote.filter(|remote| remote.kind == RemoteLogKind::Snapshot);
+        let is_compacted_beyond =
+            |remote: &RemoteLog| remote.start < remote.end && log.cleaned().0.min(stable) > remote.end;
+        LocalLog {
+            start,
+            stable: cut.map_or(stable, |cut| stable.min(cut.end)),
+            pending_bytes: log.segment_bytes_from(from),
+            pending_ms: if is_due { u64::MAX } else { self.lag_ms(now_ms) },
+            bytes: log.size(),
+            recovery_offset: self.recovery_offset,
+            contradicts: snapshot
+                .is_some_and(|remote| diverges(partition, remote) || is_compacted_beyond(remote)),
+        }
     }
 }
 
@@ -241,14 +249,15 @@ impl Leadership {
         let Some(tiering) = &replicas.tiering else { return };
         let prefix = prefix_of(replicas.metadata.image().cluster_id(), key);
         let mut writer = self.with_state(|led| led.writer.take()).flatten().unwrap_or_else(|| {
-            let store: Arc<dyn ObjectStore> = tiering.store.clone();
-            RemoteWriter::new(store, prefix.clone(), self.epoch, replicas.node.incarnation.to_hex())
+            RemoteWriter::new(tiering.store.objects(), prefix, self.epoch, replicas.node.incarnation.to_hex())
         });
         let outcome = self.execute_due(tiering, &mut writer).await;
         let now_ms = replicas.node.now_ms();
         if replicas.metadata.image().topic_by_id(&key.topic_id).is_none() {
             // The metadata leader may have deleted the topic's objects before this upload arrived.
-            let _ = delete_partition(&*tiering.store, &prefix).await;
+            if tiering.store.is_writable() {
+                let _ = delete_partition(&*tiering.store.objects(), &prefix).await;
+            }
         } else if let Err(error) = &outcome
             && self.partition.led_epoch() == Some(self.epoch)
             && let Some(suppressed) = tiering.failure_lines.allow(now_ms)
@@ -277,15 +286,13 @@ impl Leadership {
             local.stable = self.eligible_end(upload_start(remote.as_ref(), local.start), local.stable).await;
             let Some(step) = next_step(&policy, remote.as_ref(), &local, node.wall_ms()) else {
                 let has_failed = self.with_state(|led| led.failure.is_some()) == Some(true);
-                return match remote.filter(|_| has_failed) {
+                return match remote.filter(|_| has_failed && tiering.store.is_writable()) {
                     Some(remote) => writer.delete_orphans(&remote).await,
                     None => Ok(()),
                 };
             };
             if !matches!(step, Step::Commit(_)) && turn.is_none() {
-                if !tiering.is_probed.load(Ordering::Acquire) {
-                    return Err(RemoteError::Local("the object store has not passed its probe".to_owned()));
-                }
+                tiering.store.writable().await.map_err(RemoteError::Local)?;
                 turn = tokio::time::timeout(TURN_WAIT, tiering.turns.acquire()).await.ok();
                 continue;
             }
@@ -293,7 +300,8 @@ impl Leadership {
                 .execute(self, (step, remote.unwrap_or_default()), (&policy, &local), node.wall_ms())
                 .await?;
             turn = None;
-            let is_caught_up = step == Step::Upload && partition.uploaded_end() >= local.stable;
+            let is_caught_up =
+                matches!(step, Step::Upload | Step::Rewrite) && partition.uploaded_end() >= local.stable;
             self.with_state(|led| {
                 led.failure = led.failure.take().filter(|_| matches!(step, Step::Commit(_)));
                 led.pending_since_ms = if is_caught_up { Some(now_ms) } else { led.pending_since_ms };
@@ -343,7 +351,7 @@ impl LedPartition for Leadership {
         let (partition, epoch) = (self.partition.clone(), self.epoch);
         let read = move || -> Result<LocalBatches, Box<dyn std::error::Error + Send + Sync>> {
             let (log, mut parts, mut next) = (partition.log.clone(), Vec::new(), from);
-            let mut room = usize::try_from(bytes)?;
+            let (mut room, compaction) = (usize::try_from(bytes)?, log.cleaned());
             loop {
                 let plan = log.read(next, room, to, parts.is_empty())?;
                 if plan.bytes == 0 {
@@ -359,10 +367,13 @@ impl LedPartition for Leadership {
                 marker,
             };
             // A deletion or a truncation makes the log forget aborted transactions.
-            if log.log_start_offset() > from || partition.led_epoch() != Some(epoch) {
+            if log.log_start_offset() > from
+                || log.cleaned() != compaction
+                || partition.led_epoch() != Some(epoch)
+            {
                 return Err("it changed during the read".into());
             }
-            Ok(LocalBatches { parts, aborted: aborted.map(range).collect() })
+            Ok(LocalBatches { parts, aborted: aborted.map(range).collect(), compaction })
         };
         let read = tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| Err(error.into()));
         read.map_err(|error| format!("failed to read the local log: {error}"))
@@ -411,11 +422,8 @@ impl Replicas {
     /// Deletes the leader's local records below the log start offset, and those that contradict the remote log after
     /// an unclean election. The remote ones were committed, so they stay.
     fn align_local_start(&self, partition: &Arc<Partition>, remote: &RemoteLog) {
-        let agrees = || {
-            let found = partition.log.end_offset_for_epoch(remote.end_epoch);
-            found.is_none_or(|(epoch, end)| epoch == remote.end_epoch && end >= remote.end)
-        };
-        let start = if remote.start < remote.end && !agrees() { remote.end } else { remote.start };
+        let is_replaced = remote.kind == RemoteLogKind::Tier && diverges(partition, remote);
+        let start = if is_replaced { remote.end } else { remote.start };
         if start > partition.log.log_start_offset() && start <= partition.high_watermark() {
             // After an error, the next check tries again.
             let _ = self.delete_records(partition, start);
@@ -427,11 +435,16 @@ impl Replicas {
     pub(crate) fn tiering_problem(&self) -> Option<String> {
         let Some(tiering) = &self.tiering else {
             let image = self.metadata.image();
-            let is_needed = image.remote_logs().any(|(_, remote)| remote.bytes > 0);
-            return is_needed.then(|| NOT_CONFIGURED.to_owned());
+            // Snapshots are only copies.
+            let is_needed = image
+                .remote_logs()
+                .any(|(_, remote)| remote.bytes > 0 && remote.kind != RemoteLogKind::Snapshot);
+            return is_needed.then(|| NOT_CONFIGURED.to_owned()).or_else(|| self.download_problem());
         };
-        let problem = tiering.problem.lock().clone();
-        problem.or_else(|| tiering.led.lock().values().filter_map(|led| led.failure.as_ref()).min().cloned())
+        let problem = tiering.store.problem.lock().clone().or_else(|| self.download_problem());
+        let problem = problem
+            .or_else(|| tiering.led.lock().values().filter_map(|led| led.failure.as_ref()).min().cloned());
+        problem.or_else(|| tiering.recovery_problem.lock().clone())
     }
 
     pub(super) fn write_tiering_metrics(&self, page: &mut MetricsPage) {
@@ -441,19 +454,17 @@ impl Replicas {
             for led in tiering.led.lock().values() {
                 remote_bytes = remote_bytes.saturating_add(led.remote_bytes);
                 pending_bytes = pending_bytes.saturating_add(led.pending_bytes);
-                lag_ms = lag_ms.max(led.pending_since_ms.map_or(0, |since| now_ms.saturating_sub(since)));
+                lag_ms = lag_ms.max(led.lag_ms(now_ms));
             }
         }
         page.value(&families::REMOTE_BYTES, remote_bytes);
         page.value(&families::REMOTE_PENDING, pending_bytes);
         page.value(&families::REMOTE_LAG, lag_ms as f64 / 1e3);
-        page.value(
-            &families::REMOTE_CACHE,
-            self.remote_reads.reader.as_ref().map_or(0, RemoteReader::cached_bytes),
-        );
-        page.lines(
-            &families::REMOTE_OPERATIONS,
-            self.tiering.iter().flat_map(|tiering| tiering.store.counts()),
-        );
+        let store = self.tiering.as_ref().map(|tiering| &tiering.store);
+        let (in_memory, on_disk) = store.map(|store| store.reader.cached_bytes()).unwrap_or_default();
+        page.value(&families::REMOTE_CACHE, in_memory);
+        page.value(&families::REMOTE_CACHE_DISK, on_disk);
+        let operations = store.into_iter().flat_map(TieredStore::operations);
+        page.lines(&families::REMOTE_OPERATIONS, operations.map(|(name, count)| ([name], count as f64)));
     }
 }

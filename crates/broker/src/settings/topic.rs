@@ -9,6 +9,7 @@ use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, Pro
 use chronik_remote::TieringPolicy;
 
 use crate::schemas::{SchemaReferences, SchemaRequirement};
+use crate::topic_names::{SCHEMAS_TOPIC, is_tiered};
 use crate::util::random;
 
 /// The settings of one topic, built once and shared by its partitions.
@@ -27,9 +28,10 @@ pub(crate) struct TopicSettings {
 }
 
 impl TopicSettings {
-    /// Builds the settings of a topic from its `overrides` and the node's `settings`. The cluster requires at least
+    /// Builds the settings of topic `name` from its `overrides` and the node's `settings`. The cluster requires at least
     /// `min_in_sync` in-sync replicas.
     pub(crate) fn new(
+        name: &str,
         overrides: &BTreeMap<String, String>,
         settings: &Settings,
         node: &NodeConfig,
@@ -38,16 +40,18 @@ impl TopicSettings {
         let topic = TopicConfig::resolve(overrides, settings);
         let segment_bytes = usize::try_from(topic.segment_bytes).unwrap_or(1 << 30);
         let log_append_time = topic.message_timestamp_type == TimestampType::LogAppendTime;
-        let is_tiered = topic.remote_storage_enable;
+        let is_tiered = is_tiered(name, overrides);
+        let may_upload = node.remote_storage_url.is_some() && node.remote_storage_follow.is_none();
         let limit = |value| if topic.cleanup_policy.delete { value } else { -1 };
         let tiering = TieringPolicy {
             is_enabled: is_tiered,
-            // The default policy of the node may have become `compact` since the topic was validated.
-            copies: !topic.remote_log_copy_disable && !topic.cleanup_policy.compact,
+            copies: may_upload && !topic.remote_log_copy_disable,
+            is_compacted: topic.cleanup_policy.compact,
             retention_ms: limit(topic.retention_ms),
             retention_bytes: limit(topic.retention_bytes),
             segment_bytes: node.remote_segment_bytes,
-            interval_ms: node.remote_upload_interval_ms,
+            // Records that are restored beyond a recovery point need their schemas.
+            interval_ms: if name == SCHEMAS_TOPIC { 0 } else { node.remote_upload_interval_ms },
         };
         let rules = ProduceRules {
             produce_version: i16::MAX,
@@ -72,7 +76,8 @@ impl TopicSettings {
             index_interval_bytes: u64::try_from(topic.index_interval_bytes).unwrap_or(0),
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
-            local_retention: is_tiered.then(|| topic.local_retention()),
+            local_retention: (is_tiered && !tiering.is_compacted).then(|| topic.local_retention()),
+            compacts_only_uploaded: is_tiered && tiering.copies,
             cleanup: CleanupPolicy {
                 delete: topic.cleanup_policy.delete,
                 compact: topic.cleanup_policy.compact,
@@ -92,7 +97,7 @@ impl TopicSettings {
         Arc::new(Self {
             rules,
             tiering,
-            copy_lag: topic.copy_lag(),
+            copy_lag: if tiering.is_compacted { (0, 0) } else { topic.copy_lag() },
             log_options: Arc::new(log_options),
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(1).max(min_in_sync),
             schema_rule: SchemaRequirement::of(&topic),
@@ -142,7 +147,7 @@ mod tests {
         let node = NodeConfig::default();
         let limit = |bytes: &str| {
             let own = BTreeMap::from([("max.decompressed.message.bytes".to_owned(), bytes.to_owned())]);
-            TopicSettings::new(&own, &Settings::defaults(), &node, 1).rules.max_decompressed_bytes
+            TopicSettings::new("t", &own, &Settings::defaults(), &node, 1).rules.max_decompressed_bytes
         };
         assert_eq!((limit("1000"), limit("2147483639")), (1000, node.max_decompressed_bytes));
     }

@@ -8,7 +8,7 @@ use chronik_base::ErrorCode;
 use chronik_records::validate_produce;
 
 use super::{Bookmark, SharedRead, SharedTopicError, TIMEOUT, wire};
-use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait, Replicas};
+use crate::replicas::{Acks, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, Replicas};
 
 /// How long a read waits for all acknowledged records to become readable.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
         return Ok(SharedRead::Batches { bytes: Bytes::new(), next: next(from.offset), at_end: true });
     }
     // The first records may have been deleted.
-    let offset = from.offset.max(partition.log.log_start_offset());
+    let offset = from.offset.max(partition.log_start());
     let work =
         tokio::task::spawn_blocking(move || replicas.read_committed(&from.topic, 0, offset, READ_BYTES));
     match work.await {
@@ -72,6 +72,9 @@ pub(super) async fn append(
     let partition = led(replicas, &at)?;
     let refused =
         |why: &str| SharedTopicError::Refused(format!("{} rejected the batch: {why}", partition.topic));
+    if partition.is_mirror() {
+        return Err(refused(&PartitionAppendError::Mirror.to_string()));
+    }
     let time = replicas.append_time(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX));
     let rules = partition.settings().produce_rules(PRODUCE_VERSION);
     let checked =

@@ -61,7 +61,7 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
     let end = match state.end_offset {
         ..0 => initial_offset(shares, led, config.share_auto_offset_reset).await?,
         // An unclean election or a reset may have put the end offset beyond the log.
-        end => end.min(led.partition.log.log_end_offset()),
+        end => end.min(led.partition.log_end()),
     };
     let machine = SharePartition::new(shares.rules(&config), end, &state.pending);
     *led.loaded.lock() = Some(LoadedShareState { machine, config, view, used_ms: groups.node.now_ms() });
@@ -120,7 +120,7 @@ async fn initial_offset(
 ) -> Result<i64, ErrorCode> {
     let partition = led.partition.clone();
     // Like ListOffsets, this counts every acknowledged record as existing.
-    let end = partition.log.log_end_offset();
+    let end = partition.log_end();
     let age_ms = match reset {
         ShareOffsetReset::Earliest => return Ok(partition.log_start()),
         ShareOffsetReset::Latest => return Ok(end),

@@ -259,7 +259,7 @@ impl StatusReporter {
                         leader: self.node.id,
                         leader_epoch: partition.leader_epoch(),
                         high_watermark: partition.high_watermark(),
-                        end_offset: partition.log.log_end_offset(),
+                        end_offset: partition.log_end(),
                         followers,
                     });
                 }

@@ -86,7 +86,7 @@ fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut 
         );
     };
     each(&families::PARTITION_START, &|partition| Some(partition.log_start() as f64));
-    each(&families::PARTITION_END, &|partition| Some(partition.log.log_end_offset() as f64));
+    each(&families::PARTITION_END, &|partition| Some(partition.log_end() as f64));
     each(&families::PARTITION_MARK, &|partition| Some(partition.high_watermark() as f64));
     each(&families::PARTITION_SIZE, &|partition| Some(partition.log.size() as f64));
     each(&families::PARTITION_ISR, &|partition| {

@@ -9,6 +9,7 @@ mod pod_config;
 mod promote;
 mod rebalance;
 mod render;
+mod restore;
 mod safe_to_stop;
 mod scale;
 mod status;
@@ -43,6 +44,7 @@ const EXAMPLES: &str = "Examples:
   chronik cluster promote --bootstrap-server hostB:9092
                                               fail over to hostB after permanently losing the only voter
   chronik cluster recover --data-dir DIR      after losing most voters, show what recovering from DIR may lose
+  chronik cluster restore --from URL          fill a new, empty cluster from the bucket of a lost one
   chronik cluster new-id --data-dir DIR       give a restored copy its own cluster id";
 
 /// Arguments of `chronik cluster`.
@@ -106,6 +108,8 @@ enum ClusterCommand {
     Promote(promote::PromoteArgs),
     /// Rebuild the metadata quorum from a stopped node's data directory, after losing a majority of the voters
     Recover(offline::RecoverArgs),
+    /// Fill a new, empty cluster from the object store: topics, offsets, settings, users, ACLs, quotas and schemas
+    Restore(restore::RestoreArgs),
     /// Assign a new cluster id to a stopped node's data directory
     NewId(offline::NewIdArgs),
     /// Give up a lost log directory of a stopped node; its replicas are then copied from other nodes
@@ -132,6 +136,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::Balance(args) => balance::run(connect, args).await,
             ClusterCommand::Promote(args) => promote::run(connect, args).await,
             ClusterCommand::Recover(args) => offline::recover(args, connect.json),
+            ClusterCommand::Restore(args) => restore::run(connect, args).await,
             ClusterCommand::NewId(args) => offline::new_id(args, connect.json),
             ClusterCommand::ForgetDir(args) => offline::forget_dir(args, connect.json),
         }

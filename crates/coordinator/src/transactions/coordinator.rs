@@ -101,6 +101,8 @@ pub struct TransactionCoordinator {
     pub(super) spare_id: Option<i64>,
     /// Requests that are waiting for a producer id.
     need_id: VecDeque<WaitingRequest>,
+    /// See [`TransactionEvent::PauseCommits`].
+    pub(super) paused_until: u64,
 }
 
 impl TransactionCoordinator {
@@ -120,6 +122,7 @@ impl TransactionCoordinator {
             next_expiry: u64::MAX,
             spare_id: None,
             need_id: VecDeque::new(),
+            paused_until: 0,
         }
     }
 
@@ -144,6 +147,11 @@ impl TransactionCoordinator {
             TransactionEvent::Persisted { token, result } => self.persisted(token, result),
             TransactionEvent::Marked { ending, partitions } => self.marked(ending, &partitions),
             TransactionEvent::ProducerId(result) => self.got_producer_id(result),
+            TransactionEvent::PauseCommits(until) => {
+                self.paused_until = until;
+                let waiting = self.transactions.iter().filter(|(_, one)| !one.waiting.is_empty());
+                waiting.map(|(id, _)| id.clone()).collect::<Vec<_>>().iter().for_each(|id| self.resume(id));
+            }
             TransactionEvent::Tick => self.tick(),
         }
         std::mem::take(&mut self.actions)
@@ -215,6 +223,15 @@ impl TransactionCoordinator {
     /// otherwise clients get an error for a write that may still succeed.
     pub fn has_writes(&self) -> bool {
         !self.writes.is_empty()
+    }
+
+    /// Returns whether every commit that was ever decided has all of its markers. This is unknown while loading.
+    pub fn has_finished_commits(&self) -> bool {
+        let commits = |value: &TransactionValue| value.state == TransactionState::PrepareCommit;
+        let decides = |change: &_| matches!(change, TransactionChange::Next { value, .. } if commits(value));
+        self.phase == TransactionCoordinatorState::Serving
+            && !self.writes.values().any(decides)
+            && !self.endings.values().filter_map(|id| self.transaction(id)).any(commits)
     }
 
     /// Returns the state of a transactional id, if it is known.

@@ -48,6 +48,9 @@ impl TransactionCoordinator {
             }
             EndTxnVerdict::Retry => return respond(Ok(value.producer())),
             EndTxnVerdict::Wait => return RequestOutcome::Wait,
+            EndTxnVerdict::Decide if request.commit && self.now.monotonic_ms < self.paused_until => {
+                return RequestOutcome::Wait;
+            }
             EndTxnVerdict::Decide => {}
         }
         let mut next = TransactionValue {

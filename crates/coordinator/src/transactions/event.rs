@@ -178,6 +178,9 @@ pub enum TransactionEvent {
     },
     /// The result of [`TransactionAction::NeedProducerId`].
     ProducerId(Result<i64, ErrorCode>),
+    /// Delays the decision of commits until this time on the monotonic clock; 0 ends the pause. Commits that are
+    /// already decided go on.
+    PauseCommits(u64),
     /// The deadline from [`TransactionCoordinator::next_deadline`](super::TransactionCoordinator::next_deadline) was
     /// reached.
     Tick,

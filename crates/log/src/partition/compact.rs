@@ -66,7 +66,10 @@ impl PartitionLog {
         let lacks_its_end = self.lacks_its_end()?;
         let (mut segments, mut version) = self.stored_segments()?;
         // Uncommitted or unstable records are neither removed nor used to supersede others.
-        let settled = self.settled_offset().min(self.first_unstable_offset());
+        let mut settled = self.settled_offset().min(self.first_unstable_offset());
+        if options.compacts_only_uploaded {
+            settled = settled.min(self.uploaded());
+        }
         if lacks_its_end && segments.is_empty() {
             // No records are left, so advance the log start to the log end.
             if settled >= self.log_end_offset() {

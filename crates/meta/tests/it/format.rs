@@ -16,7 +16,8 @@ use chronik_access::{
 use chronik_base::{DATA_FORMAT_VERSION, Uuid};
 use chronik_meta::{
     AlterPartition, CodecError, Command, ConfigResourceKind, DelegationToken, Endpoint, FeatureLevel, Image,
-    METADATA_LEVEL, MetaStore, PartitionChange, RemoteLog, StoreOptions,
+    ImportedPartition, ImportedTopic, METADATA_LEVEL, MetaStore, PartitionChange, RemoteLog, RemoteLogKind,
+    StoreOptions,
 };
 
 fn fixtures(version: &str) -> PathBuf {
@@ -225,7 +226,30 @@ const REMOTE_LOG: RemoteLog = RemoteLog {
     first_bytes: 7000,
     first_timestamp: -1,
     max_timestamp: 1_700_000_000_000,
+    kind: RemoteLogKind::Tier,
+    cluster: Uuid::ZERO,
+    segments: 0,
+    inherited_end: 0,
+    recovery_offset: 0,
 };
+
+const MIRROR_LOG: RemoteLog = RemoteLog {
+    kind: RemoteLogKind::Mirror,
+    cluster: Uuid([7; 16]),
+    segments: 5,
+    inherited_end: 60,
+    recovery_offset: 200,
+    ..REMOTE_LOG
+};
+
+/// The commands of tiered storage, with those of restores and read replicas.
+fn commands_on_imports() -> Vec<Command> {
+    let partition = ImportedPartition { index: 0, replicas: vec![1], leader_epoch: 6, log: Some(MIRROR_LOG) };
+    let (name, partitions) = ("second".to_owned(), vec![partition]);
+    let topic =
+        ImportedTopic { name, id: Uuid([8; 16]), created: 2, configs: Default::default(), partitions };
+    [commands_on_remote_logs(), vec![Command::ImportTopic(topic)]].concat()
+}
 
 /// The commands of tiered storage, which also came with data format 5.
 fn commands_on_remote_logs() -> Vec<Command> {
@@ -262,7 +286,7 @@ fn todays() -> [(&'static str, Vec<Command>); 6] {
         ("v4", commands_on_features()),
         ("v5", commands_on_history()),
         ("v6", commands_on_resources()),
-        ("v7", commands_on_remote_logs()),
+        ("v8", commands_on_imports()),
     ]
 }
 
@@ -310,6 +334,13 @@ fn read(version: &str, count: usize) -> Arc<Image> {
     assert_eq!(log.image(), snapshot.image());
     assert_eq!((replayed.replayed, loaded.snapshot_offset), (count, count as u64));
     log.image().clone()
+}
+
+#[test]
+fn the_fixtures_of_version_8_are_read() {
+    let image = read("v8", commands_on_imports().len());
+    assert_eq!(image.remote_log(Uuid([8; 16]), 0), Some(MIRROR_LOG));
+    assert_eq!(image.partition("second", 0).unwrap().leader_epoch, 6);
 }
 
 #[test]

@@ -41,6 +41,7 @@ const TOPIC: Uuid = Uuid([2; 16]);
 const KEEP: TieringPolicy = TieringPolicy {
     is_enabled: true,
     copies: true,
+    is_compacted: false,
     retention_ms: -1,
     retention_bytes: -1,
     segment_bytes: 1,
@@ -284,7 +285,7 @@ impl ObjectStore for StoreSnapshot {
         panic!("a reader deletes objects")
     }
 
-    fn list(&self, _: String) -> BoxFuture<StoreResult<Vec<String>>> {
+    fn list(&self, _: String, _: Option<String>) -> BoxFuture<StoreResult<Vec<String>>> {
         panic!("a reader lists objects")
     }
 }
@@ -321,7 +322,7 @@ impl Simulation {
     }
 
     fn reader(&self) -> RemoteReader {
-        RemoteReader::new(Arc::new(self.clone()), CACHE_BYTES)
+        RemoteReader::new(Arc::new(self.clone()), CACHE_BYTES, None)
     }
 
     async fn sleep(&self, ticks: u64, extra_ms: u64) {
@@ -436,7 +437,7 @@ impl Simulation {
         assert_eq!(result.aborted, model.aborted_in(read.offset, result.next_offset), "{read:?}");
         // The latest entry stays even if it exceeds the budget.
         let (cached, budget) =
-            (reader.cached_bytes(), CACHE_BYTES.max(model.largest_object + CACHE_BYTES / 4));
+            (reader.cached_bytes().0, CACHE_BYTES.max(model.largest_object + CACHE_BYTES / 4));
         assert!(cached <= budget, "the cache holds {cached} bytes");
         Ok(result.next_offset)
     }
@@ -461,7 +462,7 @@ impl Simulation {
     /// Reads the whole remote log with an empty cache and without faults.
     async fn check_remote_log(&self) {
         let (remote, objects) = (self.committed(), self.model.lock().objects.clone());
-        let reader = RemoteReader::new(Arc::new(StoreSnapshot(objects)), CACHE_BYTES);
+        let reader = RemoteReader::new(Arc::new(StoreSnapshot(objects)), CACHE_BYTES, None);
         let mut offset = remote.start;
         while offset < remote.end {
             offset = self.check_read(&reader, &remote, read_from(offset)).await.unwrap();
@@ -526,10 +527,11 @@ impl ObjectStore for Simulation {
         })
     }
 
-    fn list(&self, directory: String) -> BoxFuture<StoreResult<Vec<String>>> {
+    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<StoreResult<Vec<String>>> {
         let directory = directory + "/";
         self.store_request(move |model| {
-            Ok(model.objects.keys().rev().filter(|key| key.starts_with(&directory)).cloned().collect())
+            let is_listed = |key: &&String| key.starts_with(&directory) && Some(*key) > after.as_ref();
+            Ok(model.objects.keys().rev().filter(is_listed).cloned().collect())
         })
     }
 }
@@ -575,7 +577,7 @@ impl LedPartition for LeaderView {
             parts.push(batch.bytes.clone());
             (size, end) = (size + batch.bytes.len() as u64, batch.end);
         }
-        Ok(LocalBatches { parts, aborted: model.aborted_in(from, end) })
+        Ok(LocalBatches { parts, aborted: model.aborted_in(from, end), compaction: (0, 0) })
     }
 }
 
@@ -596,7 +598,13 @@ impl Leader {
             }
             let pending_bytes = model.bytes_from(upload_start(remote.as_ref(), model.local_start));
             let pending_ms = model.random.below(100);
-            LocalLog { start: model.local_start, stable: model.end(), pending_bytes, pending_ms }
+            LocalLog {
+                start: model.local_start,
+                stable: model.end(),
+                pending_bytes,
+                pending_ms,
+                ..LocalLog::default()
+            }
         };
         let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else { return Ok(None) };
         self.partition.is_enabled = policy.is_enabled;
@@ -640,6 +648,7 @@ fn random_policy(random: &mut Random) -> TieringPolicy {
     TieringPolicy {
         is_enabled: random.percent(80),
         copies: random.percent(90),
+        is_compacted: false,
         retention_ms: if random.percent(40) { random.within(0..15_000) } else { -1 },
         retention_bytes: if random.percent(40) { random.within(0..8_000) } else { -1 },
         segment_bytes: 1 + random.below(700),

@@ -6,7 +6,10 @@ pub mod world;
 use std::collections::BTreeMap;
 
 use chronik_base::Uuid;
-use chronik_meta::{Command, Configs, Endpoint, PartitionChange, RemoteLog, feature_endpoints};
+use chronik_meta::{
+    Command, Configs, Endpoint, ImportedPartition, ImportedTopic, PartitionChange, RemoteLog, RemoteLogKind,
+    feature_endpoints,
+};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -74,6 +77,11 @@ fn remote_log() -> impl Strategy<Value = RemoteLog> {
             first_bytes,
             first_timestamp,
             max_timestamp,
+            kind: [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Mirror][(bytes % 3) as usize],
+            cluster: Uuid([bytes as u8; 16]),
+            segments: first_bytes / 2,
+            inherited_end: end / 2,
+            recovery_offset: start / 2,
         }
     })
 }
@@ -109,6 +117,11 @@ pub fn command() -> impl Strategy<Value = Command> {
             Command::CommitRemoteLog { topic, partition, leader: 1, leader_epoch: 0, log }
         }),
         1 => (id(), 0i32..2).prop_map(|(topic, partition)| Command::ForgetRemoteLog { topic, partition }),
+        1 => (id(), vec((0i32..2, nodes(), 0i32..9, prop::option::of(remote_log())), 0..3)).prop_map(|(id, all)| {
+            let partition = |(index, replicas, leader_epoch, log)| ImportedPartition { index, replicas, leader_epoch, log };
+            let partitions = all.into_iter().map(partition).collect();
+            Command::ImportTopic(ImportedTopic { name: "a".to_owned(), id, created: 1, configs: Default::default(), partitions })
+        }),
         6 => partition_change().prop_map(Command::ChangePartition),
     ]
 }

@@ -1,0 +1,238 @@
+//! `chronik storage`: shows, synchronizes and verifies tiered storage.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use chronik_client::{get_json, post_json};
+use chronik_status::{
+    RecoveryPointStatus, RemoteStatus, VerifyRequest, VerifyResponse, bytes, count, duration,
+};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::connect::{self, ConnectArgs};
+use crate::output;
+
+/// The least timeout of a request that waits for the object store. It exceeds the node's.
+const STORE_TIMEOUT: Duration = Duration::from_secs(670);
+
+const EXAMPLES: &str = "Examples:
+  chronik storage status                   show local and remote bytes, upload lag and requests
+  chronik storage status events            the same for each partition of a topic
+  chronik storage sync                     upload everything now, and write a recovery point
+  chronik storage verify --read-records    download all remote records and check their checksums";
+
+/// Arguments of `chronik storage`.
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub struct StorageArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(subcommand)]
+    action: StorageCommand,
+}
+
+#[derive(Subcommand)]
+enum StorageCommand {
+    /// Show local and remote bytes, upload lag, requests and the latest recovery point
+    Status {
+        /// List this topic's partitions
+        #[arg(value_parser = topic_name)]
+        topic: Option<String>,
+    },
+    /// Upload all committed records and write a recovery point. A read replica reads the latest one
+    Sync,
+    /// Check that every remote segment exists and has an intact index. Exits with 1 if any is damaged
+    Verify {
+        /// Only this topic
+        #[arg(value_parser = topic_name)]
+        topic: Option<String>,
+        /// Also download the records and check their checksums
+        #[arg(long)]
+        read_records: bool,
+    },
+}
+
+fn topic_name(text: &str) -> Result<String, String> {
+    chronik_meta::topic_name_problem(text)
+        .map_or_else(|| Ok(text.to_owned()), |problem| Err(problem.to_string()))
+}
+
+/// Runs the command.
+pub fn run(args: &StorageArgs) -> ExitCode {
+    let connect = &args.connect;
+    connect::run(async {
+        match &args.action {
+            StorageCommand::Status { topic } => status(connect, topic.as_deref()).await,
+            StorageCommand::Sync => sync(connect).await,
+            StorageCommand::Verify { topic, read_records } => {
+                verify(
+                    connect,
+                    VerifyRequest { topic: topic.clone(), read_records: *read_records, from: None },
+                )
+                .await
+            }
+        }
+    })
+}
+
+/// Returns the first bootstrap server that responds.
+pub async fn server(connect: &ConnectArgs) -> anyhow::Result<String> {
+    let (security, mut servers) = (connect.security()?, connect.servers()?);
+    let last = servers.pop().context("no bootstrap server is given")?;
+    for server in servers {
+        if get_json::<serde_json::Value>(&security, &server, "/health/live", connect.http_limit())
+            .await
+            .is_ok()
+        {
+            return Ok(server);
+        }
+    }
+    Ok(last)
+}
+
+/// Sends a request that may wait for the object store.
+pub async fn post<T: DeserializeOwned>(
+    connect: &ConnectArgs,
+    server: &str,
+    path: &str,
+    body: &impl Serialize,
+) -> anyhow::Result<T> {
+    Ok(post_json(&connect.security()?, server, path, body, connect.timeout().max(STORE_TIMEOUT)).await?)
+}
+
+/// Describes a recovery point.
+pub fn point_text(point: &RecoveryPointStatus) -> String {
+    format!(
+        "recovery point {} of cluster {}, from {} ago",
+        point.number,
+        point.cluster_id,
+        duration(point.age_ms)
+    )
+}
+
+async fn status(connect: &ConnectArgs, topic: Option<&str>) -> anyhow::Result<ExitCode> {
+    let path =
+        format!("/v1/storage/status{}", topic.map(|topic| format!("?topic={topic}")).unwrap_or_default());
+    let status: RemoteStatus =
+        get_json(&connect.security()?, &server(connect).await?, &path, connect.timeout()).await?;
+    if connect.json {
+        output::json(&status);
+        return Ok(ExitCode::SUCCESS);
+    }
+    match status.nodes.iter().find(|node| node.url.is_some()) {
+        Some(node) => {
+            let role = if node.follows.is_some() { "read replica of" } else { "uploading to" };
+            output::line(&format!("{role} {}", node.url.as_deref().unwrap_or_default()));
+            output::line(
+                &status.recovery_point.as_ref().map_or("no recovery point yet".to_owned(), point_text),
+            );
+            status
+                .recovery_point_delay
+                .iter()
+                .for_each(|delay| output::line(&format!("next recovery point: {delay}")));
+            print_tables(&status);
+        }
+        None => output::line("tiered storage is off: set remote.storage.url on every node, and restart them"),
+    }
+    for node in &status.nodes {
+        let id = node.node_id;
+        node.error
+            .iter()
+            .for_each(|error| output::warning(&format!("the figures of node {id} are omitted: {error}")));
+        node.problem.iter().for_each(|problem| output::warning(&format!("node {id}: {problem}")));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_tables(status: &RemoteStatus) {
+    output::line("");
+    let logs = status.logs.iter().map(|log| {
+        let name = log.partition.map_or_else(|| log.topic.clone(), |index| format!("{}-{index}", log.topic));
+        let owner = if log.uses_other_cluster { "inherited" } else { "own" };
+        [
+            name,
+            bytes(log.local_bytes),
+            bytes(log.remote_bytes),
+            log.segments.to_string(),
+            bytes(log.pending_bytes),
+            duration(log.upload_lag_ms),
+            owner.to_owned(),
+        ]
+    });
+    match status.logs.is_empty() {
+        true => output::line("no topic has remote.storage.enable=true"),
+        false => output::table(
+            ["TOPIC", "LOCAL", "REMOTE", "SEGMENTS", "NOT UPLOADED", "UPLOAD LAG", "OBJECTS"],
+            logs,
+        ),
+    }
+    output::line("");
+    let nodes = status.nodes.iter().filter(|node| node.error.is_none()).map(|node| {
+        let [create, get, list, delete] = ["create", "get", "list", "delete"]
+            .map(|name| node.operations.get(name).unwrap_or(&0).to_string());
+        [
+            node.node_id.to_string(),
+            create,
+            get,
+            list,
+            delete,
+            bytes(node.cache_bytes),
+            bytes(node.cache_disk_bytes),
+        ]
+    });
+    output::table(["NODE", "CREATES", "GETS", "LISTS", "DELETES", "CACHE", "DISK CACHE"], nodes);
+}
+
+async fn sync(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let server = server(connect).await?;
+    output::progress("waiting for the uploads; `chronik storage status` shows the backlog");
+    let point =
+        post::<RecoveryPointStatus>(connect, &server, "/v1/storage/sync", &serde_json::json!({})).await;
+    output::progress("");
+    let point = point.context("failed to synchronize with the object store")?;
+    if connect.json {
+        output::json(&point);
+    } else {
+        output::line(&format!("up to date at {}", point_text(&point)));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Result<ExitCode> {
+    let (server, mut all) = (server(connect).await?, VerifyResponse::default());
+    let checked = |all: &VerifyResponse| {
+        format!("{} with {}", count(all.segments, "segment", "segments"), bytes(all.bytes))
+    };
+    loop {
+        let part = post::<VerifyResponse>(connect, &server, "/v1/storage/verify", &request).await;
+        output::progress("");
+        let part = part.with_context(|| format!("verification stopped after {}", checked(&all)))?;
+        all.segments += part.segments;
+        all.bytes = all.bytes.saturating_add(part.bytes);
+        all.damaged.extend(part.damaged);
+        let Some(next) = part.next else { break };
+        output::progress(&format!("checked {}, now at {}-{}", checked(&all), next.topic, next.partition));
+        request.from = Some(next);
+    }
+    if connect.json {
+        output::json(&all);
+    } else {
+        for one in &all.damaged {
+            let last = one.next_offset.saturating_sub(1);
+            output::line(&format!(
+                "{}-{}, offsets {} to {last}: {}",
+                one.topic, one.partition, one.first_offset, one.error
+            ));
+        }
+        let depth = if request.read_records { "records" } else { "indexes" };
+        output::line(&format!("checked the {depth} of {}", checked(&all)));
+    }
+    if !all.damaged.is_empty() {
+        let damaged = count(all.damaged.len() as u64, "object is", "objects are");
+        anyhow::bail!("{damaged} missing or corrupt: see \"Lost objects\" in docs/guides/tiered-storage.md");
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,118 @@
+//! Keeps parts of segments in local files within a budget. A failure only costs a request to the store.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fs, io};
+
+use bytes::Bytes;
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use crate::cache::PartKey;
+
+/// The least charge for a file. It also bounds the memory for the index at about 0.5 % of the budget.
+const FILE_BYTES_MIN: u64 = 64 << 10;
+
+/// A directory of numbered files. It starts empty, so nothing is fsynced.
+pub struct DiskCache {
+    directory: PathBuf,
+    budget: u64,
+    files: Mutex<CachedFiles>,
+}
+
+struct CachedFiles {
+    /// Each part's file number and charge.
+    by_key: LruCache<PartKey, (u64, u64)>,
+    bytes: u64,
+    next_number: u64,
+}
+
+impl DiskCache {
+    /// Empties `directory`, and returns a cache in it unless `budget` is 0.
+    ///
+    /// # Errors
+    /// The directory cannot be removed or created.
+    pub fn open(directory: PathBuf, budget: u64) -> io::Result<Option<Self>> {
+        match fs::remove_dir_all(&directory) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ if budget == 0 => return Ok(None),
+            _ => fs::create_dir(&directory)?,
+        }
+        let files = CachedFiles { by_key: LruCache::unbounded(), bytes: 0, next_number: 0 };
+        Ok(Some(Self { directory, budget, files: files.into() }))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.files.lock().bytes
+    }
+
+    /// Returns the contents of a part's file. The caller verifies them.
+    pub(crate) async fn get(&self, key: &PartKey) -> Option<Bytes> {
+        let path = self.path(self.files.lock().by_key.get(key)?.0);
+        tokio::task::spawn_blocking(|| fs::read(path)).await.ok()?.ok().map(Bytes::from)
+    }
+
+    pub(crate) async fn put(self: &Arc<Self>, key: PartKey, bytes: Bytes) {
+        let cache = self.clone();
+        let _ = tokio::task::spawn_blocking(move || cache.write(key, &bytes)).await;
+    }
+
+    fn write(&self, key: PartKey, bytes: &[u8]) {
+        let charge = (bytes.len() as u64).max(FILE_BYTES_MIN);
+        let mut files = self.files.lock();
+        let mut evicted = Vec::new();
+        let mut next = files.by_key.pop(&key);
+        while let Some((number, charge)) = next.take().or_else(|| {
+            (files.bytes + charge > self.budget)
+                .then(|| files.by_key.pop_lru())
+                .flatten()
+                .map(|(_, file)| file)
+        }) {
+            files.bytes -= charge;
+            evicted.push(number);
+        }
+        // Writes that are in progress count too, and cannot be evicted.
+        let fits = files.bytes + charge <= self.budget;
+        let number = files.next_number;
+        files.next_number += 1;
+        files.bytes += if fits { charge } else { 0 };
+        drop(files);
+        evicted.into_iter().for_each(|number| drop(fs::remove_file(self.path(number))));
+        if !fits {
+            return;
+        }
+        let unused = match fs::write(self.path(number), bytes) {
+            Ok(()) => self.files.lock().by_key.put(key, (number, charge)),
+            Err(_) => Some((number, charge)),
+        };
+        if let Some((number, charge)) = unused {
+            let _ = fs::remove_file(self.path(number));
+            self.files.lock().bytes -= charge;
+        }
+    }
+
+    fn path(&self, number: u64) -> PathBuf {
+        self.directory.join(number.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_least_recently_used_file_is_evicted_within_the_budget() {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("cache");
+        let cache = Arc::new(DiskCache::open(directory.clone(), 2 * FILE_BYTES_MIN).unwrap().unwrap());
+        let key = |name: &str| (name.to_owned(), Some(0..1));
+        for name in ["a", "b", "b"] {
+            cache.put(key(name), name.into()).await;
+        }
+        assert_eq!(cache.get(&key("a")).await.unwrap(), "a");
+        cache.put(key("c"), "c".into()).await;
+        assert_eq!((cache.get(&key("a")).await.is_some(), cache.get(&key("b")).await), (true, None));
+        assert_eq!((cache.bytes(), fs::read_dir(&directory).unwrap().count()), (2 * FILE_BYTES_MIN, 2));
+        assert!(DiskCache::open(directory.clone(), 0).unwrap().is_none() && !directory.exists());
+    }
+}
