@@ -35,7 +35,7 @@ pub struct RecoveryPoint {
     pub number: u64,
     /// When the partitions were in this state, in milliseconds since the Unix epoch.
     pub time_ms: Timestamp,
-    /// The writer's position in its metadata history, which tells a cluster from its copies.
+    /// The writer's position in its metadata history, which distinguishes a cluster from its copies.
     pub position: Option<HistoryPosition>,
     /// See [`Image::exported`].
     pub image: Image,

@@ -212,7 +212,7 @@ def test_a_restore_after_killing_all_nodes_has_only_whole_transactions(start):
 
 def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_source(start, bucket, tmp_path):
     source = start("source", ONLY_ON_SYNC, *WITH_ACLS)
-    source.create("events", local_retention_ms=1, max_message_bytes=4321, **TIERED)
+    source.create("events", local_retention_ms=1, max_message_bytes=654321, **TIERED)
     source.create("plain")
     (tmp_path / "password").write_text("secret-secret\n")
     source.run("user", "create", "alice", "--password-file", str(tmp_path / "password"))
@@ -242,7 +242,7 @@ def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_
     assert [restored.run(kind, "list") for kind in ["user", "acl"]] == expected
     assert restored.http(f"/schemas/ids/{schema}")["schema"] == '"string"'
     assert restored.committed("readers") == {("events", 0): 50}
-    assert "4321" in json.dumps(restored.run("topic", "describe", "events"))
+    assert "654321" in json.dumps(restored.run("topic", "describe", "events"))
     assert restored.produce("plain", [b"new"])[0].offset() == 50
     restored.produce("events", numbered(end, 10))
     assert restored.values("events") == numbered(0, end + 10)

@@ -134,7 +134,7 @@ impl RemoteStorage {
                 .collect();
             let number = latest.as_ref().map_or(0, |point| point.number).saturating_add(1);
             let point = RecoveryPoint { number, time_ms, position: uploaded.position(), image, cuts };
-            // After a restart or an election, the new position is what tells this cluster from earlier copies.
+            // After a restart or an election, the new position is what distinguishes this cluster from earlier copies.
             let epoch = |point: &RecoveryPoint| point.position.map(|position| position.digest);
             if latest.as_ref().is_none_or(|last| !last.is_equivalent(&point) || epoch(last) != epoch(&point))
             {
