@@ -80,17 +80,14 @@ pub fn run(args: &StorageArgs) -> ExitCode {
 
 /// Returns the first bootstrap server that responds.
 pub async fn server(connect: &ConnectArgs) -> anyhow::Result<String> {
-    let (security, mut servers) = (connect.security()?, connect.servers()?);
-    let last = servers.pop().context("no bootstrap server is given")?;
-    for server in servers {
-        if get_json::<serde_json::Value>(&security, &server, "/health/live", connect.http_limit())
-            .await
-            .is_ok()
-        {
-            return Ok(server);
+    let (security, mut failure) = (connect.security()?, None);
+    for server in connect.servers()? {
+        match get_json::<RemoteStatus>(&security, &server, "/v1/storage/status", connect.timeout()).await {
+            Err(error) if !error.is_denial() => failure = Some(error),
+            _ => return Ok(server),
         }
     }
-    Ok(last)
+    Err(failure.context("no bootstrap server is given")?.into())
 }
 
 /// Sends a request that may wait for the object store.

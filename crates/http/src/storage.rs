@@ -55,7 +55,7 @@ pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
             )
             .query::<String>("topic", "List this topic's partitions instead of all topics")
             .responds::<RemoteStatus>("Sizes, upload lag, operations and the latest recovery point")
-            .refuses(404, "The topic does not exist, or is not tiered"),
+            .refuses(409, "The topic does not exist, or is not tiered"),
             status,
         )
         .add(
@@ -108,7 +108,7 @@ async fn status(
     Query(query): Query<StatusQuery>,
 ) -> Result<Json<RemoteStatus>, ApiError> {
     let status = backend.status(query.topic).await;
-    status.map(Json).map_err(|error| ApiError::new(StatusCode::NOT_FOUND, "not_found", error))
+    status.map(Json).map_err(conflict("not_tiered"))
 }
 
 async fn sync(

@@ -207,7 +207,7 @@ mod tests {
         let commit = |log| Some(Step::Commit(RemoteLog { version: 4, ..log }));
         let table = [
             (snapshot, whole, None),
-            (remote, whole, commit(snapshot)),
+            (RemoteLog { segments: 2, ..remote }, whole, commit(snapshot)),
             (remote, local, None),
             (snapshot, LocalLog { start: 3, ..whole }, commit(RemoteLog { start: 3, ..snapshot })),
             (

@@ -89,7 +89,7 @@ impl RecoveryPoint {
     /// Loads a cluster's latest recovery point, unless it has none or its number is `known`.
     ///
     /// # Errors
-    /// A request failed, or the object is corrupt.
+    /// A request failed, the object is corrupt, or the known one is gone without a successor.
     pub async fn newest(
         store: &dyn ObjectStore,
         cluster: Uuid,
@@ -98,6 +98,9 @@ impl RecoveryPoint {
         let mut attempts = 1..ATTEMPTS;
         loop {
             let highest = list(store, directory(cluster)).await?.into_iter().map(|(_, number)| number).max();
+            if highest.is_none() && known > 0 {
+                return Err(StoreError::NotFound(key(cluster, known)).into());
+            }
             let Some(number) = highest.filter(|number| *number != known) else { return Ok(None) };
             let key = key(cluster, number);
             match store.get(key.clone(), None).await {

@@ -15,8 +15,8 @@ pub struct InheritedLog {
     pub log: RemoteLog,
     /// The highest leader epoch that its records may have.
     pub leader_epoch: i32,
-    /// Whether the source's manifest is gone, so that its records are lost.
-    pub is_missing: bool,
+    /// Why the source's records are lost: its manifest is missing or corrupt.
+    pub damage: Option<RemoteError>,
     manifest: Option<(PartitionPrefix, Manifest)>,
 }
 
@@ -24,7 +24,7 @@ impl InheritedLog {
     /// Returns an empty log that continues at `offset`.
     pub fn empty(offset: i64) -> Self {
         let log = RemoteLog { version: 1, start: offset, end: offset, end_epoch: -1, ..RemoteLog::default() };
-        Self { log, leader_epoch: 0, is_missing: false, manifest: None }
+        Self { log, leader_epoch: 0, damage: None, manifest: None }
     }
 
     /// Finds what can be restored of `source`, the remote log at a recovery point, for the cluster that writes to
@@ -41,8 +41,11 @@ impl InheritedLog {
         extends: bool,
     ) -> Result<Self, RemoteError> {
         let mut manifest = match manifests::load_foreign(store, &prefix, source).await {
-            Err(RemoteError::Store(StoreError::NotFound(_))) => {
-                return Ok(Self { is_missing: source.start < source.end, ..Self::empty(cut.end) });
+            Err(error @ (RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Unreadable { .. })) => {
+                return Ok(Self {
+                    damage: (source.start < source.end).then_some(error),
+                    ..Self::empty(cut.end)
+                });
             }
             loaded => loaded?,
         };
@@ -68,7 +71,7 @@ impl InheritedLog {
             Manifest { number: 1, previous: 0, leader_epoch: -1, writer: String::new(), ..manifest };
         let before = RemoteLog { kind: source.kind, recovery_offset: next_offset, ..RemoteLog::default() };
         let log = manifest.committed_after(&before, prefix.cluster);
-        Ok(Self { log, leader_epoch, is_missing: false, manifest: Some((prefix, manifest)) })
+        Ok(Self { log, leader_epoch, damage: None, manifest: Some((prefix, manifest)) })
     }
 
     /// Creates the new cluster's first manifest.

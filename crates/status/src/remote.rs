@@ -155,6 +155,9 @@ pub struct RestoreRequest {
     /// Only report what would be restored.
     #[serde(default)]
     pub dry_run: bool,
+    /// Restore a partition without records if its manifest is missing or corrupt, instead of failing.
+    #[serde(default)]
+    pub skip_damaged: bool,
 }
 
 /// The result of a restore, or of its dry run.
@@ -210,6 +213,6 @@ pub enum RestoredRecords {
     Partial,
     /// None, because the topic is not tiered.
     NotTiered,
-    /// None, because the manifest is not in the bucket. The topic may have been deleted since.
+    /// None, because the manifest is missing or corrupt. The topic may have been deleted since.
     Missing,
 }

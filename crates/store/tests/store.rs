@@ -27,9 +27,11 @@ async fn check_contract(store: &dyn ObjectStore) {
     assert_eq!(store.get(key(), None).await.unwrap(), "abcdef");
     assert_eq!(store.get(key(), Some(2..6)).await.unwrap(), "cdef");
     assert_eq!(store.get(key(), Some(2..2)).await.unwrap(), "");
-    for (start, end) in [(2, 7), (6, 7), (4, 2)] {
-        assert!(matches!(store.get(key(), Some(start..end)).await, Err(StoreError::Failed(_))));
+    for (start, end) in [(2, 7), (6, 7)] {
+        assert_eq!(store.get(key(), Some(start..end)).await, Err(StoreError::Truncated(key())));
     }
+    let (start, end) = (4, 2);
+    assert!(matches!(store.get(key(), Some(start..end)).await, Err(StoreError::Failed(_))));
     assert!(matches!(store.create("../outside".into(), vec![]).await, Err(StoreError::Failed(_))));
 
     let mut keys = vec![key(), "topic/a b%41+c".to_owned(), "topic2/empty".to_owned()];

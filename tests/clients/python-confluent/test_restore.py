@@ -369,6 +369,13 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
         result = cluster.attempt("storage", "verify", "events", "--json", *depth)
         assert result.returncode == 1
         assert [one["first_offset"] for one in json.loads(result.stdout)["damaged"]] == offsets
+    assert "not tiered" in cluster.fails("storage", "status", cluster.create("plain"))
+
+    for manifest in bucket.rglob("*.manifest"):
+        manifest.unlink()
+    restored = start("restored", ONLY_ON_SYNC)
+    assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)
+    assert [one["records"] for one in restored.restore("--skip-damaged")["partitions"]] == ["missing"]
 
 
 def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_id(start, bucket, tmp_path):

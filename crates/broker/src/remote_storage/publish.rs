@@ -100,6 +100,8 @@ impl RemoteStorage {
             return self.follow(tiering, source).await;
         }
         let attempts = async {
+            // The object may have been lost.
+            *self.latest.lock().await = None;
             loop {
                 match self.publish(tiering).await {
                     Err(_) if self.node.now_ms() < until_ms => tokio::time::sleep(TICK).await,

@@ -112,6 +112,9 @@ impl RemoteStorage {
     pub async fn verify(&self, request: VerifyRequest) -> Result<VerifyResponse, String> {
         let (store, image) = (self.tiering()?.store.objects(), self.metadata.image());
         check_topic(&image, request.topic.as_deref())?;
+        if request.from.is_none() && request.topic.is_none() && self.tiering()?.store.is_writable() {
+            self.tiering()?.store.own_recovery_point(&self.metadata).await?;
+        }
         let (from, until_ms) = (request.from.unwrap_or_default(), self.node.now_ms() + VERIFY_MS);
         let is_wanted =
             |topic: &&Arc<Topic>| request.topic.as_deref().is_none_or(|wanted| &*topic.name == wanted);

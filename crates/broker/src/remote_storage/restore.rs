@@ -89,7 +89,11 @@ impl RemoteStorage {
     /// The cause and the remedy.
     pub async fn restore(self: &Arc<Self>, request: RestoreRequest) -> Result<RestoreResponse, String> {
         let tiering = self.tiering()?;
-        let wanted = request.cluster_id.as_deref().map(|id| id.trim().parse::<Uuid>()).transpose();
+        let wanted = request
+            .cluster_id
+            .as_deref()
+            .map(|id| Uuid::from_hex(id.trim()).map_or_else(|| id.trim().parse(), Ok))
+            .transpose();
         let wanted = wanted.map_err(|error| format!("invalid cluster id: {error}"))?;
         self.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
         self.check_nodes(&request.from).await?;
@@ -114,7 +118,7 @@ impl RemoteStorage {
         let count = topics.iter().map(|topic| topic.partitions.len()).sum();
         let limit = self.settings.now().config.max_partitions_per_node;
         check_room(&image, 0, count, limit).map_err(|refusal| refusal.message)?;
-        let mut logs = inherit_all(&store, image.cluster_id(), &point, &topics, request.dry_run).await?;
+        let mut logs = inherit_all(&store, image.cluster_id(), &point, &topics, &request).await?;
 
         let security = point.image.security();
         let mut response = RestoreResponse {
@@ -234,7 +238,7 @@ async fn inherit_all(
     cluster: Uuid,
     point: &RecoveryPoint,
     topics: &[&Arc<Topic>],
-    dry_run: bool,
+    request: &RestoreRequest,
 ) -> Result<BTreeMap<PartitionKey, (RemoteLog, i32, RestoredPartition)>, String> {
     let mut due = topics
         .iter()
@@ -245,6 +249,7 @@ async fn inherit_all(
         })
         .collect::<Vec<_>>()
         .into_iter();
+    let RestoreRequest { dry_run, skip_damaged, .. } = *request;
     let (mut running, mut all) = (JoinSet::new(), BTreeMap::new());
     loop {
         for (topic, index, cut) in due.by_ref().take(CONCURRENCY - running.len()) {
@@ -269,9 +274,16 @@ async fn inherit_all(
                 let inherited = inherit
                     .await
                     .map_err(|error| format!("{}-{index}: {error}; nothing was restored", topic.name))?;
+                if let Some(error) = inherited.damage.as_ref().filter(|_| !skip_damaged) {
+                    return Err(format!(
+                        "{}-{index}: {error}; nothing was restored. Put the object back or, if it is lost or its topic \
+                         was deleted, restore such partitions without records with --skip-damaged",
+                        topic.name
+                    ));
+                }
                 let restored_end = if inherited.log.bytes > 0 { inherited.log.end } else { 0 };
                 let records = match source.map_or(0, |source| source.uploaded_end()) {
-                    _ if inherited.is_missing => RestoredRecords::Missing,
+                    _ if inherited.damage.is_some() => RestoredRecords::Missing,
                     _ if !is_tiered => RestoredRecords::NotTiered,
                     uploaded if uploaded.max(restored_end).max(cut.start) < cut.end => {
                         RestoredRecords::Partial

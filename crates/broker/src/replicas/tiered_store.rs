@@ -121,8 +121,12 @@ impl TieredStore {
         metadata: &Metadata,
     ) -> Result<Option<RecoveryPoint>, String> {
         let cluster = metadata.image().cluster_id();
-        let point =
-            RecoveryPoint::newest(&*self.objects, cluster, 0).await.map_err(|error| error.to_string())?;
+        let point = RecoveryPoint::newest(&*self.objects, cluster, 0).await.map_err(|error| match error {
+            RemoteError::Unreadable { .. } => {
+                format!("{error}; if it is damaged, delete it and run `chronik storage sync`")
+            }
+            error => error.to_string(),
+        })?;
         let Some(position) = point.as_ref().and_then(|point| point.position) else { return Ok(point) };
         if metadata.image().lineage_of(position) != Lineage::Contained {
             metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
@@ -164,6 +168,12 @@ impl TieredStore {
     async fn check(&self, replicas: &Replicas) -> Result<(), String> {
         self.probe().await.map_err(|error| error.to_string())?;
         let image = replicas.metadata.image();
+        if let Some(mirror) = image.topics().find(|topic| image.is_mirror(topic.id)) {
+            return Err(format!(
+                "topic {} is a mirror, so this cluster is a read replica: set remote.storage.follow, or delete the mirrors",
+                mirror.name
+            ));
+        }
         // The cluster id and the history come with the registration.
         if image.broker(replicas.node.id).is_none_or(|broker| broker.incarnation != replicas.node.incarnation)
         {

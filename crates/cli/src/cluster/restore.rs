@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use chronik_client::get_json;
 use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, RestoredRecords, count};
 use clap::Args;
 
@@ -25,22 +24,23 @@ pub struct RestoreArgs {
     /// Only show what would be restored
     #[arg(long)]
     dry_run: bool,
+    /// Restore a partition without records if its manifest is missing or corrupt, instead of failing
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 /// Requests the restore, and reports each partition's recovery point.
 pub async fn run(connect: &ConnectArgs, args: &RestoreArgs) -> anyhow::Result<ExitCode> {
-    let server = storage::server(connect).await?;
-    get_json::<serde_json::Value>(&connect.security()?, &server, "/health/live", connect.timeout())
-        .await
-        .context(
-            "a restore fills a running, empty cluster: start one first, for example with `chronik standalone \
+    let server = storage::server(connect).await.context(
+        "a restore fills a running, empty cluster: start one first, for example with `chronik standalone \
          --remote-storage-url URL`",
-        )?;
+    )?;
     connect.name_cluster(None)?;
     let request = RestoreRequest {
         from: args.from.clone(),
         cluster_id: args.cluster_id.clone(),
         dry_run: args.dry_run,
+        skip_damaged: args.skip_damaged,
     };
     output::progress("reading the manifests");
     let response = storage::post::<RestoreResponse>(connect, &server, "/v1/cluster/restore", &request).await;
@@ -65,7 +65,7 @@ fn print(response: &RestoreResponse) {
             RestoredRecords::Complete => "complete",
             RestoredRecords::Partial => "partial: uploads were delayed or disabled",
             RestoredRecords::NotTiered => "none: the topic is not tiered",
-            RestoredRecords::Missing => "none: the manifest is missing",
+            RestoredRecords::Missing => "none: the manifest is missing or corrupt",
         }
         .to_owned();
         if one.aborted_transactions > 0 {
@@ -92,12 +92,14 @@ fn print(response: &RestoreResponse) {
         count(response.acls, "ACL", "ACLs"),
         count(response.quotas, "quota", "quotas"),
     ));
-    output::line(match response.done {
-        true => {
-            "the history stays in the source cluster's objects: do not delete them while `chronik storage status` \
-                 shows \"inherited\""
-        }
-        false => "nothing was changed",
+    let source =
+        response.recovery_point.cluster_id.parse::<chronik_base::Uuid>().unwrap_or_default().to_hex();
+    output::line(&match response.done {
+        true => format!(
+            "the history stays under {source}/ in the bucket: check it with `chronik storage verify`, and do not delete \
+             it while `chronik storage status` shows \"inherited\""
+        ),
+        false => "nothing was changed".to_owned(),
     });
 }
 

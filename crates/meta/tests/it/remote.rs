@@ -84,7 +84,7 @@ fn brokers_of_an_earlier_level_block_both_commands() {
 }
 
 #[test]
-fn changes_are_listed_and_only_remote_logs_need_image_version_6() {
+fn changes_are_listed_and_only_remote_logs_need_image_version_7() {
     let mut cluster = cluster();
     let mut step = |command| {
         let before = cluster.image.clone();
@@ -94,7 +94,7 @@ fn changes_are_listed_and_only_remote_logs_need_image_version_6() {
         assert!((0..bytes.len()).all(|end| Image::decode(&bytes[..end]).is_err()));
         (bytes[0], Image::changed_remote_logs(&before, &cluster.image))
     };
-    assert_eq!(step(commit(1, 1)), (6, vec![((TOPIC, 0), Some(log(1, 1)))]));
+    assert_eq!(step(commit(1, 1)), (7, vec![((TOPIC, 0), Some(log(1, 1)))]));
     assert_eq!(step(commit(2, 1)), (6, vec![((TOPIC, 0), Some(log(2, 1)))]));
     assert_eq!(step(Command::DeleteTopic { id: TOPIC }), (6, vec![]));
     assert_eq!(step(FORGET), (5, vec![((TOPIC, 0), None)]));
