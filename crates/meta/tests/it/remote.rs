@@ -95,7 +95,7 @@ fn changes_are_listed_and_only_remote_logs_need_image_version_7() {
         (bytes[0], Image::changed_remote_logs(&before, &cluster.image))
     };
     assert_eq!(step(commit(1, 1)), (7, vec![((TOPIC, 0), Some(log(1, 1)))]));
-    assert_eq!(step(commit(2, 1)), (6, vec![((TOPIC, 0), Some(log(2, 1)))]));
-    assert_eq!(step(Command::DeleteTopic { id: TOPIC }), (6, vec![]));
+    assert_eq!(step(commit(2, 1)), (7, vec![((TOPIC, 0), Some(log(2, 1)))]));
+    assert_eq!(step(Command::DeleteTopic { id: TOPIC }), (7, vec![]));
     assert_eq!(step(FORGET), (5, vec![((TOPIC, 0), None)]));
 }
