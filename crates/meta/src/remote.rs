@@ -49,7 +49,7 @@ pub struct RemoteLog {
     pub segments: u64,
     /// The offset below which the segments are another cluster's objects, which this one never deletes.
     pub inherited_end: i64,
-    /// The log end offset at a recovery point. The local log must reach it, and is not compacted beyond it.
+    /// An offset that a recovery point has reached. The local log must reach it, and is not compacted beyond it.
     pub recovery_offset: i64,
 }
 

@@ -37,7 +37,7 @@ pub struct LocalLog {
     pub pending_ms: u64,
     /// The size of the log.
     pub bytes: u64,
-    /// The log end offset at the latest published recovery point, as far as this leader knows.
+    /// The last stable offset at the latest published recovery point, as far as this leader knows.
     pub recovery_offset: i64,
     /// Whether a snapshot cannot be continued: its records were replaced, or compacted before they were uploaded.
     pub contradicts: bool,

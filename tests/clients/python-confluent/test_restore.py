@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 import urllib.error
 import urllib.request
 
@@ -295,6 +296,8 @@ def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
     transactional.commit_transaction(30)
     write(plain, b"x" * 5_000, [10, 11, 12])
     until("their upload", lambda: source.usage("table")["remote_bytes"] > 15_000)
+    # The cleaner must not remove those values, so there is no event to wait for.
+    time.sleep(2)
     source.kill()
 
     restored = start("restored", ONLY_ON_SYNC)

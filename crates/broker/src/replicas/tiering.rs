@@ -48,6 +48,8 @@ pub(crate) struct Tiering {
 struct PendingCut {
     attempt: u64,
     end: i64,
+    /// The last stable offset. A restore aborts the transactions above it, so their records must supersede none.
+    stable: i64,
     is_awaited: bool,
 }
 
@@ -97,7 +99,12 @@ impl Tiering {
             if led.epoch != epoch {
                 *led = LedRemoteLog::new(epoch);
             }
-            led.cut = Some(PendingCut { attempt, end, is_awaited });
+            led.cut = Some(PendingCut {
+                attempt,
+                end,
+                stable: partition.last_stable_offset().min(end),
+                is_awaited,
+            });
         }
         drop(all);
         let producers =
@@ -112,7 +119,7 @@ impl Tiering {
     pub(crate) fn on_published(&self, attempt: u64) {
         for led in self.led.lock().values_mut() {
             if let Some(cut) = led.cut.filter(|cut| cut.attempt == attempt) {
-                led.recovery_offset = cut.end;
+                led.recovery_offset = cut.stable;
             }
         }
     }
