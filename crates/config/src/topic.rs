@@ -178,7 +178,7 @@ topic_settings! {
     remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", ValueType::Bool, None, "false",
         [];
     /// Upload the topic's records to tiered storage (KIP-405). It requires the node setting `remote.storage.url`, and
-    /// is rejected for compacted and internal topics.
+    /// is rejected for `__transaction_state`. If unset, `__consumer_offsets` and `_schemas` are uploaded too.
     remote_storage_enable: bool = "remote.storage.enable", ValueType::Bool, None, "false", [];
     /// A partition's oldest segments are deleted when it exceeds this size; a negative value is unlimited.
     retention_bytes: i64 = "retention.bytes", ValueType::long_from(i64::MIN), Bytes, "-1",
