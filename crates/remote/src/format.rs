@@ -1,5 +1,7 @@
 //! The contents of manifests, pages and remote segments.
 
+mod epochs;
+
 use bytes::Bytes;
 use chronik_base::Uuid;
 use chronik_meta::RemoteLog;
@@ -7,6 +9,7 @@ use chronik_records::Batches;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::epochs::EpochStarts;
 use crate::error::RemoteError;
 
 /// The start of the first line of a document. The version and the CRC-32C of the JSON follow.
@@ -93,6 +96,8 @@ pub(crate) struct Manifest {
     /// The transactions that were open at a restore. They have no marker, and count as aborted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) aborted: Vec<AbortedRange>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) epochs: EpochStarts,
 }
 
 impl Manifest {
@@ -179,6 +184,7 @@ pub(crate) struct SegmentLayout {
     pub(crate) end_epoch: i32,
     /// See [`Manifest::transactional_end`].
     pub(crate) transactional_end: i64,
+    pub(crate) epochs: EpochStarts,
 }
 
 /// Divides batches into blocks of at most `block_bytes`, or of one batch.
@@ -186,6 +192,7 @@ pub(crate) struct SegmentLayout {
 /// Verifies each batch, because the upload may become the only copy.
 pub(crate) fn divide(parts: &[Bytes], block_bytes: u64) -> Result<SegmentLayout, String> {
     let (mut blocks, mut position, mut end_epoch, mut transactional_end) = (Vec::<Block>::new(), 0, -1, 0);
+    let mut epochs = EpochStarts::default();
     for batch in parts.iter().flat_map(|part| Batches::new(part)) {
         let batch = batch.map_err(|error| error.to_string())?;
         let (header, bytes) = (batch.header(), batch.bytes().len() as u64);
@@ -203,11 +210,12 @@ pub(crate) fn divide(parts: &[Bytes], block_bytes: u64) -> Result<SegmentLayout,
             crc: crc32c::crc32c_append(open.crc, batch.bytes()),
         });
         (position, end_epoch) = (position + bytes, header.partition_leader_epoch);
+        epochs.note(end_epoch, header.base_offset);
         if header.attributes.is_transactional() {
             transactional_end = header.next_offset();
         }
     }
-    Ok(SegmentLayout { blocks, end_epoch, transactional_end })
+    Ok(SegmentLayout { blocks, end_epoch, transactional_end, epochs })
 }
 
 /// Encodes a document, and returns it with its CRC.

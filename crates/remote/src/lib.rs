@@ -25,7 +25,7 @@ mod writer;
 
 pub use disk_cache::DiskCache;
 pub use error::RemoteError;
-pub use format::AbortedRange;
+pub use format::{AbortedRange, EpochStarts};
 pub use names::PartitionPrefix;
 pub use plan::{LocalLog, Step, TieringPolicy, log_start, next_step, upload_start};
 pub use reader::{FoundRecord, RemoteBatches, RemoteRead, RemoteReader};

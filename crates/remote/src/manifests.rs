@@ -82,6 +82,7 @@ pub(crate) async fn truncate(
         let last = manifest.extents.last().map_or(manifest.start, |last| last.end);
         (manifest.end, manifest.end_epoch) = (last.min(end), -1);
         manifest.start = manifest.start.min(manifest.end);
+        manifest.epochs.truncate(manifest.end);
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::cache::{CachedPart, PartCache, PartKey};
 use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
-use crate::format::{self, AbortedRange, Block, Extent, Manifest, RemoteIndex};
+use crate::format::{self, AbortedRange, Block, EpochStarts, Extent, Manifest, RemoteIndex};
 use crate::manifests;
 use crate::names::PartitionPrefix;
 
@@ -236,6 +236,19 @@ impl RemoteReader {
         let live =
             manifest.extents.iter().filter(|extent| extent.end > remote.start && extent.base < remote.end);
         Ok(live.map(|extent| extent.max_timestamp).fold(-1, i64::max))
+    }
+
+    /// Returns the leader epochs of the records.
+    ///
+    /// # Errors
+    /// A request failed, or the manifest is corrupt.
+    pub async fn epochs(
+        &self,
+        prefix: &PartitionPrefix,
+        remote: &RemoteLog,
+    ) -> Result<EpochStarts, RemoteError> {
+        let load = |prefix, remote| async move { self.manifest(&prefix, &remote).await };
+        Ok(self.with_manifest(prefix, remote, load).await?.epochs.clone())
     }
 
     /// Starts loading the blocks that a sequential reader needs next: the `later` ones of `segment`, and then the

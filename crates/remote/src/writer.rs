@@ -249,7 +249,7 @@ impl RemoteWriter {
     ) -> Result<(), RemoteError> {
         let checked = parts.clone();
         let divided = tokio::task::spawn_blocking(move || format::divide(&checked, BLOCK_BYTES.get() as u64));
-        let SegmentLayout { blocks, end_epoch, transactional_end } = divided
+        let SegmentLayout { blocks, end_epoch, transactional_end, epochs } = divided
             .await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|what| RemoteError::Local(format!("the local log is corrupt: {what}")))?;
@@ -278,6 +278,7 @@ impl RemoteWriter {
         }
         (manifest.end, manifest.end_epoch) = (segment.end, end_epoch);
         manifest.extents.push(segment);
+        manifest.epochs.append(&epochs, manifest.start);
         manifest.segments = manifest.segments.saturating_add(1);
         manifest.transactional_end = manifest.transactional_end.max(transactional_end);
         self.pack(manifest).await

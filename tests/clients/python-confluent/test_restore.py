@@ -374,11 +374,15 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
         assert [one["first_offset"] for one in json.loads(result.stdout)["damaged"]] == offsets
     assert "not tiered" in cluster.fails("storage", "status", cluster.create("plain"))
 
+    for point in bucket.rglob("*.point"):
+        point.unlink()
+    assert "chronik storage sync" in cluster.fails("storage", "verify")
     for manifest in bucket.rglob("*.manifest"):
         manifest.unlink()
+    assert "events-0" in cluster.fails("storage", "sync")
     restored = start("restored", ONLY_ON_SYNC)
     assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)
-    assert [one["records"] for one in restored.restore("--skip-damaged")["partitions"]] == ["missing"]
+    assert restored.restore("--skip-damaged")["partitions"][0]["records"] == "missing"
 
 
 def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_id(start, bucket, tmp_path):

@@ -50,3 +50,23 @@ def test_a_future_timestamp_does_not_delay_uploads(tiered):
     tiered.write(topic, numbered(5), timestamp=now_ms() + 24 * HOUR_MS)
     tiered.write(topic, numbered(5), timestamp=now_ms() - 2 * HOUR_MS)
     eventually("all records are uploaded", lambda: tiered.has_exactly(topic, 0, 10))
+
+
+def test_the_lag_applies_to_records_after_an_uploaded_future_timestamp(tiered):
+    topic = tiered.create("events", **UPLOADED, remote_copy_lag_ms=HOUR_MS)
+    tiered.write(topic, numbered(1), timestamp=now_ms() + HOUR_MS // 2)
+    eventually("the record is uploaded", lambda: tiered.has_exactly(topic, 0, 1))
+    tiered.write(topic, numbered(5))
+    wait_for_due_uploads(tiered)
+    assert tiered.segments(topic) == [(0, 1)]
+
+
+def test_the_lag_bytes_count_bytes_when_record_sizes_differ(tiered):
+    topic = tiered.create("events", **UPLOADED)
+    tiered.write(topic, [bytes(100_000)] * 5)
+    eventually("the large records are uploaded", lambda: tiered.has_exactly(topic, 0, 5))
+    tiered.alter(topic, remote_copy_lag_ms=HOUR_MS, remote_copy_lag_bytes=100_000)
+    # About 1 KB.
+    tiered.write(topic, numbered(5))
+    wait_for_due_uploads(tiered)
+    assert tiered.has_exactly(topic, 0, 5), tiered.segments(topic)

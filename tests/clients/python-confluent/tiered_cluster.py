@@ -1,5 +1,6 @@
 """Nodes with tiered storage, and a client that also inspects their object store."""
 
+import io
 import json
 import os
 import socket
@@ -35,6 +36,10 @@ FetchedPartition = namedtuple("FetchedPartition", "error aborted records")
 
 def numbered(count):
     return [b"%d %s" % (number, b"x" * 200) for number in range(count)]
+
+
+def string(text):
+    return struct.pack(">h", len(text)) + text.encode()
 
 
 def now_ms():
@@ -199,28 +204,40 @@ class TieredCluster(Client):
         self.close(consumer)
         return values
 
-    def fetch(self, positions, max_bytes=1 << 20, partition_max_bytes=1 << 20, committed=False):
-        """Sends one Fetch v6 for (topic, partition, offset) tuples to node 1. Clients hide its errors and sizes."""
-        request = struct.pack(">hhih", 1, 6, 0, -1)
-        request += struct.pack(">iiiibi", -1, 200, 1, max_bytes, committed, len(positions))
-        for topic, partition, offset in positions:
-            request += struct.pack(">h", len(topic)) + topic.encode()
-            request += struct.pack(">iiqqi", 1, partition, offset, -1, partition_max_bytes)
+    def call(self, key, version, body):
+        """Sends one request to node 1, and returns a function that unpacks the next fields of its response."""
+        request = struct.pack(">hhih", key, version, 0, -1) + body
         host, port = self.nodes[1].address.split(":")
-        with socket.create_connection((host, int(port)), 60) as connection, connection.makefile("rb") as response:
+        with socket.create_connection((host, int(port)), 60) as connection, connection.makefile("rb") as stream:
             connection.sendall(struct.pack(">i", len(request)) + request)
+            response = io.BytesIO(stream.read(*struct.unpack(">i", stream.read(4)))[4:])
+        return lambda layout: struct.unpack(layout, response.read(struct.calcsize(layout)))
 
-            def read(layout):
-                return struct.unpack(layout, response.read(struct.calcsize(layout)))
+    def fetch(self, positions, max_bytes=1 << 20, partition_max_bytes=1 << 20, committed=False):
+        """Sends one Fetch v6 for (topic, partition, offset) tuples. Clients hide its errors and sizes."""
+        request = struct.pack(">iiiibi", -1, 200, 1, max_bytes, committed, len(positions))
+        for topic, partition, offset in positions:
+            request += string(topic) + struct.pack(">iiqqi", 1, partition, offset, -1, partition_max_bytes)
+        read, fetched = self.call(1, 6, request), []
+        for _ in range(read(">ii")[-1]):
+            read(f"{read('>h')[0]}s")
+            for _ in range(*read(">i")):
+                _, error, *_, aborted = read(">ihqqqi")
+                first_offsets = [read(">qq")[1] for _ in range(aborted)]
+                fetched.append(FetchedPartition(error, first_offsets, *read(f"{max(0, *read('>i'))}s")))
+        return fetched
 
-            fetched = []
-            for _ in range(read(">iiii")[-1]):
-                response.read(*read(">h"))
-                for _ in range(*read(">i")):
-                    _, error, *_, aborted = read(">ihqqqi")
-                    first_offsets = [read(">qq")[1] for _ in range(aborted)]
-                    fetched.append(FetchedPartition(error, first_offsets, response.read(max(0, *read(">i")))))
-            return fetched
+    def earliest(self, topic):
+        """Returns the error, the offset and the leader epoch of a ListOffsets v4 response."""
+        request = struct.pack(">ibi", -1, 0, 1) + string(topic) + struct.pack(">iiiq", 1, 0, -1, -2)
+        error, _, offset, epoch = self.call(2, 4, request)(f">iih{len(topic)}siihqqi")[-4:]
+        return error, offset, epoch
+
+    def end_of_epoch(self, topic, epoch):
+        """Returns the error, the leader epoch and the end offset of an OffsetForLeaderEpoch v2 response."""
+        request = struct.pack(">i", 1) + string(topic) + struct.pack(">iiii", 1, 0, -1, epoch)
+        error, _, epoch, end = self.call(23, 2, request)(f">iih{len(topic)}sihiiq")[-4:]
+        return error, epoch, end
 
     def metric(self, name, label=""):
         return sum(sample for node in self.running() for sample in node.samples(name, label))

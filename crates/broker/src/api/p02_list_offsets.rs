@@ -34,8 +34,7 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::replicas::Partition;
-use crate::replicas::Replicas;
+use crate::replicas::{Partition, RemoteEpochs, Replicas};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -76,14 +75,37 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
         .flat_map(|topic| &topic.partitions)
         .any(|requested| is_by_time(requested.timestamp));
     let unflushed = unflushed(&replicas, &request);
-    if !by_time && unflushed.is_empty() {
-        return call.ready(&build_response(&replicas, &request, version, &hidden));
+    let remote = remote_starts(&replicas, &request, version, &hidden);
+    if !by_time && unflushed.is_empty() && remote.is_empty() {
+        return call.ready(&build_response(&replicas, &request, version, &hidden, &RemoteEpochs::default()));
     }
     call.spawn(async move {
         replicas.wait_until_flushed(&unflushed, FLUSH_WAIT).await;
-        let work = tokio::task::spawn_blocking(move || build_response(&replicas, &request, version, &hidden));
-        work.await.unwrap_or_default()
+        let epochs = RemoteEpochs::load(&replicas, remote).await;
+        let work = move || build_response(&replicas, &request, version, &hidden, &epochs);
+        tokio::task::spawn_blocking(work).await.unwrap_or_default()
     })
+}
+
+/// Returns the partitions whose earliest offset needs a leader epoch from the object store.
+fn remote_starts(
+    replicas: &Replicas,
+    request: &ListOffsetsRequest,
+    version: i16,
+    hidden: &BTreeSet<Str>,
+) -> Vec<Arc<Partition>> {
+    /// The first version whose response has leader epochs.
+    const EPOCH_VERSION: i16 = 4;
+    let mut found = Vec::new();
+    for topic in
+        request.topics.iter().filter(|topic| version >= EPOCH_VERSION && !hidden.contains(&topic.name))
+    {
+        let Some(known) = replicas.topics.by_name(&topic.name) else { continue };
+        let earliest = topic.partitions.iter().filter(|requested| requested.timestamp == EARLIEST);
+        let led = earliest.filter_map(|requested| known.led(requested.partition_index).ok());
+        found.extend(led.filter(|partition| RemoteEpochs::are_needed(partition)).cloned());
+    }
+    found
 }
 
 /// Returns the partitions with acknowledged records that are not readable yet, each with the offset to wait for.
@@ -119,7 +141,8 @@ pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<By
     {
         return Err("offset lookup by timestamp is not supported between nodes".to_owned());
     }
-    Ok(encode_payload(&build_response(replicas, &request, version, &BTreeSet::new()), version))
+    let response = build_response(replicas, &request, version, &BTreeSet::new(), &RemoteEpochs::default());
+    Ok(encode_payload(&response, version))
 }
 
 /// Returns the topics that the client is not authorized to describe.
@@ -133,6 +156,7 @@ fn build_response(
     request: &ListOffsetsRequest,
     version: i16,
     hidden: &BTreeSet<Str>,
+    epochs: &RemoteEpochs,
 ) -> ListOffsetsResponse {
     let read_committed = request.isolation_level == 1;
     // How often each partition is named, or 0 once it has been reported.
@@ -155,8 +179,8 @@ fn build_response(
             };
             let partition = partition
                 .and_then(|found| found.led_for(requested.partition_index, requested.current_leader_epoch));
-            let response =
-                partition.and_then(|partition| look_up(replicas, partition, requested, read_committed));
+            let response = partition
+                .and_then(|partition| look_up(replicas, partition, requested, read_committed, epochs));
             Some(match response {
                 Ok(place) => ListOffsetsPartitionResponse {
                     partition_index: requested.partition_index,
@@ -184,6 +208,7 @@ fn look_up(
     partition: &Partition,
     requested: &ListOffsetsPartition,
     read_committed: bool,
+    epochs: &RemoteEpochs,
 ) -> Result<TimestampAndOffset, ErrorCode> {
     let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
@@ -209,8 +234,11 @@ fn look_up(
             let first = partition.log_start();
             let start =
                 if requested.timestamp == EARLIEST { first } else { first.max(partition.local_start()) };
-            // Only the object store has the epoch of a remote offset.
-            Ok(at(start, epoch.filter(|_| start == local).unwrap_or(-1)))
+            let epoch = match start < partition.local_start() {
+                true => epochs.epoch_at(partition, start),
+                false => epoch.filter(|_| start == local),
+            };
+            Ok(at(start, epoch.unwrap_or(-1)))
         }
         LATEST_TIERED => {
             let remote = partition.remote().filter(|remote| remote.start < remote.end);
@@ -218,7 +246,7 @@ fn look_up(
         }
         EARLIEST_PENDING_UPLOAD if partition.settings().tiering.is_enabled => {
             let from = chronik_remote::upload_start(partition.remote().as_ref(), partition.local_start());
-            Ok(at(from, -1))
+            Ok(at(from, partition.log.epoch_at(from).unwrap_or(-1)))
         }
         EARLIEST_PENDING_UPLOAD => Ok(nothing),
         MAX_TIMESTAMP => below_end(replicas.max_timestamp(partition).map_err(failed)?),

@@ -22,8 +22,7 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;
-use crate::replicas::Partition;
-use crate::replicas::Replicas;
+use crate::replicas::{Partition, RemoteEpochs, Replicas};
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -32,16 +31,42 @@ pub(crate) fn handle(
     cluster: &Arc<Cluster>,
 ) -> Outcome {
     let not_reached = not_reached(&request, replicas);
-    if not_reached.is_empty() {
-        return call.ready(&build_response(call.requester, request, replicas, &BTreeSet::new()));
+    let remote = ended_remotely(call.requester, &request, replicas);
+    if not_reached.is_empty() && remote.is_empty() {
+        let (replaced, epochs) = (BTreeSet::new(), RemoteEpochs::default());
+        return call.ready(&build_response(call.requester, request, replicas, &replaced, &epochs));
     }
     let (requester, replicas, cluster) = (call.requester.later(), replicas.clone(), cluster.clone());
     call.spawn(async move {
+        let epochs = RemoteEpochs::load(&replicas, remote).await;
         let led = cluster.still_led(&not_reached).await;
         let replaced = not_reached.iter().filter(|about| !led.contains(about)).map(|(key, _)| *key);
         let replaced: BTreeSet<PartitionKey> = replaced.compact_collect();
-        build_response(requester.now(), request, &replicas, &replaced)
+        build_response(requester.now(), request, &replicas, &replaced, &epochs)
     })
+}
+
+/// Returns the partitions in which only the object store has the end of the requested epoch.
+fn ended_remotely(
+    requester: RequestContext<'_>,
+    request: &OffsetForLeaderEpochRequest,
+    replicas: &Replicas,
+) -> Vec<Arc<Partition>> {
+    let mut found = Vec::new();
+    for topic in &request.topics {
+        let Some(known) = replicas.topics.by_name(&topic.topic) else { continue };
+        for requested in &topic.partitions {
+            if let Ok(partition) = known.led(requested.partition)
+                && RemoteEpochs::are_needed(partition)
+                && local_end(partition, requested.leader_epoch).is_none()
+                && (requester.sees(Operation::Describe, ResourceKind::Topic, &topic.topic)
+                    || requester.sees(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER_NAME))
+            {
+                found.push(partition.clone());
+            }
+        }
+    }
+    found
 }
 
 /// Returns the locally led partitions that have not reached the requested epoch, each with its current epoch.
@@ -64,6 +89,7 @@ fn build_response(
     request: OffsetForLeaderEpochRequest,
     replicas: &Replicas,
     replaced: &BTreeSet<PartitionKey>,
+    epochs: &RemoteEpochs,
 ) -> OffsetForLeaderEpochResponse {
     let sees_all = requester.sees(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER_NAME);
     let topics = request.topics.into_iter().map(|topic| {
@@ -77,7 +103,7 @@ fn build_response(
             let outcome = match may_see {
                 true => partition.and_then(|partition| match replaced.contains(&partition.key()) {
                     true => Err(ErrorCode::NotLeaderOrFollower),
-                    false => end_of_epoch(partition, requested),
+                    false => end_of_epoch(partition, requested, epochs),
                 }),
                 false => Err(ErrorCode::TopicAuthorizationFailed),
             };
@@ -94,19 +120,28 @@ fn build_response(
 fn end_of_epoch(
     partition: &Partition,
     requested: &OffsetForLeaderPartition,
+    epochs: &RemoteEpochs,
 ) -> Result<(i32, i64), ErrorCode> {
     let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
         return Err(error);
     }
     let epoch = requested.leader_epoch;
-    Ok(if epoch < 0 || epoch > partition.leader_epoch() {
-        (-1, -1)
+    Ok(local_end(partition, epoch).unwrap_or_else(|| epochs.end_of(partition, epoch)))
+}
+
+/// Returns `None` if the epoch is older than the local log.
+fn local_end(partition: &Partition, epoch: i32) -> Option<(i32, i64)> {
+    if epoch < 0 || epoch > partition.leader_epoch() {
+        Some((-1, -1))
     } else if epoch == partition.leader_epoch() {
         // The log records an epoch only with its first record, but the leader is already in it.
-        (epoch, partition.log_end())
+        Some((epoch, partition.log_end()))
     } else {
-        let found = partition.log.end_offset_for_epoch(epoch);
-        found.unwrap_or((epoch, partition.local_start()))
-    })
+        let (start, local_start) = (partition.log_start(), partition.local_start());
+        partition
+            .log
+            .end_offset_for_epoch(epoch)
+            .filter(|(_, end)| *end > local_start || start >= local_start)
+    }
 }

@@ -7,8 +7,8 @@ use chronik_meta::{Command, Image, ImportedPartition, ImportedTopic, RemoteLog, 
 use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
 
-use super::RemoteStorage;
 use super::restore::{assign, source_log};
+use super::{COMMANDS_MAX, RemoteStorage};
 use crate::administration::check_room;
 use crate::replicas::Tiering;
 use crate::topic_names::{is_internal, is_tiered};
@@ -16,8 +16,6 @@ use crate::topic_names::{is_internal, is_tiered};
 /// The bucket is listed at this interval, or at `remote.upload.interval.ms` within these limits.
 const POLL_MIN_MS: u64 = 250;
 const POLL_MAX_MS: u64 = 10_000;
-/// The maximum number of commands in one commit.
-const COMMANDS_MAX: usize = 256;
 
 fn is_mirrored(topic: &Topic) -> bool {
     !is_internal(&topic.name) && is_tiered(&topic.name, &topic.configs)

@@ -37,6 +37,10 @@ use crate::transactions::Transactions;
 const TICK: Duration = Duration::from_millis(250);
 /// The timeout of a call that does not use the object store.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of partitions whose manifests are read or written at once.
+const CONCURRENCY: usize = 64;
+/// The maximum number of commands in one commit.
+const COMMANDS_MAX: usize = 256;
 
 /// Recovery points, restores and read replicas.
 pub struct RemoteStorage {

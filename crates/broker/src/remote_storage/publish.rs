@@ -97,7 +97,8 @@ impl RemoteStorage {
     pub(super) async fn sync_here(self: &Arc<Self>) -> Result<RecoveryPointStatus, String> {
         let (tiering, until_ms) = (self.tiering()?, self.node.now_ms() + SYNC_RETRY_MS);
         if let Some(source) = &self.settings.fixed.remote_storage_follow {
-            return self.follow(tiering, source).await;
+            let followed = tokio::time::timeout(SYNC_TIMEOUT, self.follow(tiering, source)).await;
+            return followed.map_err(|_| format!("timed out after {} s", SYNC_TIMEOUT.as_secs()))?;
         }
         let attempts = async {
             // The object may have been lost.
@@ -113,7 +114,14 @@ impl RemoteStorage {
             let delay = self.progress.lock().delay.clone().unwrap_or_default();
             format!("timed out after {} s: {delay}", SYNC_TIMEOUT.as_secs())
         })?;
-        published?.ok_or_else(|| "the cluster has no topics, so it writes no recovery point".to_owned())
+        let point = published?.ok_or("the cluster has no topics, so it writes no recovery point")?;
+        self.check_latest_objects(tiering).await.map_err(|error| {
+            format!(
+                "recovery point {} is written, but a restore may not find all records: {error}",
+                point.number
+            )
+        })?;
+        Ok(point)
     }
 
     /// Returns `None` for a cluster that has never had a topic, which a restore should not offer.

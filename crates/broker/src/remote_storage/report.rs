@@ -10,9 +10,10 @@ use chronik_remote::verify_segments;
 use chronik_status::{
     DamagedObject, RemoteNodeStatus, RemoteStatus, RemoteUsage, VerifyPosition, VerifyRequest, VerifyResponse,
 };
+use tokio::task::JoinSet;
 
-use super::{RemoteStorage, RemoteStorageCall};
-use crate::replicas::prefix_of;
+use super::{CONCURRENCY, RemoteStorage, RemoteStorageCall};
+use crate::replicas::{Tiering, prefix_of};
 use crate::topic_names::is_tiered;
 
 /// A verification request ends after this long, or with this many damaged objects.
@@ -105,15 +106,60 @@ impl RemoteStorage {
         }
     }
 
+    /// Checks each partition's manifest and latest segment.
+    pub(super) async fn check_latest_objects(&self, tiering: &Tiering) -> Result<(), String> {
+        let image = self.metadata.image();
+        let mut due = image
+            .remote_logs()
+            .filter(|(_, remote)| remote.start < remote.end)
+            .collect::<Vec<_>>()
+            .into_iter();
+        let mut running = JoinSet::new();
+        loop {
+            for ((topic_id, partition), remote) in due.by_ref().take(CONCURRENCY - running.len()) {
+                let (store, key) = (tiering.store.objects(), PartitionKey { topic_id, partition });
+                let prefix = prefix_of(image.cluster_id(), key);
+                running.spawn(async move {
+                    (key, remote, verify_segments(&store, prefix, &remote, (remote.end - 1, false)).await)
+                });
+            }
+            let Some(done) = running.join_next().await else { return Ok(()) };
+            let (key, remote, checked) = done.map_err(|error| error.to_string())?;
+            let Some((.., error)) = checked.map_err(|error| error.to_string())?.damaged.pop() else {
+                continue;
+            };
+            // The leader may have deleted the object meanwhile.
+            self.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+            let now = self.metadata.image();
+            if let Some(topic) = now.topic_by_id(&key.topic_id)
+                && now.remote_log(topic.id, key.partition) == Some(remote)
+            {
+                return Err(format!(
+                    "{}-{}: {error}; see `chronik storage verify`",
+                    topic.name, key.partition
+                ));
+            }
+        }
+    }
+
     /// Checks remote segments for a few seconds.
     ///
     /// # Errors
     /// The topic is unknown, or a request to the store failed.
-    pub async fn verify(&self, request: VerifyRequest) -> Result<VerifyResponse, String> {
+    pub async fn verify(self: &Arc<Self>, request: VerifyRequest) -> Result<VerifyResponse, String> {
         let (store, image) = (self.tiering()?.store.objects(), self.metadata.image());
         check_topic(&image, request.topic.as_deref())?;
         if request.from.is_none() && request.topic.is_none() && self.tiering()?.store.is_writable() {
-            self.tiering()?.store.own_recovery_point(&self.metadata).await?;
+            let known = self.status(None).await?.recovery_point;
+            if let (None, Some(known)) =
+                (self.tiering()?.store.own_recovery_point(&self.metadata).await?, known)
+            {
+                return Err(format!(
+                    "recovery point {} is missing from the bucket, so the cluster cannot be restored: write a new one \
+                     with `chronik storage sync`",
+                    known.number
+                ));
+            }
         }
         let (from, until_ms) = (request.from.unwrap_or_default(), self.node.now_ms() + VERIFY_MS);
         let is_wanted =

@@ -11,15 +11,11 @@ use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, Restore
 use chronik_store::ObjectStore;
 use tokio::task::JoinSet;
 
-use super::RemoteStorage;
+use super::{COMMANDS_MAX, CONCURRENCY, RemoteStorage};
 use crate::administration::{automatic, check_room};
 use crate::replicas::prefix_of;
 use crate::topic_names::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_tiered};
 
-/// The number of partitions whose manifests are read and written at once.
-const CONCURRENCY: usize = 64;
-/// The maximum number of commands in one commit.
-const COMMANDS_MAX: usize = 256;
 /// The maximum number of clusters that an error lists.
 const LISTED_MAX: usize = 10;
 /// The source may have used later leader epochs and producer ids after the recovery point.

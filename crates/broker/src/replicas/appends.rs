@@ -155,7 +155,8 @@ impl Partition {
         time: AppendTime,
     ) -> Result<LogAppendInfo, PartitionAppendError> {
         self.append_with(batch, acks, epoch, share, time, |log, batch, epoch| {
-            let appended = log.append_leader(batch, epoch, time.wall_ms)?;
+            let mut appended = log.append_leader(batch, epoch, time.wall_ms)?;
+            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
             Ok((appended, appended.last_offset + 1, appended.duplicate))
         })
     }

@@ -95,7 +95,12 @@ impl Partition {
     /// Returns the first offset that clients can read.
     #[inline]
     pub(crate) fn log_start(&self) -> i64 {
-        let local = self.log.log_start_offset();
+        self.log_start_with(self.log.log_start_offset())
+    }
+
+    /// As [`Partition::log_start`], for a known local log start offset.
+    #[inline]
+    pub(super) fn log_start_with(&self, local: i64) -> i64 {
         // Replicas do not read a snapshot, whose start follows theirs.
         let remote = self.remote().filter(|remote| remote.kind != RemoteLogKind::Snapshot);
         remote.map_or(local, |remote| chronik_remote::log_start(&remote, local))
@@ -292,7 +297,7 @@ impl Replicas {
 }
 
 /// Returns the remote log, if it has records that the local log lacks.
-fn only_remote(partition: &Partition) -> Option<RemoteLog> {
+pub(super) fn only_remote(partition: &Partition) -> Option<RemoteLog> {
     let (start, local) = (partition.log_start(), partition.local_start());
     partition.remote().filter(|remote| start < remote.end.min(local))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::NodeConfig;
-use chronik_log::{PartitionKey, ReadError};
+use chronik_log::PartitionKey;
 use chronik_meta::{Command, RemoteLog, RemoteLogKind};
 use chronik_metrics::MetricsPage;
 use chronik_remote::{
@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 
 use super::partition::Partition;
 use super::remote::{NOT_CONFIGURED, prefix_of};
-use super::{Replicas, TieredStore};
+use super::{Replicas, TieredStore, copy_lag};
 use crate::metric_families as families;
 use crate::util::chunks::join_chunks;
 
@@ -320,25 +320,12 @@ impl Leadership {
     /// Returns the offset up to which `remote.copy.lag.*` lets records be uploaded.
     async fn eligible_end(&self, from: i64, stable: i64) -> i64 {
         let settings = self.partition.settings();
-        let ((lag_ms, lag_bytes), log) = (settings.copy_lag, self.partition.log.clone());
-        let later_bytes =
-            self.with_state(|led| led.pending_bytes.saturating_sub(settings.tiering.segment_bytes));
-        if lag_ms == 0 || u64::try_from(lag_bytes).is_ok_and(|lag| later_bytes.unwrap_or(0) >= lag) {
+        let (lag, segment_bytes) = (settings.copy_lag, settings.tiering.segment_bytes);
+        if lag.0 == 0 || lag.1 == 0 || from >= stable {
             return stable;
         }
-        let wall_ms = self.replicas.node.wall_ms();
-        let recent = wall_ms.saturating_sub(lag_ms).max(0);
-        let find = move || -> Result<i64, ReadError> {
-            // As in Kafka, a timestamp in the future delays nothing.
-            let found = log
-                .offset_for_timestamp(recent)?
-                .filter(|found| found.timestamp <= wall_ms.saturating_add(TICK_MS as i64));
-            let end = found.map_or(stable, |found| found.offset.min(stable));
-            Ok(if log.read(from, 0, end, true)?.bytes > 0 { end } else { from })
-        };
-        if lag_ms < 0 {
-            return from;
-        }
+        let (log, wall_ms) = (self.partition.log.clone(), self.replicas.node.wall_ms());
+        let find = move || copy_lag::eligible_end(&log, from..stable, lag, segment_bytes, wall_ms);
         // After an error, the upload's own read reports it.
         tokio::task::spawn_blocking(find).await.ok().and_then(Result::ok).unwrap_or(stable)
     }

@@ -198,6 +198,11 @@ impl PartitionLog {
         (start, first.map(|(epoch, _)| *epoch))
     }
 
+    /// Returns the leader epoch of `offset`, if known.
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.lock().epochs.entries().iter().rfind(|(_, begins)| *begins <= offset).map(|(epoch, _)| *epoch)
+    }
+
     /// Records that this node leads the partition in `epoch`, which starts at the log end offset although it has no
     /// records yet (KIP-101). Does nothing if the log has this epoch or a later one.
     ///

@@ -28,7 +28,19 @@ impl PartitionLog {
     /// # Errors
     /// The disk cannot be read, or a batch cannot be decompressed.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, LogError> {
-        self.retry_on_swap(|segments| self.search(segments, timestamp))
+        self.offset_for_timestamp_from(timestamp, 0)
+    }
+
+    /// As [`PartitionLog::offset_for_timestamp`], but ignores the records below `from`.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::offset_for_timestamp`].
+    pub fn offset_for_timestamp_from(
+        &self,
+        timestamp: i64,
+        from: i64,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
+        self.retry_on_swap(|segments| self.search(segments, timestamp, self.log_start_offset().max(from)))
     }
 
     /// Runs a lookup on the stored segments, retrying if they were replaced concurrently.
@@ -53,8 +65,8 @@ impl PartitionLog {
         &self,
         segments: &[StoredSegment],
         timestamp: i64,
+        log_start: i64,
     ) -> Result<Option<TimestampAndOffset>, LogError> {
-        let log_start = self.log_start_offset();
         if let Some(found) = self.search_stored(segments, timestamp, log_start)? {
             return Ok(Some(found));
         }
@@ -153,7 +165,10 @@ impl PartitionLog {
     ) -> Result<Option<TimestampAndOffset>, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-        let from = self.floor(segment, &*file, |index| index.by_timestamp(timestamp))?;
+        let mut from = self.floor(segment, &*file, |index| index.by_timestamp(timestamp))?;
+        if log_start > segment.base {
+            from = from.max(self.floor(segment, &*file, |index| index.by_offset(log_start))?);
+        }
         let mut scanner = Scanner::new(&*file, from, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             if header.max_timestamp < timestamp || header.last_offset() < log_start {
