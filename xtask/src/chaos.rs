@@ -26,7 +26,7 @@ pub struct Args {
     #[arg(long, default_value = "raft")]
     mode: String,
     /// Injects only these faults, from
-    /// kill,pause,cut-one-way,cut,isolate,slow,full-disk,wipe,term,rolling,reassign,elect,coordinators.
+    /// kill,pause,cut-one-way,cut,isolate,slow,full-disk,wipe,term,rolling,reassign,elect,coordinators,store-outage.
     #[arg(long)]
     faults: Option<String>,
     /// Workloads to skip: java (the Java clients), transactions.
@@ -36,6 +36,10 @@ pub struct Args {
     /// certificates, passwords and the cluster secret.
     #[arg(long)]
     secured: bool,
+    /// Tiers the topics to a shared `file://` bucket with a short local retention, injects outages of the bucket, and
+    /// finally restores a new node from it.
+    #[arg(long)]
+    tiered: bool,
     /// Records per second, across all producers.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
@@ -75,6 +79,7 @@ pub fn run(args: &Args) -> Result<()> {
     }
     for (flag, given) in [
         ("--secured", args.secured),
+        ("--tiered", args.tiered),
         ("--without-transactions", is_without("transactions")),
         ("--tuned-clients", args.tuned_clients),
         ("--hold-goals", args.hold_goals),

@@ -16,6 +16,7 @@ mod reader;
 mod report;
 mod rotation;
 mod secured;
+mod tiered;
 mod timeline;
 mod transactions;
 mod watch;
@@ -34,12 +35,15 @@ use group_history::Log;
 use java::Java;
 use load::Load;
 use network::Network;
+use rdkafka::ClientConfig;
 use reader::Readers;
 use report::Summary;
 use rotation::CredentialRotation;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tiered::Bucket;
 use transactions::{JavaEnvironment, Transactions};
 use watch::Watch;
 
@@ -76,6 +80,10 @@ pub struct Args {
     /// passwords and the cluster secret.
     #[arg(long)]
     secured: bool,
+    /// Tier the topics to a shared `file://` bucket with a short local retention, inject outages of the bucket, and
+    /// finally restore a new node from it.
+    #[arg(long)]
+    tiered: bool,
     /// Class path of Kafka's Java clients, which then produce part of the load.
     #[arg(long, value_name = "JARS")]
     java_class_path: Option<String>,
@@ -173,8 +181,16 @@ impl<'a> Run<'a> {
         let binary = args.broker.canonicalize();
         let binary = binary.with_context(|| format!("looking for {} (--broker)", args.broker.display()))?;
         let count = usize::from(args.nodes);
-        let mut cluster =
-            Cluster::new(&binary, home, network, (args.mode, count), args.secured, args.tuned_clients)?;
+        let bucket = args.tiered.then(|| Bucket::create(home)).transpose()?;
+        let mut cluster = Cluster::new(
+            &binary,
+            home,
+            network,
+            (args.mode, count),
+            bucket,
+            args.secured,
+            args.tuned_clients,
+        )?;
         let wants_disks = args.faults.is_empty() || args.faults.contains(&FaultKind::FullDisk);
         if wants_disks && let Err(error) = cluster.mount_disks(home) {
             eprintln!("chaos: cannot mount per-node file systems: {error:#}");
@@ -211,6 +227,9 @@ impl<'a> Run<'a> {
         let transactions = (!args.without_transactions)
             .then(|| Transactions::start(&clients, place.as_ref(), (count.min(3) as i32, min_isr), seed))
             .transpose()?;
+        if args.tiered {
+            tiered::enable(&cluster, &tiered::topics(transactions.as_ref()))?;
+        }
         let readers =
             reader::GROUPS.into_iter().map(|group| Readers::start(&clients, group)).collect::<Result<_>>()?;
         let secured = console.secured.as_ref().map(|secured| {
@@ -245,8 +264,22 @@ impl<'a> Run<'a> {
         outcome?;
         self.groups(summary)?;
         let topic_id = self.cluster.topic_id()?;
+        if let Some(report) = &mut summary.tiered {
+            report.verified_segments = tiered::sync_and_verify(&self.cluster)?;
+        }
         self.cluster.nodes.iter_mut().try_for_each(Node::stop)?;
-        compare_digests(&self.cluster, &topic_id, summary)
+        compare_digests(&self.cluster, &topic_id, summary)?;
+        self.compare_restored(summary).context("on a node restored from the bucket")
+    }
+
+    /// Verifies the records on a node restored from the bucket. Nothing else reads the compacted topic's snapshot.
+    fn compare_restored(&self, summary: &mut Summary) -> Result<()> {
+        let Some(bucket) = &self.cluster.bucket else { return Ok(()) };
+        let (mut node, clients) = bucket.restore(&self.cluster.console().binary)?;
+        let findings = self.compare_ledgers(&clients)?;
+        findings.details.iter().for_each(|detail| summary.finding(format!("after a restore: {detail}")));
+        self.compacted.compare(clients, "after a restore", summary)?;
+        node.stop()
     }
 
     /// Injects faults until the time is up, leaving the first second of the load undisturbed.
@@ -351,15 +384,30 @@ impl<'a> Run<'a> {
         if let Some(waiting) = self.java.as_ref().and_then(|java| java.finish_sending(SETTLE_WITHIN)) {
             summary.finding(waiting);
         }
-        let mut repeating = load::repeating();
         if let Some((encrypted, upkeep)) = &mut self.secured {
             encrypted.finish_sending(SETTLE_WITHIN);
             let done = upkeep.finish();
             done.failures.iter().for_each(|failure| summary.finding(failure.clone()));
             summary.secured(encrypted.ledger().acknowledged(), encrypted.authentications(), done);
-            repeating.push(load::PRODUCERS + u16::from(self.java.is_some()));
         }
         self.cluster.wait_in_sync(WHOLE_WITHIN)?;
+        if self.args.tiered {
+            let topics = tiered::topics(self.transactions.as_ref());
+            summary.tiered = Some(tiered::wait_remote_only(&self.cluster, &topics, SETTLE_WITHIN)?);
+        }
+        let findings = self.compare_ledgers(&self.cluster.clients())?;
+        findings.details.iter().for_each(|detail| summary.finding(detail.clone()));
+        summary.log = findings;
+        if let Some(transactions) = &mut self.transactions {
+            transactions.settle(&self.cluster, SETTLE_WITHIN, summary)?;
+        }
+        self.compacted.settle(&mut self.cluster, SETTLE_WITHIN, summary)
+    }
+
+    /// Reads the main topic from its start, and compares it with the producers' ledgers.
+    fn compare_ledgers(&self, clients: &ClientConfig) -> Result<Findings> {
+        let mut repeating = load::repeating();
+        repeating.extend(self.secured.as_ref().map(|_| load::PRODUCERS + u16::from(self.java.is_some())));
         let targets: Vec<Target<'static>> =
             (0..PARTITIONS as i32).map(|partition| Target { topic: TOPIC, partition }).collect();
         let mut findings = Findings::default();
@@ -367,13 +415,8 @@ impl<'a> Run<'a> {
         let mut ledgers = self.load.ledgers();
         ledgers.extend(self.java.as_ref().map(Java::ledger));
         ledgers.extend(self.secured.as_ref().map(|(encrypted, _)| encrypted.ledger()));
-        verifier.read_new(&self.cluster.clients(), &ledgers, &mut findings)?;
-        findings.details.iter().for_each(|detail| summary.finding(detail.clone()));
-        summary.log = findings;
-        if let Some(transactions) = &mut self.transactions {
-            transactions.settle(&self.cluster, SETTLE_WITHIN, summary)?;
-        }
-        self.compacted.settle(&mut self.cluster, SETTLE_WITHIN, summary)
+        verifier.read_new(clients, &ledgers, &mut findings)?;
+        Ok(findings)
     }
 
     /// Reports client errors that should never occur.
@@ -420,8 +463,27 @@ fn wait_registered(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_in_sync(WHOLE_WITHIN).map(drop).context("starting the cluster")
 }
 
+/// Returns digests of the offsets that all replicas have locally. With tiering, their local logs start at different
+/// offsets.
+fn common_digests(cluster: &Cluster, topic_id: &str, whole: &[Vec<Value>]) -> Result<Vec<Vec<Value>>> {
+    let mut common = vec![Vec::new(); whole.len()];
+    for partition in 0..PARTITIONS as i64 {
+        let replicas =
+            whole.iter().flatten().filter(|digest| digest.get("partition") == Some(&partition.into()));
+        let from = replicas.filter_map(|digest| digest.get("from")?.as_i64()).max().unwrap_or(0);
+        let range = ["--partition", &partition.to_string(), "--from", &from.to_string()];
+        for (all, digests) in common.iter_mut().zip(cluster.digests(topic_id, &range)?) {
+            all.extend(digests);
+        }
+    }
+    Ok(common)
+}
+
 fn compare_digests(cluster: &Cluster, topic_id: &str, summary: &mut Summary) -> Result<()> {
-    let digests = cluster.digests(topic_id)?;
+    let mut digests = cluster.digests(topic_id, &[])?;
+    if cluster.bucket.is_some() {
+        digests = common_digests(cluster, topic_id, &digests)?;
+    }
     let Some((first, others)) = digests.split_first() else { return Ok(()) };
     summary.digests = first.len();
     for (node, other) in (2..).zip(others) {

@@ -3,6 +3,7 @@
 use super::disk::Disk;
 use super::network::Network;
 use super::secured::Secured;
+use super::tiered::Bucket;
 use super::{Mode, TOPIC};
 use crate::admin;
 use anyhow::{Context, Result, bail};
@@ -27,6 +28,8 @@ pub struct Cluster {
     pub disks: Vec<Disk>,
     pub network: Network,
     pub mode: Mode,
+    /// The object store, in a tiered run.
+    pub bucket: Option<Bucket>,
     console: Console,
 }
 
@@ -58,6 +61,7 @@ impl Cluster {
         home: &Path,
         network: Network,
         (mode, count): (Mode, usize),
+        bucket: Option<Bucket>,
         is_secured: bool,
         has_tuned_clients: bool,
     ) -> Result<Self> {
@@ -67,12 +71,13 @@ impl Cluster {
             let mut command = network.command(number, binary);
             command.args(arguments(mode, number, &addresses));
             command.args(secured.iter().flat_map(|secured| secured.settings(number)));
+            command.args(bucket.iter().flat_map(Bucket::settings));
             Node::new(&command, address, &home_of(home, number))
         };
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
         let console =
             Console { binary: binary.to_owned(), bootstrap: addresses.join(","), secured, has_tuned_clients };
-        Ok(Self { nodes, disks: Vec::new(), network, mode, console })
+        Ok(Self { nodes, disks: Vec::new(), network, mode, bucket, console })
     }
 
     /// Mounts a separate file system for each node. Fails if this machine does not allow it.
@@ -124,6 +129,10 @@ impl Cluster {
 
     pub fn disk(&self, number: usize) -> Result<&Disk> {
         self.disks.get(number - 1).with_context(|| format!("node {number} has no dedicated disk"))
+    }
+
+    pub fn bucket(&self) -> Result<&Bucket> {
+        self.bucket.as_ref().context("the run is not tiered")
     }
 
     /// Waits until every node is running, sees all others as unfenced, and reports a full ISR for each partition. A
@@ -178,12 +187,12 @@ impl Cluster {
         self.console.command(arguments)
     }
 
-    /// Returns a digest per node and partition of the topic. The nodes must have exited.
-    pub fn digests(&self, topic_id: &str) -> Result<Vec<Vec<Value>>> {
+    /// Returns a digest per node and partition of the topic. `flags` narrow it down. The nodes must have exited.
+    pub fn digests(&self, topic_id: &str, flags: &[&str]) -> Result<Vec<Vec<Value>>> {
         let digest = |node: &Node| -> Result<Vec<Value>> {
             let mut command = chronik(&self.console.binary);
             command.args(["log", "digest", "--json", "--topic", topic_id, "--data-dir"]).arg(node.data_dir());
-            serde_json::from_str(&output(&mut command)?).context("reading the digests")
+            serde_json::from_str(&output(command.args(flags))?).context("reading the digests")
         };
         self.nodes.iter().map(digest).collect()
     }

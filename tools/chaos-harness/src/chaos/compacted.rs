@@ -39,12 +39,12 @@ impl Compacted {
     /// Stops the load and reads the topic with each replica as the leader.
     pub fn settle(&mut self, cluster: &mut Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
         self.writer.finish(within).into_iter().for_each(|finding| summary.finding(finding));
-        self.compare(cluster, "immediately", summary)?;
+        self.compare(cluster.clients(), "immediately", summary)?;
         std::thread::sleep(COMPACTED_AFTER);
         let nodes = cluster.nodes.len();
         for leader in 1..=nodes {
             lead(cluster, leader)?;
-            let left = self.compare(cluster, &format!("led by node {leader}"), summary)?;
+            let left = self.compare(cluster.clients(), &format!("led by node {leader}"), summary)?;
             if left > self.writer.sent() / 2 && self.writer.sent() > 10_000 {
                 summary.finding(format!(
                     "{TOPIC} led by node {leader}: too little was compacted, {left} records remain"
@@ -54,9 +54,10 @@ impl Compacted {
         Ok(())
     }
 
-    fn compare(&self, cluster: &Cluster, when: &str, summary: &mut Summary) -> Result<u64> {
-        let state = State::read(cluster.clients(), TOPIC, PARTITIONS as i32, READ_WITHIN)
-            .with_context(|| when.to_owned())?;
+    /// Compares the topic with the acknowledged state. Returns its number of records.
+    pub fn compare(&self, clients: ClientConfig, when: &str, summary: &mut Summary) -> Result<u64> {
+        let state =
+            State::read(clients, TOPIC, PARTITIONS as i32, READ_WITHIN).with_context(|| when.to_owned())?;
         eprintln!(
             "chaos: compacted topic {when}: {} of {} records left, {} tombstones",
             state.records,

@@ -40,10 +40,12 @@ pub enum FaultKind {
     Elect,
     /// One node becomes the coordinator of all groups and transactions, then coordinators are rebalanced.
     Coordinators,
+    /// Requests to the object store fail on all nodes. No node starts meanwhile, because it would reject the directory.
+    StoreOutage,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Kill,
         Self::Pause,
         Self::CutOneWay,
@@ -57,6 +59,7 @@ impl FaultKind {
         Self::Reassign,
         Self::Elect,
         Self::Coordinators,
+        Self::StoreOutage,
     ];
 
     pub fn name(self) -> &'static str {
@@ -74,6 +77,7 @@ impl FaultKind {
             Self::Reassign => "reassign",
             Self::Elect => "elect",
             Self::Coordinators => "coordinators",
+            Self::StoreOutage => "store outage",
         }
     }
 
@@ -86,9 +90,13 @@ impl FaultKind {
             Self::CutOneWay | Self::Cut | Self::Isolate if !has_tuned_clients => Some(Duration::from_secs(3)),
             Self::Pause | Self::CutOneWay | Self::Cut | Self::Isolate => Some(Duration::from_millis(2500)),
             Self::Term | Self::Rolling => Some(Duration::from_millis(100)),
-            Self::Slow | Self::FullDisk | Self::Wipe | Self::Reassign | Self::Elect | Self::Coordinators => {
-                None
-            }
+            Self::Slow
+            | Self::FullDisk
+            | Self::Wipe
+            | Self::Reassign
+            | Self::Elect
+            | Self::Coordinators
+            | Self::StoreOutage => None,
         }
     }
 
@@ -100,7 +108,13 @@ impl FaultKind {
     fn goes_along(self) -> bool {
         matches!(
             self,
-            Self::Pause | Self::CutOneWay | Self::Slow | Self::Reassign | Self::Elect | Self::Coordinators
+            Self::Pause
+                | Self::CutOneWay
+                | Self::Slow
+                | Self::Reassign
+                | Self::Elect
+                | Self::Coordinators
+                | Self::StoreOutage
         )
     }
 
@@ -113,6 +127,7 @@ impl FaultKind {
             Self::Wipe => 100..1000,
             Self::CutOneWay | Self::Cut | Self::Isolate | Self::Slow | Self::Reassign => 1000..7000,
             Self::Rolling | Self::Elect => 0..500,
+            Self::StoreOutage => 2000..10_000,
         }
     }
 }
@@ -128,6 +143,8 @@ pub fn skipped(cluster: &Cluster) -> Vec<(FaultKind, &'static str)> {
             Some("two voters cannot tolerate the loss of one")
         } else if kind == FaultKind::Reassign && cluster.nodes.len() < 3 {
             Some("needs a third node")
+        } else if kind == FaultKind::StoreOutage && cluster.bucket.is_none() {
+            Some("needs --tiered")
         } else {
             None
         }
@@ -183,7 +200,7 @@ impl Fault {
             FaultKind::CutOneWay => format!("{name} {node}→{other}"),
             FaultKind::Cut => format!("{name} {node}↔{other}"),
             FaultKind::Slow => format!("{name} of {node}, {} kbit/s", self.amount),
-            FaultKind::Rolling | FaultKind::Elect => name.to_owned(),
+            FaultKind::Rolling | FaultKind::Elect | FaultKind::StoreOutage => name.to_owned(),
             FaultKind::Reassign => format!("{name} {:?} off {other}", self.moving()),
             _ => format!("{name} {node}"),
         }
@@ -218,6 +235,7 @@ impl Fault {
             FaultKind::Reassign => self.reassign(cluster, false),
             FaultKind::Elect => cluster.command(&["topic", "elect"]).map(drop),
             FaultKind::Coordinators => leaders::coordinate(cluster, Some(self.node)),
+            FaultKind::StoreOutage => cluster.bucket()?.set_available(false),
         }
     }
 
@@ -238,6 +256,7 @@ impl Fault {
             }
             FaultKind::Reassign => self.reassign(cluster, true),
             FaultKind::Coordinators => leaders::coordinate(cluster, None),
+            FaultKind::StoreOutage => cluster.bucket()?.set_available(true),
             FaultKind::Rolling | FaultKind::Elect => Ok(()),
         }
     }

@@ -5,6 +5,7 @@ use super::faults::FaultKind;
 use super::gaps::percentile;
 use super::group_history::GroupHistory;
 use super::rotation::RotationReport;
+use super::tiered;
 use super::transactions;
 use super::watch::Sample;
 use crate::crash::verify::Findings;
@@ -34,6 +35,7 @@ pub struct Summary {
     compacted: (u64, u64),
     secured: Option<Secured>,
     pub transactions: Option<transactions::Report>,
+    pub tiered: Option<tiered::Report>,
     pub events: Vec<Event>,
     pub samples: Vec<Sample>,
     pub skipped: Vec<String>,
@@ -171,7 +173,7 @@ impl Summary {
             "acknowledged": self.acknowledged, "failed_without_retries": self.failed, "log": self.log,
             "groups": self.groups, "compacted": { "sent": self.compacted.0, "left": self.compacted.1 }, "secured": self.secured,
             "transactions": self.transactions, "digests_compared": self.digests, "faults": faults, "left_out": self.skipped,
-            "findings": self.findings,
+            "tiered": self.tiered, "findings": self.findings,
         })
     }
 
@@ -202,6 +204,14 @@ impl Summary {
                 "  rotated             {:>9}   certificates, {} passwords, {} cluster secrets",
                 changed.certificates, changed.passwords, changed.secrets
             );
+        }
+        if let Some(tiered::Report { remote_only_bytes, verified_segments }) = &self.tiered {
+            let bytes: u64 = remote_only_bytes.values().sum();
+            println!(
+                "  remote only         {bytes:>9}   bytes at least, in {} topics",
+                remote_only_bytes.len()
+            );
+            println!("  segments verified   {verified_segments:>9}");
         }
         println!("  digests compared    {:>9}", self.digests);
         println!("acknowledgement gaps per partition during single faults, in ms:");

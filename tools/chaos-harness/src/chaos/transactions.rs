@@ -98,6 +98,11 @@ impl Transactions {
         })
     }
 
+    /// Returns the names of the workloads' topics.
+    pub fn topic_names(&self) -> Vec<&'static str> {
+        topics(&self.outputs).into_iter().map(|(name, _)| name).collect()
+    }
+
     /// Stops the workloads and compares their ledgers with what consumers receive.
     pub fn settle(&mut self, cluster: &Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
         let (ledger, failures) = self.producers.finish();
