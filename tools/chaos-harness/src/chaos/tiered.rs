@@ -58,7 +58,7 @@ impl Bucket {
             ("--remote-upload-interval-ms", "2000"),
             ("--remote-cache-bytes", "16777216"),
             ("--log-retention-check-interval-ms", "500"),
-            // `chronik storage sync` is an HTTP write, and in their network namespaces the nodes do not listen on loopback.
+            // `chronik storage sync` is an HTTP write, and nodes in network namespaces are not on loopback.
             ("--http-writes", "on"),
         ];
         settings.into_iter().flat_map(|(name, value)| [name.to_owned(), value.to_owned()]).collect()
