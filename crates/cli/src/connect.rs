@@ -194,6 +194,11 @@ impl ConnectArgs {
         self.timeout.unwrap_or_else(|| self.timeout().min(NODE_TIMEOUT))
     }
 
+    /// Returns the timeout of a request that takes up to `usual`, unless `--timeout` is given.
+    pub fn long_timeout(&self, usual: Duration) -> Duration {
+        self.timeout.unwrap_or_else(|| self.timeout().max(usual))
+    }
+
     /// Returns the timeout in milliseconds, for use in requests.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout().as_millis()).unwrap_or(i32::MAX)

@@ -1,5 +1,6 @@
 //! `chronik storage`: shows, synchronizes and verifies tiered storage.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,8 +16,10 @@ use serde::de::DeserializeOwned;
 use crate::connect::{self, ConnectArgs};
 use crate::output;
 
-/// The least timeout of a request that waits for the object store. It exceeds the node's.
+/// The default timeout of a request that waits for the object store. It exceeds the node's.
 const STORE_TIMEOUT: Duration = Duration::from_secs(670);
+/// How often `sync` looks for the cause of its delay.
+const DELAY_POLL: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "Examples:
   chronik storage status                   show local and remote bytes, upload lag and requests
@@ -42,7 +45,8 @@ enum StorageCommand {
         #[arg(value_parser = topic_name)]
         topic: Option<String>,
     },
-    /// Upload all committed records and write a recovery point. A read replica reads the latest one
+    /// Upload all committed records and write a recovery point. A read replica reads the latest one. Waits for up to
+    /// 10 minutes, or for --timeout
     Sync,
     /// Check that every remote segment exists and has an intact index. Exits with 1 if any is damaged
     Verify {
@@ -97,7 +101,7 @@ pub async fn post<T: DeserializeOwned>(
     path: &str,
     body: &impl Serialize,
 ) -> anyhow::Result<T> {
-    Ok(post_json(&connect.security()?, server, path, body, connect.timeout().max(STORE_TIMEOUT)).await?)
+    Ok(post_json(&connect.security()?, server, path, body, connect.long_timeout(STORE_TIMEOUT)).await?)
 }
 
 /// Describes a recovery point.
@@ -123,9 +127,13 @@ async fn status(connect: &ConnectArgs, topic: Option<&str>) -> anyhow::Result<Ex
         Some(node) => {
             let role = if node.follows.is_some() { "read replica of" } else { "uploading to" };
             output::line(&format!("{role} {}", node.url.as_deref().unwrap_or_default()));
-            output::line(
-                &status.recovery_point.as_ref().map_or("no recovery point yet".to_owned(), point_text),
-            );
+            // A new metadata leader learns the latest one from the store.
+            let has_problem = status.nodes.iter().any(|node| node.problem.is_some() || node.error.is_some());
+            let none = match has_problem || status.recovery_point_delay.is_some() {
+                true => "the latest recovery point is unknown",
+                false => "no recovery point yet",
+            };
+            output::line(&status.recovery_point.as_ref().map_or(none.to_owned(), point_text));
             status
                 .recovery_point_delay
                 .iter()
@@ -183,11 +191,37 @@ fn print_tables(status: &RemoteStatus) {
     output::table(["NODE", "CREATES", "GETS", "LISTS", "DELETES", "CACHE", "DISK CACHE"], nodes);
 }
 
+/// Shows what a recovery point waits for, and warns once of each cause that needs an operator.
+async fn report_delays(connect: &ConnectArgs, server: &str) -> anyhow::Error {
+    let security = match connect.security() {
+        Ok(security) => security,
+        Err(error) => return error,
+    };
+    let mut reported = BTreeSet::new();
+    loop {
+        tokio::time::sleep(DELAY_POLL).await;
+        let status =
+            get_json::<RemoteStatus>(&security, server, "/v1/storage/status", connect.timeout()).await;
+        let Ok(RemoteStatus { recovery_point_delay: delay, nodes, .. }) = status else { continue };
+        let transactions = delay.clone().filter(|delay| delay.contains("transaction"));
+        for cause in nodes.into_iter().filter_map(|node| node.problem).chain(transactions) {
+            if reported.insert(cause.clone()) {
+                output::progress("");
+                output::warning(&cause);
+            }
+        }
+        output::progress(&delay.unwrap_or_default());
+    }
+}
+
 async fn sync(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     let server = server(connect).await?;
     output::progress("waiting for the uploads; `chronik storage status` shows the backlog");
-    let point =
-        post::<RecoveryPointStatus>(connect, &server, "/v1/storage/sync", &serde_json::json!({})).await;
+    let body = serde_json::json!({});
+    let point = tokio::select! {
+        point = post::<RecoveryPointStatus>(connect, &server, "/v1/storage/sync", &body) => point,
+        error = report_delays(connect, &server) => Err(error),
+    };
     output::progress("");
     let point = point.context("failed to synchronize with the object store")?;
     if connect.json {
@@ -210,6 +244,7 @@ async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Re
         all.segments += part.segments;
         all.bytes = all.bytes.saturating_add(part.bytes);
         all.damaged.extend(part.damaged);
+        all.other_clusters.extend(part.other_clusters);
         let Some(next) = part.next else { break };
         output::progress(&format!("checked {}, now at {}-{}", checked(&all), next.topic, next.partition));
         request.from = Some(next);
@@ -226,6 +261,11 @@ async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Re
         }
         let depth = if request.read_records { "records" } else { "indexes" };
         output::line(&format!("checked the {depth} of {}", checked(&all)));
+        for directory in &all.other_clusters {
+            output::line(&format!(
+                "some are another cluster's objects: do not delete {directory}/ from the bucket"
+            ));
+        }
     }
     if !all.damaged.is_empty() {
         let damaged = count(all.damaged.len() as u64, "object is", "objects are");

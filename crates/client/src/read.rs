@@ -296,7 +296,9 @@ impl TopicReader {
                 continue;
             }
             let position = self.positions.get(&index).copied().unwrap_or_default();
-            ClientError::check(partition.error_code, None, || {
+            let why = (partition.error_code == ErrorCode::KafkaStorageError.code())
+                .then_some("the broker failed to read its disk or the object store; its log has the cause");
+            ClientError::check(partition.error_code, why, || {
                 format!("{}-{index} at offset {position}", self.topic)
             })?;
             let fetched = FetchedPartition::of(&self.topic, position, partition, self.options.read_committed);

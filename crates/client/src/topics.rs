@@ -131,7 +131,7 @@ impl Client {
                     )
                 } else {
                     (code == ErrorCode::PolicyViolation.code())
-                        .then_some("its cleanup.policy is compact only")
+                        .then_some("its cleanup.policy is compact only, or it is a read replica's mirror")
                 };
                 let what = || format!("{name}-{}", partition.partition_index);
                 rejections.extend(ClientError::check(code, why, what).err());

@@ -51,7 +51,7 @@ fn summary(status: &RemoteStatus, url: &str) -> Markup {
             (if is_replica { "This cluster is a read replica of " } else { "This cluster uploads to " }) code { (url) } ". "
             @if let Some(point) = &status.recovery_point {
                 "The latest recovery point is from " (time_of(point.time_ms)) "."
-            } @else { "There is no recovery point yet." }
+            } @else { "No recovery point is known." }
         }
         @if let Some(delay) = &status.recovery_point_delay { p.hint { "Next recovery point: " (prose(delay)) } }
     }

@@ -7,7 +7,7 @@ use chronik_store::StoreError;
 pub enum RemoteError {
     /// A request to the object store failed.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Store(StoreError),
     /// An object fails its checks.
     #[error("object {key} is unreadable: {what}")]
     Unreadable {
@@ -25,6 +25,17 @@ pub enum RemoteError {
     /// The local log cannot be read, or the metadata change was not committed.
     #[error("{0}")]
     Local(String),
+}
+
+impl From<StoreError> for RemoteError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::TooLarge(key, bytes) => {
+                Self::unreadable(&key, format!("it is far too large: {bytes} bytes"))
+            }
+            error => Self::Store(error),
+        }
+    }
 }
 
 impl RemoteError {

@@ -28,6 +28,13 @@ pub struct PartitionCut {
     pub open: Vec<(i64, i64)>,
 }
 
+impl PartitionCut {
+    /// Returns whether a log can have these offsets, and go on without an overflow.
+    pub fn is_valid(&self) -> bool {
+        (0..=self.end).contains(&self.start) && self.end <= 1 << 62
+    }
+}
+
 /// Everything that a restore needs besides the partitions' objects.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecoveryPoint {
@@ -124,6 +131,12 @@ impl RecoveryPoint {
         let count = |id| cuts.get(&id).map(Vec::len);
         if let Some(topic) = image.topics().find(|topic| count(topic.id) != Some(topic.partitions.len())) {
             return Err(RemoteError::unreadable(key, format!("it lacks partitions of topic {}", topic.name)));
+        }
+        if let Some(cut) = cuts.values().flatten().find(|cut| !cut.is_valid()) {
+            return Err(RemoteError::unreadable(
+                key,
+                format!("it has the offsets {} to {}", cut.start, cut.end),
+            ));
         }
         let position = stored.position.map(|(offset, epoch_start, digest)| HistoryPosition {
             offset,

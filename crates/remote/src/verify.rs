@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_base::Uuid;
 use chronik_meta::RemoteLog;
 use chronik_store::{ObjectStore, StoreError};
 use tokio::task::JoinSet;
@@ -23,6 +24,8 @@ pub struct VerifiedSegments {
     pub bytes: u64,
     /// The offset range that each missing or corrupt object makes unreadable, and the cause.
     pub damaged: Vec<(i64, i64, RemoteError)>,
+    /// The other clusters whose objects they are.
+    pub other_clusters: Vec<Uuid>,
     /// The offset at which to go on.
     pub next_offset: i64,
 }
@@ -86,6 +89,7 @@ pub async fn verify_segments(
     }
     for (segment, checked) in checks.join_all().await {
         result.segments += 1;
+        result.other_clusters.extend(segment.origin.map(|origin| origin.0));
         result.bytes = result.bytes.saturating_add(segment.bytes);
         result.note(segment.base, segment.end, checked)?;
     }

@@ -1,6 +1,6 @@
 //! Tiered storage: its status, verification and restores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::NodeId;
 use schemars::JsonSchema;
@@ -124,6 +124,8 @@ pub struct VerifyResponse {
     pub bytes: u64,
     /// The missing and corrupt objects.
     pub damaged: Vec<DamagedObject>,
+    /// The other clusters whose objects those segments are, by their directories in the bucket.
+    pub other_clusters: BTreeSet<String>,
     /// The position for the next request; `null` if everything is checked.
     pub next: Option<VerifyPosition>,
 }

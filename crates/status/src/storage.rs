@@ -76,7 +76,7 @@ impl StorageStatus {
             severity: Severity::AtRisk,
             kind: ProblemKind::NotReady,
             what: format!("tiered storage is failing on node {node}: {problem}"),
-            action: "check the object store and the node's remote.storage settings; local retention deletes nothing that is not uploaded, so watch the free disk space".to_owned(),
+            action: "if the cause names no remedy, check the object store and the node's remote.storage settings; while uploads fail, local retention deletes nothing, so watch the free disk space".to_owned(),
             advice: Advice::Inspect,
         }));
         if self.damaged_left_out > 0 {

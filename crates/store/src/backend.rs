@@ -87,9 +87,7 @@ impl ObjectStore for Backend {
             let size = response.meta.size;
             match range {
                 Some(range) if range != response.range => Err(StoreError::Truncated(key.clone())),
-                None if size > MAX_WHOLE_BYTES => {
-                    Err(operation.failed(&format!("it has {size} bytes, and the limit is {MAX_WHOLE_BYTES}")))
-                }
+                None if size > MAX_WHOLE_BYTES => Err(StoreError::TooLarge(key.clone(), size)),
                 _ => this.body(&operation, response).await,
             }
         })
@@ -132,7 +130,11 @@ impl ObjectStore for Backend {
             while let Some(object) =
                 operation.run(keys.len() as u64 * BYTES_PER_LISTED_KEY, objects.next()).await?
             {
-                let object = object.map_err(|error| this.failure(&operation, &error))?;
+                let object = match object {
+                    // It is someone else's file.
+                    Err(Error::InvalidPath { .. }) if this.directory.is_some() => continue,
+                    object => object.map_err(|error| this.failure(&operation, &error))?,
+                };
                 keys.extend(
                     object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
                 );

@@ -244,6 +244,7 @@ def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_
     assert restored.http(f"/schemas/ids/{schema}")["schema"] == '"string"'
     assert restored.committed("readers") == {("events", 0): 50}
     assert "654321" in json.dumps(restored.run("topic", "describe", "events"))
+    assert "restored already" in restored.fails("cluster", "restore", "--from", restored.url)
     assert restored.produce("plain", [b"new"])[0].offset() == 50
     restored.produce("events", numbered(end, 10))
     assert restored.values("events") == numbered(0, end + 10)
@@ -255,10 +256,30 @@ def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_
     assert restored_id in third.fails("cluster", "restore", "--from", third.url)
     third.restore("--cluster-id", restored_id)
     assert third.values("events") == numbered(0, end + 10)
+    sources = {path.name for path in bucket.glob("recovery-points/*")}
+    assert len(sources) == 2 and set(third.run("storage", "verify")["other_clusters"]) == sources
     assert third.committed("readers") == {("events", 0): 50}
     done(third.admin.delete_records([TopicPartition("events", 0, end + 10)]))
     until("a trim", lambda: third.usage("events")["segments"] == 0)
     assert objects(bucket).items() >= before.items()
+
+
+def test_consumers_reach_the_end_of_a_partly_restored_partition(start):
+    source = start("source", ONLY_ON_SYNC)
+    source.produce(source.create("events", **TIERED), numbered(0, 30))
+    source.run("storage", "sync")
+    source.run("topic", "alter", "events", "--set", "remote.log.copy.disable=true")
+    source.produce("events", numbered(30, 10))
+    source.run("storage", "sync")
+    source.kill()
+
+    restored = start("restored", ONLY_ON_SYNC)
+    [report] = restored.restore()["partitions"]
+    assert (report["records"], report["end_offset"], report["next_offset"]) == ("partial", 30, 40)
+    assert restored.values("events") == numbered(0, 30)
+    assert restored.attempt("consume", "events").stdout.encode().splitlines() == numbered(0, 30)
+    restored.produce("events", [b"new"])
+    assert restored.records("events")[30:] == [(40, None, b"new")]
 
 
 def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
@@ -288,6 +309,7 @@ def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
     sync = threading.Thread(target=source.run, args=["storage", "sync"])
     sync.start()
     until("the cut", lambda: "transactions were open" in (source.run("storage", "status")["recovery_point_delay"] or ""))
+    assert "transactions were open" in source.fails("storage", "sync", "--timeout", "3")
     transactional.commit_transaction(30)
     sync.join()
     # These supersede the values that a restore needs.
@@ -313,7 +335,7 @@ def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
 
 def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
     source = start("source", ONLY_ON_SYNC)
-    source.create("events", **TIERED)
+    source.create("events", search_enabled="true", **TIERED)
     source.create("plain")
     schema = source.http("/subjects/events-value/versions", {"schema": '"string"'})["id"]
     source.produce("events", numbered(0, 30))
@@ -345,6 +367,7 @@ def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
     with pytest.raises(urllib.error.HTTPError):
         replica.http("/subjects/other/versions", {"schema": '"int"'})
     assert replica.run("storage", "verify", "--read-records")["segments"] > 1
+    assert not any("truncating search index" in log.read_text() for log in replica.folder.glob("*.log"))
 
     done(source.admin.delete_topics(["events"]))
     source.run("storage", "sync")
@@ -376,9 +399,10 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
 
     for point in bucket.rglob("*.point"):
         point.unlink()
+        (point.parent / "stray\tfile").touch()
     assert "chronik storage sync" in cluster.fails("storage", "verify")
     for manifest in bucket.rglob("*.manifest"):
-        manifest.unlink()
+        os.truncate(manifest, 1 << 30)
     assert "events-0" in cluster.fails("storage", "sync")
     restored = start("restored", ONLY_ON_SYNC)
     assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)

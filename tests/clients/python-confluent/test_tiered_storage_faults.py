@@ -5,7 +5,7 @@ import re
 from confluent_kafka import KafkaError
 from conftest import done
 from fault_proxy import Fault
-from tiered_cluster import TIERED, eventually, numbered
+from tiered_cluster import TIERED, TieredCluster, eventually, numbered
 
 pytest_plugins = ["tiered_fixtures"]
 
@@ -118,3 +118,15 @@ def test_a_wrong_url_after_a_restart_is_reported_and_loses_nothing(tiered):
     assert tiered.values("kept") == values
     eventually("the deleted topic's objects are gone", lambda: not tiered.objects("deleted"))
     eventually("the failure is over", lambda: not tiered.is_failing())
+
+
+def test_a_batch_that_exceeds_the_cache_is_downloaded_once(stack, tmp_path, directory):
+    cluster = TieredCluster(stack, tmp_path, directory, remote_cache_bytes="16MiB")
+    topic, values = cluster.create("events", max_message_bytes=30 << 20, **TIERED), [b"a", bytes(20 << 20), b"b"]
+    producer = cluster.producer(message_max_bytes=30 << 20)
+    for value in values:
+        cluster.produce(topic, [value], producer)
+    cluster.wait_until_remote(topic)
+    before = cluster.metric("chronik_remote_operations_total", "get")
+    assert cluster.values(topic) == values
+    assert cluster.metric("chronik_remote_operations_total", "get") - before < 30

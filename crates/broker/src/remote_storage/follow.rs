@@ -60,11 +60,9 @@ impl RemoteStorage {
         let interval = self.settings.fixed.remote_upload_interval_ms.clamp(POLL_MIN_MS, POLL_MAX_MS);
         while self.is_leader() {
             let is_ready = !self.metadata.image().candidates().is_empty() && !self.awaits_voters();
-            if is_ready && let Err(error) = self.follow(tiering, source).await {
-                let problem = format!("following the source cluster: {error}");
-                if tiering.recovery_problem.lock().replace(problem).is_none() {
-                    tracing::warn!(%error, "failed to follow the source cluster; retrying");
-                }
+            if is_ready {
+                // It reports its failure.
+                let _ = self.follow(tiering, source).await;
             }
             tokio::time::sleep(Duration::from_millis(if is_ready { interval } else { POLL_MIN_MS })).await;
         }
@@ -83,6 +81,17 @@ impl RemoteStorage {
         tiering: &Tiering,
         source: &str,
     ) -> Result<RecoveryPointStatus, String> {
+        let outcome = self.apply_latest(tiering, source).await;
+        let problem = outcome.as_ref().err().map(|error| format!("following the source cluster: {error}"));
+        if let (None, Err(error)) =
+            (std::mem::replace(&mut *tiering.recovery_problem.lock(), problem), &outcome)
+        {
+            tracing::warn!(%error, "failed to follow the source cluster; retrying");
+        }
+        outcome
+    }
+
+    async fn apply_latest(&self, tiering: &Tiering, source: &str) -> Result<RecoveryPointStatus, String> {
         let (store, mut latest) = (tiering.store.objects(), self.latest.lock().await);
         let (cluster, known) = match &*latest {
             Some(point) => (point.image.cluster_id(), point.number),
@@ -104,7 +113,6 @@ impl RemoteStorage {
         let status = self.describe(point, point.time_ms);
         self.progress.lock().point = Some(status.clone());
         self.mirror(point).await?;
-        *tiering.recovery_problem.lock() = None;
         Ok(status)
     }
 

@@ -201,6 +201,7 @@ impl RemoteStorage {
                         }
                     }
                     response.segments += checked.segments;
+                    response.other_clusters.extend(checked.other_clusters.iter().map(|id| id.to_hex()));
                     response.bytes = response.bytes.saturating_add(checked.bytes);
                     response.damaged.extend(checked.damaged.into_iter().map(
                         |(first_offset, next_offset, error)| DamagedObject {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::{NodeId, Uuid};
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Command, Image, ImportedPartition, ImportedTopic, RemoteLog, Topic};
-use chronik_remote::{InheritedLog, RecoveryPoint, RemoteError};
+use chronik_remote::{InheritedLog, PartitionCut, RecoveryPoint, RemoteError};
 use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, RestoredRecords, duration};
 use chronik_store::ObjectStore;
 use tokio::task::JoinSet;
@@ -191,6 +191,13 @@ impl RemoteStorage {
     fn check_unused(&self) -> Result<(), String> {
         let image = self.metadata.image();
         let audit = self.settings.fixed.audit_topic.as_deref();
+        if image.remote_logs().any(|(_, log)| log.inherited_end > 0) {
+            return Err(format!(
+                "cluster {} has been restored already: check it with `chronik storage status`. Another restore needs a \
+                 new, empty cluster",
+                image.cluster_id()
+            ));
+        }
         let used = match image.topics().find(|topic| Some(&*topic.name) != audit) {
             Some(topic) => format!("has the topic {}", topic.name),
             // Its ids would collide with those in the restored records.
@@ -274,6 +281,14 @@ async fn inherit_all(
                     return Err(format!(
                         "{}-{index}: {error}; nothing was restored. Put the object back or, if it is lost or its topic \
                          was deleted, restore such partitions without records with --skip-damaged",
+                        topic.name
+                    ));
+                }
+                let (start, end) = (inherited.log.start, inherited.log.uploaded_end());
+                if !(PartitionCut { start, end, open: Vec::new() }).is_valid() {
+                    return Err(format!(
+                        "{}-{index}: its manifest has the offsets {start} to {end}; nothing was restored. Delete it, and \
+                         restore with --skip-damaged",
                         topic.name
                     ));
                 }

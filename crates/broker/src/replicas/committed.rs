@@ -69,9 +69,11 @@ impl Replicas {
         Ok((bytes, plan.next_offset))
     }
 
-    /// See [`chronik_log::PartitionLog::end_offset_for_epoch`]. Returns `None` without a local replica.
+    /// See [`chronik_log::PartitionLog::end_offset_for_epoch`]. Returns `None` without a local replica, and for a
+    /// mirror, which is never truncated.
     pub fn end_of_epoch(&self, topic: &TopicId, partition: i32, epoch: i32) -> Option<i64> {
-        self.replica_of(topic, partition)?.log.end_offset_for_epoch(epoch).map(|(_, end)| end)
+        let partition = self.replica_of(topic, partition).filter(|partition| !partition.is_mirror())?;
+        partition.log.end_offset_for_epoch(epoch).map(|(_, end)| end)
     }
 
     /// Returns the first committed offset whose record has at least this timestamp. Blocks on disk I/O.

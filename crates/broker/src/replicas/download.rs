@@ -108,8 +108,8 @@ impl Replicas {
     }
 }
 
-/// Returns a batch without records, which advances the log end offset past `offset`.
-fn placeholder(offset: i64, leader_epoch: i32) -> Result<Bytes, AppendError> {
+/// Returns a batch without records, which advances a log or a consumer past `offset`.
+pub(super) fn placeholder(offset: i64, leader_epoch: i32) -> Result<Bytes, AppendError> {
     let options =
         BatchOptions { base_offset: offset, partition_leader_epoch: leader_epoch, ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);

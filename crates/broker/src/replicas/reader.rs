@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::fetch_wait::{FetchWait, Watchers};
 use super::partition::Partition;
 use super::produce_wait::Wakers;
-use super::remote::{RemoteLocation, RemoteReads};
+use super::remote::{RemoteLocation, RemoteReads, skip_to};
 
 /// The maximum number of blocking threads that load for consumers, and for followers.
 const CONSUMER_THREADS: Capacity = Capacity::new(16, 1);
@@ -117,6 +117,7 @@ impl LogReader {
         let Some(reads) = &self.remote else { return Some(Err(error)) };
         match partition.locate_remote(request.offset).unwrap_or(Err(error)) {
             Ok(RemoteLocation::Remote(remote)) => reads.read(partition.key(), remote, request, wait),
+            Ok(RemoteLocation::Skipped(end)) if end >= request.upper_bound => Some(skip_to(end, request)),
             Ok(RemoteLocation::Skipped(offset)) => {
                 self.read(partition, &ReadRequest { offset, ..*request }, wait)
             }

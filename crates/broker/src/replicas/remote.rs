@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Replicas;
+use super::download::placeholder;
 use super::fetch_wait::{FetchWait, Watchers};
 use super::partition::Partition;
 use super::produce_wait::Wakers;
@@ -24,9 +25,11 @@ use crate::metadata::Metadata;
 
 /// The maximum number of reads of one partition that wait for the store.
 const PARTITION_READS_MAX: usize = 256;
-/// How many failures are kept, and for how long, until their reads are repeated.
-const FAILURES_MAX: usize = 1_024;
-const FAILURE_KEPT: Duration = Duration::from_secs(4);
+/// The results of loads are kept until their reads are repeated, because the cache may not hold them that long.
+/// These are the limits of their number, of their size apart from the newest, and of their age.
+const KEPT_MAX: usize = 1_024;
+const KEPT_BYTES_MAX: usize = 16 << 20;
+const KEEP: Duration = Duration::from_secs(4);
 
 pub(super) const NOT_CONFIGURED: &str =
     "partitions have records in tiered storage, but this node has no remote.storage.url";
@@ -38,8 +41,18 @@ pub(crate) fn prefix_of(cluster: Uuid, key: PartitionKey) -> PartitionPrefix {
 /// Where an offset below the local log start is.
 pub(super) enum RemoteLocation {
     Remote(RemoteLog),
-    /// The records up to this local offset expired or were lost before they were uploaded.
+    /// The records up to this offset expired or were lost before they were uploaded.
     Skipped(i64),
+}
+
+/// Returns the result of a read that finds no records from its offset up to `end`. Consumers advance only with batches,
+/// so without an empty one they would never reach the end of the log.
+pub(super) fn skip_to(end: i64, request: &ReadRequest) -> ReadOutcome {
+    let batch = placeholder(end - 1, -1).map_err(|error| LogError::Remote(error.to_string()))?;
+    if end > request.upper_bound || (batch.len() > request.max_bytes && !request.at_least_one) {
+        return Ok((ReadPlan { next_offset: request.offset, ..ReadPlan::default() }, Vec::new()));
+    }
+    Ok((ReadPlan { bytes: batch.len(), chunks: vec![Chunk::Bytes(batch)], next_offset: end }, Vec::new()))
 }
 
 impl Partition {
@@ -116,6 +129,9 @@ impl Partition {
         Some(match offset < remote.end {
             true => Ok(RemoteLocation::Remote(remote)),
             false if self.is_leader() => Ok(RemoteLocation::Skipped(local)),
+            false if offset < remote.uploaded_end() => {
+                Ok(RemoteLocation::Skipped(remote.uploaded_end().min(local)))
+            }
             // A follower can learn of its leader's local log start before it learns of the upload.
             false => Err(LogError::Remote("this replica's metadata is behind; retry".to_owned()).into()),
         })
@@ -134,7 +150,35 @@ pub(super) struct RemoteReads {
 struct WaitingReads {
     /// The offsets being read, and the fetches that are woken when any of them is done.
     pending: HashMap<PartitionKey, (Vec<i64>, Watchers)>,
-    failures: VecDeque<(PartitionKey, i64, Instant, ReadError)>,
+    /// Oldest first.
+    kept: VecDeque<KeptRead>,
+}
+
+struct KeptRead {
+    key: PartitionKey,
+    request: ReadRequest,
+    outcome: ReadOutcome,
+    loaded_at: Instant,
+}
+
+impl KeptRead {
+    fn bytes(&self) -> usize {
+        self.outcome.as_ref().map_or(0, |(plan, _)| plan.bytes)
+    }
+
+    fn satisfies(&self, key: PartitionKey, request: &ReadRequest) -> bool {
+        let own = &self.request;
+        // A result that exceeds its own limit is a single batch.
+        let may_exceed = request.at_least_one && self.bytes() > own.max_bytes;
+        let fits = |(plan, _): &(ReadPlan, _)| {
+            plan.next_offset <= request.upper_bound
+                && (plan.bytes <= request.max_bytes || may_exceed)
+                && (plan.bytes > 0
+                    || request.max_bytes <= own.max_bytes && request.at_least_one <= own.at_least_one)
+        };
+        (self.key, own.offset, own.is_committed) == (key, request.offset, request.is_committed)
+            && self.outcome.as_ref().ok().is_none_or(fits)
+    }
 }
 
 fn log_error(error: RemoteError) -> LogError {
@@ -161,6 +205,10 @@ impl RemoteReads {
         let (reader, prefix) = self.source(key)?;
         let read = RemoteRead { offset, upper_bound, max_bytes, at_least_one };
         let read = reader.read(&prefix, &remote, read).await.map_err(log_error)?;
+        if read.bytes.is_empty() && at_least_one && upper_bound >= remote.end {
+            // Compaction has removed the last records of a mirror.
+            return skip_to(remote.end, &request);
+        }
         let aborted = read.aborted.iter().filter(|_| is_committed);
         let aborted =
             aborted.map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first });
@@ -178,10 +226,9 @@ impl RemoteReads {
         wait: Option<&Arc<FetchWait>>,
     ) -> Option<ReadOutcome> {
         let (offset, mut waiting) = (request.offset, self.waiting.lock());
-        waiting.failures.retain(|(_, _, at, _)| at.elapsed() < FAILURE_KEPT);
-        if let Some(at) = waiting.failures.iter().position(|failure| (failure.0, failure.1) == (key, offset))
-        {
-            return waiting.failures.remove(at).map(|(.., error)| Err(error));
+        waiting.kept.retain(|kept| kept.loaded_at.elapsed() < KEEP);
+        if let Some(at) = waiting.kept.iter().position(|kept| kept.satisfies(key, request)) {
+            return waiting.kept.remove(at).map(|kept| kept.outcome);
         }
         let mut load = Box::pin(self.clone().load(key, remote, *request));
         let is_pending = waiting.pending.get(&key).is_some_and(|(offsets, _)| offsets.contains(&offset));
@@ -194,21 +241,25 @@ impl RemoteReads {
         wait.inspect(|wait| watchers.add(wait));
         if !is_pending && offsets.len() < PARTITION_READS_MAX {
             offsets.push(offset);
-            let reads = self.clone();
-            tokio::spawn(async move { reads.finish(key, offset, load.await.err()) });
+            let (reads, request) = (self.clone(), *request);
+            tokio::spawn(async move {
+                let outcome = load.await;
+                reads.finish(KeptRead { key, request, outcome, loaded_at: Instant::now() });
+            });
         }
         None
     }
 
-    fn finish(&self, key: PartitionKey, offset: i64, failure: Option<ReadError>) {
-        let mut wakers = Wakers::default();
+    fn finish(&self, read: KeptRead) {
+        let (key, offset, mut wakers) = (read.key, read.request.offset, Wakers::default());
         let mut waiting = self.waiting.lock();
-        if let Some(error) = failure {
-            if waiting.failures.len() >= FAILURES_MAX {
-                waiting.failures.pop_front();
-            }
-            waiting.failures.push_back((key, offset, Instant::now(), error));
+        let mut bytes: usize = waiting.kept.iter().map(KeptRead::bytes).sum();
+        while (bytes > KEPT_BYTES_MAX || waiting.kept.len() >= KEPT_MAX)
+            && let Some(oldest) = waiting.kept.pop_front()
+        {
+            bytes -= oldest.bytes();
         }
+        waiting.kept.push_back(read);
         if let Some((offsets, watchers)) = waiting.pending.get_mut(&key) {
             watchers.fire(&mut wakers);
             offsets.retain(|other| *other != offset);
@@ -251,6 +302,7 @@ impl Replicas {
         let is_rejected = matches!(local, Err(ReadError::OutOfRange(_)));
         match is_rejected.then(|| partition.locate_remote(offset)).flatten().transpose()? {
             None => local,
+            Some(RemoteLocation::Skipped(end)) if end >= upper_bound => skip_to(end, &request),
             Some(RemoteLocation::Skipped(offset)) => {
                 self.read_blocking(partition, ReadRequest { offset, ..request })
             }

@@ -112,7 +112,7 @@ impl Tiering {
         let open = producers.iter().map(|producer| (producer.producer_id, producer.current_txn_start_offset));
         let mut open: Vec<_> = open.filter(|(_, first)| (0..end).contains(first)).collect();
         open.sort_unstable();
-        (PartitionCut { start: partition.log_start(), end, open }, is_awaited)
+        (PartitionCut { start: partition.log_start().min(end), end, open }, is_awaited)
     }
 
     /// Lets compaction proceed up to the cuts of a recovery point that is now in the store.
@@ -212,9 +212,7 @@ impl LedRemoteLog {
         let (start, stable) = (log.log_start_offset(), partition.last_stable_offset());
         let from = upload_start(remote, start);
         let is_pending = from < stable && policy.is_enabled && policy.copies;
-        let share =
-            stable.saturating_sub(from) as f64 / log.log_end_offset().saturating_sub(start).max(1) as f64;
-        self.pending_bytes = if is_pending { (share * log.size() as f64) as u64 } else { 0 };
+        self.pending_bytes = if is_pending { log.estimated_bytes(from, stable) } else { 0 };
         self.pending_since_ms = is_pending.then(|| self.pending_since_ms.unwrap_or(now_ms));
         self.remote_bytes = remote.map_or(0, |remote| remote.bytes);
         // The estimate may start an upload. Retention gets a lower bound, so that it never deletes too much.

@@ -96,8 +96,8 @@ fn print(response: &RestoreResponse) {
         response.recovery_point.cluster_id.parse::<chronik_base::Uuid>().unwrap_or_default().to_hex();
     output::line(&match response.done {
         true => format!(
-            "the history stays under {source}/ in the bucket: check it with `chronik storage verify`, and do not delete \
-             it while `chronik storage status` shows \"inherited\""
+            "the history stays in the bucket, under {source}/ and under any cluster that that one was restored from: \
+             `chronik storage verify` checks it, and lists the directories that must not be deleted"
         ),
         false => "nothing was changed".to_owned(),
     });

@@ -29,6 +29,23 @@ impl PartitionLog {
         sealed.map(|segment| segment.size).sum::<u64>() + active
     }
 
+    /// Estimates the size of the records from `from` to `to`, by the average in the segments that hold them. Cheap.
+    pub fn estimated_bytes(&self, from: i64, to: i64) -> u64 {
+        let state = self.lock();
+        let (mut base, mut bytes) =
+            (state.stored.segment, self.size().saturating_sub(state.stored.sealed_bytes));
+        for segment in state.sealed.iter().rev() {
+            if base <= from {
+                break;
+            }
+            (base, bytes) = (segment.base, bytes + segment.size);
+        }
+        if base > from {
+            (base, bytes) = (self.log_start_offset(), self.size());
+        }
+        (bytes as f64 * to.saturating_sub(from) as f64 / state.end.saturating_sub(base).max(1) as f64) as u64
+    }
+
     /// Advances the log start offset according to `retention.ms` and `retention.bytes`. Returns whether segments can be
     /// removed once that is flushed. With `is_disk_full`, nothing is written to segments.
     pub(crate) fn expire(self: &Arc<Self>, now_ms: i64, is_disk_full: bool) -> Result<bool, LogError> {
