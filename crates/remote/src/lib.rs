@@ -9,17 +9,22 @@
 //! - `recovery_point`, `restore`: what another cluster needs to take over the logs
 //! - `verify`: checks the objects
 //! - `format`, `names`, `manifests`: the objects and their keys
+//! - `mutant`: deliberate bugs, for the simulation
 
 mod cache;
 mod disk_cache;
 mod error;
 mod format;
 mod manifests;
+mod mutant;
 mod names;
 mod plan;
 mod reader;
 mod recovery_point;
 mod restore;
+#[cfg(test)]
+#[path = "../tests/simulation/mod.rs"]
+mod simulation;
 mod verify;
 mod writer;
 

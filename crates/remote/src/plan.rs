@@ -2,6 +2,8 @@
 
 use chronik_meta::{RemoteLog, RemoteLogKind};
 
+use crate::mutant::Mutant;
+
 /// A snapshot may have this many segments more than twice the number that its size needs.
 const SPARE_SEGMENTS: u64 = 16;
 
@@ -125,7 +127,8 @@ pub fn next_step(
         if policy.has_expired(remote.max_timestamp, local.pending_bytes, wall_ms) {
             return moved(remote.end, remote.end);
         }
-        let later_bytes = remote.bytes.saturating_sub(remote.first_bytes).saturating_add(local.pending_bytes);
+        let first_bytes = if Mutant::RetentionOneSegmentTooFar.is_planted() { 0 } else { remote.first_bytes };
+        let later_bytes = remote.bytes.saturating_sub(first_bytes).saturating_add(local.pending_bytes);
         if remote.start < remote.first_end && policy.has_expired(remote.first_timestamp, later_bytes, wall_ms)
         {
             return moved(remote.first_end, remote.end);

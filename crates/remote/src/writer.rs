@@ -16,6 +16,7 @@ use chronik_store::{ObjectStore, StoreError};
 use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Extent, Manifest, RemoteIndex, SegmentLayout, total_bytes};
 use crate::manifests;
+use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 use crate::plan::{LocalLog, Step, TieringPolicy, upload_start};
 
@@ -128,7 +129,7 @@ impl RemoteWriter {
         while let Some(found) = self.create(&manifest).await? {
             sweeps = true;
             let is_own = found.writer == self.incarnation && found.leader_epoch == self.leader_epoch;
-            if is_own && found.previous == before.manifest {
+            if (is_own || Mutant::EarlierManifestAdopted.is_planted()) && found.previous == before.manifest {
                 // An earlier attempt got this far.
                 manifest = found;
                 break;
@@ -353,7 +354,8 @@ impl RemoteWriter {
 
     /// Returns the objects that neither the committed `manifest` nor any later one lists.
     async fn find_orphans(&self, manifest: &Manifest) -> Result<Vec<String>, RemoteError> {
-        let is_committed = |key: &String| self.prefix.number_of(key).is_some_and(|n| n <= manifest.number);
+        let highest = if Mutant::SweepAboveCommitted.is_planted() { u64::MAX } else { manifest.number };
+        let is_committed = |key: &String| self.prefix.number_of(key).is_some_and(|n| n <= highest);
         let all = self.store.list(self.prefix.directory(), None).await?;
         let mut orphans: HashSet<String> = all.into_iter().filter(is_committed).collect();
         orphans.remove(&self.prefix.manifest(manifest.number));
@@ -361,7 +363,7 @@ impl RemoteWriter {
         let mut unvisited = manifest.extents.clone();
         while let Some(extent) = unvisited.pop() {
             orphans.remove(&self.prefix.extent(&extent));
-            if extent.is_page() && extent.origin.is_none() {
+            if extent.is_page() && extent.origin.is_none() && !Mutant::SweepSkipsPages.is_planted() {
                 unvisited.extend(self.load_page(&extent).await?);
             }
         }

@@ -1,0 +1,122 @@
+//! Random histories of one partition.
+
+use super::*;
+
+const SEEDS: u64 = 40;
+const EVENTS: usize = 200;
+
+fn random_policy(random: &mut Random) -> TieringPolicy {
+    TieringPolicy {
+        is_enabled: random.percent(80),
+        copies: random.percent(90),
+        is_compacted: false,
+        retention_ms: if random.percent(40) { random.within(0..15_000) } else { -1 },
+        retention_bytes: if random.percent(40) { random.within(0..8_000) } else { -1 },
+        segment_bytes: 1 + random.below(700),
+        interval_ms: random.below(100),
+    }
+}
+
+async fn simulate(seed: u64) {
+    let simulation = Simulation::new(seed);
+    if seed % 20 == 1 {
+        // Enough segments for a page.
+        simulation.produce(130);
+        simulation.elect().settle().await;
+    }
+    simulation.model.lock().fault_percent = [3, 10, 25][seed as usize % 3];
+    simulation.policy.lock().segment_bytes = 300;
+    let consumer = simulation.spawn(simulation.clone().consume());
+    let mut leader = simulation.spawn(simulation.elect().lead());
+    for _ in 0..EVENTS {
+        match simulation.below(100) {
+            0..45 => simulation.produce(1 + simulation.below(3)),
+            45..53 => leader = simulation.spawn(simulation.elect().lead()),
+            53..57 => {
+                simulation.model.lock().truncate();
+                leader = simulation.spawn(simulation.elect().lead());
+            }
+            57..63 => {
+                leader.abort();
+                leader = simulation.spawn(simulation.elect().lead());
+            }
+            63..68 => simulation.delete_records(),
+            68..76 => {
+                let policy = random_policy(&mut simulation.model.lock().random);
+                *simulation.policy.lock() = policy;
+            }
+            76..90 => {
+                // Local retention.
+                let model = &mut *simulation.model.lock();
+                let uploaded = upload_start(model.remote.as_ref(), model.local_start);
+                model.local_start = model.random.within(model.local_start..uploaded + 1);
+            }
+            90..94 => {
+                let model = &mut *simulation.model.lock();
+                model.is_store_down = model.random.percent(25);
+            }
+            _ => simulation.check_remote_log().await,
+        }
+        simulation.sleep(1 + simulation.below(20), 0).await;
+        simulation.reap();
+    }
+
+    // Faults stop, and the requests of all earlier leaders end.
+    {
+        let mut model = simulation.model.lock();
+        (model.fault_percent, model.is_store_down) = (0, false);
+    }
+    consumer.abort();
+    simulation.elect();
+    while simulation.reap() {
+        simulation.sleep(50, 0).await;
+    }
+    *simulation.policy.lock() = TieringPolicy { segment_bytes: 700, ..KEEP };
+    simulation.produce(1);
+    simulation.elect().settle().await;
+    assert_eq!(simulation.committed().end, simulation.model.lock().end());
+    simulation.check_remote_log().await;
+    simulation.model.lock().check_no_orphans();
+
+    // The topic is deleted. The name of partition 10 starts with that of partition 1.
+    let other = format!("{}0/{:020}.manifest", directory(), 1);
+    {
+        let mut model = simulation.model.lock();
+        model.objects.insert(other.clone(), Bytes::new());
+        (model.remote, model.fault_percent) = (None, 10);
+    }
+    while delete_partition(&simulation, &prefix()).await.is_err() {
+        simulation.reap();
+    }
+    assert_eq!(simulation.model.lock().objects.keys().collect::<Vec<_>>(), [&other]);
+}
+
+/// Returns the first seed that violates an invariant.
+fn first_failure(mut seeds: Range<u64>) -> Option<u64> {
+    seeds.find(|seed| {
+        let runtime =
+            || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        std::panic::catch_unwind(|| runtime().unwrap().block_on(simulate(*seed))).is_err()
+    })
+}
+
+#[test]
+fn random_faults_lose_no_records_and_leave_no_orphans() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let all = 0..number("CHRONIK_RANDOM_SEEDS").unwrap_or(SEEDS);
+    if let Some(seed) = first_failure(number("CHRONIK_REMOTE_SEED").map_or(all, |seed| seed..seed + 1)) {
+        panic!("seed {seed} failed; repeat it with CHRONIK_REMOTE_SEED={seed}");
+    }
+}
+
+#[test]
+fn the_default_seeds_catch_mutants_in_callers_and_in_the_crate() {
+    let survives = |mutant: &Mutant| {
+        Mutant::plant(Some(*mutant));
+        let seed = first_failure(0..SEEDS);
+        Mutant::plant(None);
+        println!("{mutant:?} is caught by seed {seed:?}");
+        seed.is_none()
+    };
+    assert_eq!(Mutant::ALL.into_iter().filter(survives).collect::<Vec<_>>(), []);
+}

@@ -1,0 +1,77 @@
+//! A seeded simulation of the planner, the writer and the reader, against models of the object store, the metadata
+//! and the local log. It is compiled into the unit tests, because only they have the mutants.
+//!
+//! `CHRONIK_REMOTE_SEED` runs one seed, and `CHRONIK_RANDOM_SEEDS` sets their number. With `TINY_CAPACITIES=1`, pages
+//! nest, segments have several blocks, and a trim takes several steps.
+
+#![allow(clippy::unwrap_used, reason = "a failed assumption fails the test")]
+
+mod cluster;
+mod histories;
+mod leader;
+mod model;
+mod random;
+mod reads;
+mod scenarios;
+mod store;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::{BoxFuture, Uuid};
+use chronik_meta::RemoteLog;
+use chronik_records::{BatchBuilder, BatchOptions};
+use chronik_store::{ObjectStore, StoreError};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::oneshot;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until};
+
+use self::cluster::Simulation;
+use self::leader::{Leader, LeaderView};
+use self::model::Model;
+use self::random::Random;
+use self::store::StoreSnapshot;
+use crate::mutant::Mutant;
+use crate::{
+    AbortedRange, FoundRecord, LedPartition, LocalBatches, LocalLog, PartitionPrefix, RemoteError,
+    RemoteRead, RemoteReader, RemoteWriter, Step, TieringPolicy, delete_partition, log_start, next_step,
+    upload_start,
+};
+
+const CACHE_BYTES: u64 = 16 << 10;
+/// All delays are whole ticks.
+const TICK_MS: u64 = 16;
+const CLUSTER: Uuid = Uuid([1; 16]);
+const TOPIC: Uuid = Uuid([2; 16]);
+
+/// Uploads one batch per segment at once, and deletes nothing.
+const KEEP: TieringPolicy = TieringPolicy {
+    is_enabled: true,
+    copies: true,
+    is_compacted: false,
+    retention_ms: -1,
+    retention_bytes: -1,
+    segment_bytes: 1,
+    interval_ms: 0,
+};
+
+fn prefix() -> PartitionPrefix {
+    PartitionPrefix::new(CLUSTER, TOPIC, 1)
+}
+
+fn directory() -> String {
+    format!("{}/{}/1", CLUSTER.to_hex(), TOPIC.to_hex())
+}
+
+fn manifest_key(number: u64) -> String {
+    format!("{}/{number:020}.manifest", directory())
+}
+
+fn read_from(offset: i64) -> RemoteRead {
+    RemoteRead { offset, upper_bound: i64::MAX, max_bytes: usize::MAX, at_least_one: true }
+}
