@@ -26,6 +26,9 @@ pub(crate) const READ_FOR_REPAIR: u8 = 58;
 /// Opens or writes the state of a share-partition at its group coordinator. The request is a version followed by a
 /// `ShareStateCall`, and the response by a `ShareStateResult`.
 pub(crate) const SHARE_STATE: u8 = 59;
+/// Requests the producers' sequences in a range of offsets, for a replica that starts at its end. The request is as for
+/// [`READ_FOR_REPAIR`].
+pub(crate) const GET_PRODUCERS: u8 = 60;
 /// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.
 pub(crate) const BALANCE: u8 = 62;
 /// Takes part in a recovery point, or reports on tiered storage; `remote_storage/mod.rs` has the JSON.

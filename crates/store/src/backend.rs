@@ -130,11 +130,13 @@ impl ObjectStore for Backend {
             while let Some(object) =
                 operation.run(keys.len() as u64 * BYTES_PER_LISTED_KEY, objects.next()).await?
             {
-                let object = match object {
-                    // It is someone else's file.
-                    Err(Error::InvalidPath { .. }) if this.directory.is_some() => continue,
-                    object => object.map_err(|error| this.failure(&operation, &error))?,
-                };
+                // The listing cannot go on after any error.
+                let object = object.map_err(|error| match this.failure(&operation, &error) {
+                    failure if matches!(error, Error::InvalidPath { .. }) => {
+                        StoreError::Failed(format!("{failure}; remove or rename that object"))
+                    }
+                    failure => failure,
+                })?;
                 keys.extend(
                     object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
                 );

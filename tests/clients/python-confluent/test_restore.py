@@ -12,7 +12,7 @@ import urllib.request
 
 import pytest
 from chronik_pytest import until
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, KafkaException, TopicPartition
 from conftest import Client, done
 
 TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
@@ -86,7 +86,7 @@ class Cluster(Client):
     def records(self, topic, partition=0):
         """Returns all committed records of a partition as (offset, key, value)."""
         consumer, found = self.consumer(enable_partition_eof=True), []
-        consumer.assign([TopicPartition(topic, partition)])
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
 
         def poll():
             for message in consumer.consume(1000, 0.05):
@@ -309,7 +309,6 @@ def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
     sync = threading.Thread(target=source.run, args=["storage", "sync"])
     sync.start()
     until("the cut", lambda: "transactions were open" in (source.run("storage", "status")["recovery_point_delay"] or ""))
-    assert "transactions were open" in source.fails("storage", "sync", "--timeout", "3")
     transactional.commit_transaction(30)
     sync.join()
     # These supersede the values that a restore needs.
@@ -331,6 +330,16 @@ def test_a_compacted_topic_is_restored_as_of_the_recovery_point(start):
     assert restored.values("events") == [b"plain"]
     assert restored.produce("table", [b"new"], key=b"0")[0].offset() == report["table"]["next_offset"]
     until("its own snapshot", lambda: not restored.usage("table")["uses_other_cluster"])
+
+
+def test_sync_names_an_open_transaction_and_ends_at_its_timeout(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    producer = cluster.producer(transactional_id="t")
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    cluster.produce(cluster.create("events", **TIERED), [b"open"], producer)
+    assert "chronik transaction list" in cluster.fails("storage", "sync", "--timeout", "4")
+    producer.abort_transaction(30)
 
 
 def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
@@ -399,11 +408,11 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
 
     for point in bucket.rglob("*.point"):
         point.unlink()
-        (point.parent / "stray\tfile").touch()
     assert "chronik storage sync" in cluster.fails("storage", "verify")
     for manifest in bucket.rglob("*.manifest"):
         os.truncate(manifest, 1 << 30)
     assert "events-0" in cluster.fails("storage", "sync")
+    assert list(bucket.rglob("*.point"))
     restored = start("restored", ONLY_ON_SYNC)
     assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)
     assert restored.restore("--skip-damaged")["partitions"][0]["records"] == "missing"

@@ -1,9 +1,9 @@
-"""The leader epochs and the log start offset of records that are only remote."""
+"""The leader epochs, the producers and the log start offset of records that are only remote."""
 
 import struct
 
 from fault_proxy import Fault
-from tiered_cluster import TIERED, eventually, numbered, string
+from tiered_cluster import TIERED, TieredCluster, eventually, numbered, string
 
 pytest_plugins = ["tiered_fixtures"]
 
@@ -50,3 +50,24 @@ def test_a_hanging_store_fails_neither_list_offsets_nor_offset_for_leader_epoch(
     proxied.restart()
     eventually("the offset without its epoch", lambda: proxied.earliest(topic) == (0, 0, -1))
     assert proxied.end_of_epoch(topic, first) == (0, first, 30)
+
+
+def test_a_new_replica_knows_the_producers_of_remote_records(stack, tmp_path, directory):
+    cluster = TieredCluster(stack, tmp_path, directory, nodes=3)
+    topic, producer = cluster.create("events", **TIERED), cluster.producer(enable_idempotence=True)
+    cluster.write(topic, numbered(10), producer)
+    cluster.wait_until_remote(topic)
+    leader = cluster.describe(topic).partitions[0].leader.id
+    new = min(set(cluster.nodes) - {leader})
+    others = [str(number) for number in cluster.nodes if number != new]
+    cluster.reassign(topic, others)
+    cluster.reassign(topic, [str(new)])
+    cluster.restart()
+
+    def producers():
+        request = b"\0\2" + bytes([len(topic) + 1]) + topic.encode() + b"\2" + bytes(6)
+        read = cluster.call(61, 0, request, node=new)
+        error, _, count = read(f">xixx{len(topic)}sxihbb")[-3:]
+        return not error and [read(">qiiqiqx")[2] for _ in range(count - 1)]
+
+    assert eventually("the last sequences", producers) == [9]

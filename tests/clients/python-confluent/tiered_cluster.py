@@ -156,6 +156,11 @@ class TieredCluster(Client):
         eventually("a new leader", lambda: (leader := partition().leader) and leader.id != old)
         self.connect()
 
+    def reassign(self, topic, replicas):
+        command = [os.environ["BROKER"], "topic", "reassign", topic, "--watch", f"--to-nodes={','.join(replicas)}"]
+        command += [f"--replication-factor={len(replicas)}"]
+        subprocess.run([*command, f"--bootstrap-server={self.config['bootstrap.servers']}"], check=True, timeout=90)
+
     def alter(self, topic, **config):
         entries = [
             ConfigEntry(name.replace("_", "."), str(value), incremental_operation=AlterConfigOpType.SET)
@@ -204,10 +209,10 @@ class TieredCluster(Client):
         self.close(consumer)
         return values
 
-    def call(self, key, version, body):
-        """Sends one request to node 1, and returns a function that unpacks the next fields of its response."""
+    def call(self, key, version, body, node=1):
+        """Sends one request, and returns a function that unpacks the next fields of its response."""
         request = struct.pack(">hhih", key, version, 0, -1) + body
-        host, port = self.nodes[1].address.split(":")
+        host, port = self.nodes[node].address.split(":")
         with socket.create_connection((host, int(port)), 60) as connection, connection.makefile("rb") as stream:
             connection.sendall(struct.pack(">i", len(request)) + request)
             response = io.BytesIO(stream.read(*struct.unpack(">i", stream.read(4)))[4:])

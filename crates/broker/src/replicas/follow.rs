@@ -117,7 +117,12 @@ fn truncate_log(
         let done = match truncation {
             FollowerAction::ResetTo(offset) => {
                 tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
-                partition.log.reset_to(offset)
+                let is_tiered = offset > 0 && partition.settings().tiering.is_enabled;
+                let done = partition.log.reset_to(offset);
+                if done.is_ok() && is_tiered {
+                    replicas.import_producers(&partition, leader, offset);
+                }
+                done
             }
             FollowerAction::TruncateTo(offset) => {
                 if offset < end {

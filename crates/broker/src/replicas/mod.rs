@@ -31,6 +31,7 @@ mod partition;
 #[cfg(test)]
 mod partition_tests;
 mod produce_wait;
+mod producer_transfer;
 mod reader;
 mod remote;
 mod remote_epochs;

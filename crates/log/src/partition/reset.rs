@@ -9,8 +9,12 @@ use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::producers::PartitionProducers;
+use crate::producers::snapshot::ProducerSnapshot;
 use crate::queue::QueueItem;
 use crate::segment::parse_log_name;
+
+/// At most 2.6 MB.
+const EXPORTED_PRODUCERS_MAX: usize = 10_000;
 
 impl PartitionLog {
     /// Discards the whole log and restarts it, empty, at `offset`.
@@ -39,6 +43,33 @@ impl PartitionLog {
         self.reset_log(offset)?;
         self.lock().truncating = None;
         Ok(())
+    }
+
+    /// Encodes the producers' sequences below `offset`, for a replica that is reset to it.
+    pub fn export_producers(&self, offset: i64) -> Vec<u8> {
+        let snapshot = self.lock().producers.sequences_below(offset, EXPORTED_PRODUCERS_MAX);
+        let mut bytes = Vec::new();
+        snapshot.write(false, &mut |part| bytes.extend_from_slice(part));
+        bytes
+    }
+
+    /// Adopts the result of [`PartitionLog::export_producers`] right after a reset. Blocks until it is durable.
+    ///
+    /// # Errors
+    /// The bytes are malformed, or storage is rejecting writes.
+    pub fn import_producers(self: &Arc<Self>, mut bytes: &[u8]) -> Result<(), AppendError> {
+        let snapshot = ProducerSnapshot::read(&mut bytes, false)
+            .ok_or_else(|| AppendError::Storage("the producer state is malformed".to_owned()))?;
+        {
+            let mut state = self.lock();
+            if snapshot == ProducerSnapshot::default() || state.producers.len() > 0 || self.size() > 0 {
+                return Ok(());
+            }
+            state.producers = PartitionProducers::restore(&snapshot, Default::default());
+            self.count_producers(&mut state);
+            self.mark_dirty(&mut state);
+        }
+        Ok(self.shared.housekeeper()?.checkpoint_one(self)?)
     }
 
     /// Prepares the log for leadership. Cancels a [`PartitionLog::reset_to`] that failed before discarding anything,

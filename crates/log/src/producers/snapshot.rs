@@ -4,6 +4,7 @@
 //! a quarter of its stored size, and is expanded only while it is written.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
 
@@ -197,6 +198,34 @@ impl PartitionProducers {
         let mut restored = Self { by_id, transactions, ..Self::default() };
         restored.open_again();
         restored
+    }
+
+    /// Returns the sequences below `end` of the `most` producers that wrote last, for a replica that starts there. No
+    /// transaction that is still open may begin below `end`.
+    pub(crate) fn sequences_below(&self, end: i64, most: usize) -> ProducerSnapshot {
+        let below = |(id, known): (i64, Cow<'_, ProducerEntry>)| {
+            // The replica does not learn which transactions were aborted, so it must not see duplicates of those.
+            let is_kept = |batch: &&BatchMark| {
+                batch.last_offset < end
+                    && !(known.is_transactional()
+                        && self.transactions.aborted.may_have(id, batch.last_offset))
+            };
+            let stop = known.batches.iter().rposition(|batch| batch.last_offset < end)?;
+            let mut batches: Vec<_> =
+                known.batches.get(..=stop)?.iter().rev().take_while(is_kept).copied().collect();
+            batches.reverse();
+            let last = batches.last()?.last_offset;
+            Some((last, id, ProducerEntry::new(known.epoch, known.last_append_ms, batches)))
+        };
+        let mut latest = BTreeMap::new();
+        for (last, id, producer) in self.by_id.iter().filter_map(below) {
+            latest.insert((last, id), producer);
+            if latest.len() > most {
+                latest.pop_first();
+            }
+        }
+        let by_id: BTreeMap<_, _> = latest.into_iter().map(|((_, id), producer)| (id, producer)).collect();
+        ProducerSnapshot::new(by_id.iter().map(|(id, producer)| (*id, Cow::Borrowed(producer))))
     }
 
     /// Returns the producers and their transactions as of log end offset `end`.
