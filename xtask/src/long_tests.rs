@@ -35,6 +35,8 @@ pub enum Step {
     MacosCheck,
     /// `cargo xtask chaos` (needs Java and Maven).
     Chaos,
+    /// `cargo xtask chaos --tiered` (needs Java and Maven).
+    TieredChaos,
     /// `cargo xtask acl-compare` (needs Java and Maven).
     AclCompare,
     /// `cargo xtask response-compare` (needs Java and Maven).
@@ -94,6 +96,7 @@ impl Step {
             Self::Fallbacks => fallbacks::full_suite(),
             Self::MacosCheck => check_for_macos(name),
             Self::Chaos => xtask(&["chaos"]),
+            Self::TieredChaos => xtask(&["chaos", "--tiered"]),
             Self::AclCompare => xtask(&["acl-compare"]),
             Self::ResponseCompare => xtask(&["response-compare"]),
             Self::Guard => xtask(&["guard"]),

@@ -109,7 +109,10 @@ impl RemoteWriter {
         };
         let mut garbage = Vec::new();
         match step {
-            Step::Trim => garbage = self.trim(&mut manifest, policy, local, wall_ms).await?,
+            Step::Trim => match self.trim(&mut manifest, policy, local, wall_ms).await? {
+                Some(keys) => garbage = keys,
+                None => sweeps = true,
+            },
             Step::Rewrite => {
                 manifest.compacted_end = before.recovery_offset;
                 self.rewrite(partition, &mut manifest, (policy, local), wall_ms).await?;
@@ -315,32 +318,47 @@ impl RemoteWriter {
     }
 
     /// Removes the deleted and expired segments from the manifest. Returns this cluster's keys that it no
-    /// longer lists.
+    /// longer lists, or `None` if some were listed in a lost page.
     async fn trim(
         &self,
         manifest: &mut Manifest,
         policy: &TieringPolicy,
         local: &LocalLog,
         wall_ms: i64,
-    ) -> Result<Vec<String>, RemoteError> {
+    ) -> Result<Option<Vec<String>>, RemoteError> {
         let mut later_bytes = total_bytes(&manifest.extents).saturating_add(local.pending_bytes);
         let mut extents = VecDeque::from(std::mem::take(&mut manifest.extents));
-        let mut garbage = Vec::new();
+        let (mut garbage, mut knows_all) = (Vec::new(), true);
         while let Some(first) = extents.pop_front() {
-            if first.is_page() {
-                self.load_page(&first).await?.into_iter().rev().for_each(|listed| extents.push_front(listed));
+            let bytes_after = later_bytes.saturating_sub(first.bytes);
+            let is_deleted = manifest.start >= first.end.min(manifest.end);
+            let goes = is_deleted || policy.has_expired(first.retention_timestamp, bytes_after, wall_ms);
+            let listed = match first.is_page() {
+                true => match self.load_page(&first).await {
+                    // Deleting its records is the remedy for a lost page.
+                    Err(RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Unreadable { .. })
+                        if goes =>
+                    {
+                        knows_all = false;
+                        None
+                    }
+                    loaded => Some(loaded?),
+                },
+                false => None,
+            };
+            if let Some(listed) = listed {
+                listed.into_iter().rev().for_each(|listed| extents.push_front(listed));
             } else {
-                later_bytes = later_bytes.saturating_sub(first.bytes);
-                let is_deleted = manifest.start >= first.end.min(manifest.end);
-                let goes = is_deleted || policy.has_expired(first.retention_timestamp, later_bytes, wall_ms);
-                if !goes || garbage.len() >= TRIMMED_MAX.get() {
+                if !first.is_page() && (!goes || garbage.len() >= TRIMMED_MAX.get()) {
                     extents.push_front(first);
                     break;
                 }
+                later_bytes = bytes_after;
                 if !is_deleted {
                     manifest.start = first.end;
                 }
-                manifest.segments = manifest.segments.saturating_sub(1);
+                let segments = (PAGE_EXTENTS.get() as u64).saturating_pow(first.level.into());
+                manifest.segments = manifest.segments.saturating_sub(segments);
             }
             if first.origin.is_none() {
                 garbage.push(self.prefix.extent(&first));
@@ -349,7 +367,7 @@ impl RemoteWriter {
         manifest.extents = extents.into();
         let start = manifest.start;
         manifest.aborted.retain(|transaction| transaction.marker > start);
-        Ok(garbage)
+        Ok(knows_all.then_some(garbage))
     }
 
     /// Returns the objects that neither the committed `manifest` nor any later one lists.

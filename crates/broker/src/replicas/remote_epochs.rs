@@ -1,6 +1,6 @@
 //! The leader epochs of records that are only remote, for ListOffsets and OffsetForLeaderEpoch.
 //!
-//! Both APIs have a safe answer without them, so a slow store delays a request only briefly and never fails it.
+//! Both APIs have a safe response without them, so a slow store delays a request only briefly and never fails it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -147,21 +147,25 @@ impl TransactionCoordinator {
             TransactionEvent::Persisted { token, result } => self.persisted(token, result),
             TransactionEvent::Marked { ending, partitions } => self.marked(ending, &partitions),
             TransactionEvent::ProducerId(result) => self.got_producer_id(result),
-            TransactionEvent::PauseCommits(until) => {
-                self.paused_until = until;
-                let waiting = self.transactions.iter().filter(|(_, one)| !one.waiting.is_empty());
-                waiting.map(|(id, _)| id.clone()).collect::<Vec<_>>().iter().for_each(|id| self.resume(id));
-            }
+            TransactionEvent::PauseCommits(until) => self.pause_commits(until),
             TransactionEvent::Tick => self.tick(),
         }
         std::mem::take(&mut self.actions)
+    }
+
+    /// Sets the end of the pause, and retries the waiting requests.
+    pub(super) fn pause_commits(&mut self, until: u64) {
+        self.paused_until = until;
+        let waiting = self.transactions.iter().filter(|(_, one)| !one.waiting.is_empty());
+        waiting.map(|(id, _)| id.clone()).collect::<Vec<_>>().iter().for_each(|id| self.resume(id));
     }
 
     /// Returns when the next [`TransactionEvent::Tick`] is due, on the monotonic clock. Any event may change this. An
     /// early tick is harmless.
     pub fn next_deadline(&self) -> Option<u64> {
         let due = self.due.first().map_or(u64::MAX, |(at, _)| *at);
-        Some(due.min(self.next_expiry)).filter(|at| *at != u64::MAX)
+        let pause_end = if self.paused_until > 0 { self.paused_until } else { u64::MAX };
+        Some(due.min(self.next_expiry).min(pause_end)).filter(|at| *at != u64::MAX)
     }
 
     /// Applies a record from the log. Ignored after [`loaded`](Self::loaded).

@@ -15,6 +15,9 @@ const EXPIRY_BATCH_SIZE: Capacity = Capacity::new(1_000, 1);
 impl TransactionCoordinator {
     pub(super) fn tick(&mut self) {
         let now = self.now.monotonic_ms;
+        if (1..=now).contains(&self.paused_until) {
+            self.pause_commits(0);
+        }
         while let Some((at, _)) = self.due.first()
             && *at <= now
         {

@@ -191,3 +191,37 @@ fn a_clock_that_is_behind_prolongs_no_transaction() {
     h.pass(u64::try_from(TIMEOUT_MS).unwrap());
     assert_eq!(h.state(), TransactionState::CompleteAbort);
 }
+
+#[test]
+fn a_pause_delays_commits_until_it_is_ended_or_expires() {
+    for expires in [false, true] {
+        let mut h = Harness::new();
+        let producer = h.init();
+        h.add(producer, &[0]).unwrap();
+        h.event(TransactionEvent::PauseCommits(h.now.monotonic_ms + 10));
+        h.writes_markers = false;
+        let committing = h.send(end(producer, true, true));
+        h.pass(9);
+        assert!(!h.responses.contains_key(&committing) && h.coordinator.has_finished_commits());
+        match expires {
+            true => h.pass(1),
+            false => h.event(TransactionEvent::PauseCommits(0)),
+        }
+        assert!(matches!(h.responses[&committing], TransactionResponse::End(Ok(_))));
+        assert!(!h.coordinator.has_finished_commits());
+        let (ending, _, partitions) = h.markers.remove(0);
+        h.event(TransactionEvent::Marked { ending, partitions });
+        assert!(h.coordinator.has_finished_commits());
+    }
+}
+
+#[test]
+fn a_pause_does_not_delay_aborts() {
+    let mut h = Harness::new();
+    let producer = h.init();
+    h.add(producer, &[0]).unwrap();
+    h.event(TransactionEvent::PauseCommits(h.now.monotonic_ms + 10));
+    h.writes_markers = false;
+    h.end(producer, false).unwrap();
+    assert!(h.coordinator.has_finished_commits());
+}

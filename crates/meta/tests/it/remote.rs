@@ -1,7 +1,9 @@
 //! Remote logs: which broker may commit one, and how long it is kept.
 
 use chronik_base::{ErrorCode, Uuid};
-use chronik_meta::{Command, Image, MetaError, RemoteLog, feature_endpoints};
+use chronik_meta::{
+    Command, Image, ImportedPartition, ImportedTopic, MetaError, RemoteLog, RemoteLogKind, feature_endpoints,
+};
 
 use crate::common::cluster::{Cluster, TOPIC};
 
@@ -98,4 +100,27 @@ fn changes_are_listed_and_only_remote_logs_need_image_version_7() {
     assert_eq!(step(commit(2, 1)), (7, vec![((TOPIC, 0), Some(log(2, 1)))]));
     assert_eq!(step(Command::DeleteTopic { id: TOPIC }), (7, vec![]));
     assert_eq!(step(FORGET), (5, vec![((TOPIC, 0), None)]));
+}
+
+#[test]
+fn an_import_creates_a_topic_or_extends_a_mirror() {
+    use RemoteLogKind::{Mirror, Tier};
+    let (mut cluster, mirror, restored) = (cluster(), Uuid([8; 16]), Uuid([9; 16]));
+    let mut import = |name: &str, id, kind, indexes: &[i32], node| {
+        let log = Some(RemoteLog { kind, ..log(1, 1) });
+        let partition = |&index| ImportedPartition { index, replicas: vec![node], leader_epoch: 7, log };
+        let (name, partitions) = (name.to_owned(), indexes.iter().map(partition).collect());
+        let topic = ImportedTopic { name, id, created: 1, configs: Default::default(), partitions };
+        cluster.run(Command::ImportTopic(topic)).is_ok()
+    };
+    assert!(!import("mirror", TOPIC, Mirror, &[0], 1), "the id is that of an ordinary topic");
+    assert!(!import("mirror", mirror, Mirror, &[1], 1), "partition 0 is missing");
+    assert!(!import("mirror", mirror, Mirror, &[0], 9), "the node is unknown");
+    assert!(import("mirror", mirror, Mirror, &[0], 1));
+    assert!(import("mirror", mirror, Mirror, &[0, 1], 1));
+    assert!(!import("mirror", mirror, Mirror, &[3], 1), "partition 2 is missing");
+    assert!(!import("mirror", mirror, Tier, &[0], 1), "a mirror stays one");
+    assert!(!import("mirror", restored, Tier, &[0], 1), "the name is taken");
+    assert!(import("restored", restored, Tier, &[0], 1));
+    assert!(!import("restored", restored, Tier, &[0], 1), "only a mirror changes");
 }

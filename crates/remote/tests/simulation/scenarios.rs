@@ -36,6 +36,25 @@ async fn many_segments_form_pages_that_are_read_swept_and_trimmed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deleting_the_records_of_a_lost_page_resumes_uploads_and_frees_its_segments() {
+    let (simulation, mut leader) = uploaded(135).await;
+    {
+        let model = &mut *simulation.model.lock();
+        let page = model.objects.keys().find(|key| key.ends_with(".page")).unwrap().clone();
+        let (remote, start) = (model.committed(), page.rsplit('-').nth(1).unwrap().parse().unwrap());
+        model.objects.remove(&page);
+        (model.deletable, model.local_start) = (start, start);
+        model.remote = Some(RemoteLog { version: remote.version + 1, start, ..remote });
+    }
+    simulation.produce(1);
+    leader.settle().await;
+    assert_eq!(simulation.committed().end, simulation.model.lock().end());
+    assert_eq!(simulation.committed().segments, simulation.model.lock().count(".segment") as u64);
+    simulation.check_remote_log().await;
+    simulation.model.lock().check_no_orphans();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_manifest_from_another_writer_stops_the_leader_and_nothing_is_deleted() {
     // The original cluster is one manifest ahead of its copy in the same epoch, or two ahead in an older epoch.
     for (ahead, later_epochs) in [(1, 0), (2, 1)] {
