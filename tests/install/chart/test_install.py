@@ -44,7 +44,8 @@ def settings(release: Release, ordinal: int) -> str:
 def test_install_and_upgrade(release: Release, name: str) -> None:
     file = VALUES / f"{name}.yaml"
     if name == "node-port":
-        release.values["listeners.external.firstNodePort"] = 31090 if release.program == "helm" else 31190
+        # Kubernetes assigns the ports of other services above 30085 first.
+        release.values["listeners.external.firstNodePort"] = 30010 if release.program == "helm" else 30030
     for secret in ("certificate", "chronik-tls", "mine"):
         release.put_secret(secret, dict.fromkeys(["tls.crt", "admin-password", "cluster-secret"], "unused"))
     notes = release.helm(*release.arguments({}), "--values", file, "--no-hooks")
