@@ -193,8 +193,8 @@ impl RemoteStorage {
         let audit = self.settings.fixed.audit_topic.as_deref();
         if image.remote_logs().any(|(_, log)| log.inherited_end > 0) {
             return Err(format!(
-                "cluster {} has been restored already: check it with `chronik storage status`. Another restore needs a \
-                 new, empty cluster",
+                "cluster {} has topics that were restored already, and a restore needs a new, empty cluster. If the \
+                 earlier restore failed, it may be incomplete; to repeat it, {START_OVER}",
                 image.cluster_id()
             ));
         }
