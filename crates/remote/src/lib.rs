@@ -5,6 +5,7 @@
 //!
 //! - `plan`: what a partition's leader does next, without I/O
 //! - `writer`: executes those steps
+//! - `sweep`: finds and deletes orphans
 //! - `reader`, `cache`, `disk_cache`: reads by offset and by time
 //! - `recovery_point`, `restore`: what another cluster needs to take over the logs
 //! - `verify`: checks the objects
@@ -23,8 +24,11 @@ mod reader;
 mod recovery_point;
 mod restore;
 #[cfg(test)]
+mod scale_tests;
+#[cfg(test)]
 #[path = "../tests/simulation/mod.rs"]
 mod simulation;
+mod sweep;
 mod verify;
 mod writer;
 
@@ -36,5 +40,6 @@ pub use plan::{LocalLog, Step, TieringPolicy, log_start, next_step, upload_start
 pub use reader::{FoundRecord, RemoteBatches, RemoteRead, RemoteReader};
 pub use recovery_point::{PartitionCut, RecoveryPoint};
 pub use restore::InheritedLog;
+pub use sweep::delete_partition;
 pub use verify::{VerifiedSegments, verify_segments};
-pub use writer::{LedPartition, LocalBatches, RemoteWriter, delete_partition};
+pub use writer::{LedPartition, LocalBatches, RemoteWriter};

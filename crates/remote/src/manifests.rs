@@ -38,7 +38,7 @@ pub(crate) async fn newest_number(
     prefix: &PartitionPrefix,
     least: u64,
 ) -> Result<u64, RemoteError> {
-    let keys = store.list(prefix.directory(), Some(prefix.numbered(least))).await?;
+    let keys = store.list(prefix.directory(), Some(prefix.numbered(least)), usize::MAX).await?;
     let manifests = keys.iter().filter(|key| key.ends_with(".manifest"));
     Ok(manifests.filter_map(|key| prefix.number_of(key)).fold(least, u64::max))
 }

@@ -45,6 +45,11 @@ impl PartitionPrefix {
         format!("{}-{leader_epoch}-{base}-{end}-{crc:08x}.{suffix}", owner.numbered(*manifest))
     }
 
+    /// Returns the first offset in the key of a segment or page.
+    pub(crate) fn base_of(key: &str) -> Option<i64> {
+        key.rsplit('-').nth(2)?.parse().ok()
+    }
+
     /// Returns the manifest number in a key, or `None` if the object is not one of this partition's.
     pub(crate) fn number_of(&self, key: &str) -> Option<u64> {
         let name = key.strip_prefix(&self.directory())?.strip_prefix('/')?;

@@ -72,7 +72,7 @@ async fn list(store: &dyn ObjectStore, directory: String) -> Result<Vec<(Uuid, u
         let (cluster, name) = key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('/')?;
         Some((Uuid::from_hex(cluster)?, name.strip_suffix(".point")?.parse().ok()?))
     };
-    Ok(store.list(directory, None).await?.iter().filter_map(parse).collect())
+    Ok(store.list(directory, None, usize::MAX).await?.iter().filter_map(parse).collect())
 }
 
 impl RecoveryPoint {

@@ -19,6 +19,7 @@ use crate::manifests;
 use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 use crate::plan::{LocalLog, Step, TieringPolicy, upload_start};
+use crate::sweep::Sweep;
 
 /// Equal to consumers' default `max.partition.fetch.bytes`.
 const BLOCK_BYTES: Capacity = Capacity::new(1 << 20, 300);
@@ -61,8 +62,7 @@ pub struct RemoteWriter {
     prefix: PartitionPrefix,
     leader_epoch: i32,
     incarnation: String,
-    /// Whether an earlier leader or a failed change may have left objects behind.
-    may_have_orphans: bool,
+    sweep: Sweep,
 }
 
 impl RemoteWriter {
@@ -73,7 +73,7 @@ impl RemoteWriter {
         leader_epoch: i32,
         incarnation: String,
     ) -> Self {
-        Self { store, prefix, leader_epoch, incarnation, may_have_orphans: true }
+        Self { store, prefix, leader_epoch, incarnation, sweep: Sweep::Due }
     }
 
     /// Executes the step that [`next_step`](crate::next_step) returned for `before`, `policy` and `local`.
@@ -90,11 +90,12 @@ impl RemoteWriter {
         if let Step::Commit(next) = step {
             return partition.commit(next).await.map_err(RemoteError::Local);
         }
-        let mut sweeps = std::mem::replace(&mut self.may_have_orphans, true);
+        // It stays due if this change fails.
+        let sweep = std::mem::replace(&mut self.sweep, Sweep::Due);
         let is_foreign = self.prefix.of(&before) != self.prefix;
         // A rewrite replaces all segments. The sweep finds the old ones.
         let previous = if step == Step::Rewrite { None } else { self.committed(&before).await? };
-        sweeps |= previous.is_none() || is_foreign;
+        let mut sweeps = previous.is_none() || is_foreign;
         let previous = previous.unwrap_or_default();
         let obsolete = previous.previous;
         let mut manifest = Manifest {
@@ -150,28 +151,46 @@ impl RemoteWriter {
             .await
             .map_err(RemoteError::Local)?;
         if sweeps {
-            garbage = self.find_orphans(&manifest).await?;
-        } else if obsolete > 0 {
-            // The previous manifest stays for readers whose metadata lags.
-            garbage.push(self.prefix.manifest(obsolete));
+            return self.delete_garbage(Vec::new(), &Sweep::Due, &manifest).await;
         }
-        if !garbage.is_empty() {
-            self.store.delete(garbage).await?;
-        }
-        self.may_have_orphans = false;
-        Ok(())
+        // The previous manifest stays for readers whose metadata lags.
+        garbage.extend((obsolete > 0).then(|| self.prefix.manifest(obsolete)));
+        self.delete_garbage(garbage, &sweep, &manifest).await
     }
 
-    /// Deletes what a failed change left behind, if no later one has.
+    /// Returns whether a sweep has begun, and has more objects to check.
+    pub fn is_sweeping(&self) -> bool {
+        matches!(self.sweep, Sweep::After(_))
+    }
+
+    /// Continues a sweep, or begins one if a change has failed.
     ///
     /// # Errors
     /// A request failed. The call can be repeated.
     pub async fn delete_orphans(&mut self, committed: &RemoteLog) -> Result<(), RemoteError> {
-        if self.may_have_orphans && committed.manifest > 0 && self.prefix.of(committed) == self.prefix {
-            let orphans = self.find_orphans(&self.load(committed.manifest).await?).await?;
-            self.store.delete(orphans).await?;
-            self.may_have_orphans = false;
+        if self.sweep == Sweep::Done || committed.manifest == 0 || self.prefix.of(committed) != self.prefix {
+            return Ok(());
         }
+        let manifest = self.load(committed.manifest).await?;
+        self.delete_garbage(Vec::new(), &self.sweep.clone(), &manifest).await
+    }
+
+    /// Deletes `garbage`, and the next orphans of a sweep. `manifest` must be committed.
+    async fn delete_garbage(
+        &mut self,
+        garbage: Vec<String>,
+        sweep: &Sweep,
+        manifest: &Manifest,
+    ) -> Result<(), RemoteError> {
+        let (mut keys, next) = sweep.next_orphans(&*self.store, &self.prefix, manifest).await?;
+        // A bulk deletion may reject a repeated key.
+        let known: HashSet<&String> = garbage.iter().collect();
+        keys.retain(|key| !known.contains(key));
+        keys.extend(garbage);
+        if !keys.is_empty() {
+            self.store.delete(keys).await?;
+        }
+        self.sweep = next;
         Ok(())
     }
 
@@ -369,35 +388,4 @@ impl RemoteWriter {
         manifest.aborted.retain(|transaction| transaction.marker > start);
         Ok(knows_all.then_some(garbage))
     }
-
-    /// Returns the objects that neither the committed `manifest` nor any later one lists.
-    async fn find_orphans(&self, manifest: &Manifest) -> Result<Vec<String>, RemoteError> {
-        let highest = if Mutant::SweepAboveCommitted.is_planted() { u64::MAX } else { manifest.number };
-        let is_committed = |key: &String| self.prefix.number_of(key).is_some_and(|n| n <= highest);
-        let all = self.store.list(self.prefix.directory(), None).await?;
-        let mut orphans: HashSet<String> = all.into_iter().filter(is_committed).collect();
-        orphans.remove(&self.prefix.manifest(manifest.number));
-        orphans.remove(&self.prefix.manifest(manifest.previous));
-        let mut unvisited = manifest.extents.clone();
-        while let Some(extent) = unvisited.pop() {
-            orphans.remove(&self.prefix.extent(&extent));
-            if extent.is_page() && extent.origin.is_none() && !Mutant::SweepSkipsPages.is_planted() {
-                unvisited.extend(self.load_page(&extent).await?);
-            }
-        }
-        Ok(orphans.into_iter().collect())
-    }
-}
-
-/// Deletes all objects of a partition whose topic was deleted.
-///
-/// # Errors
-/// A request failed. The call can be repeated.
-pub async fn delete_partition(store: &dyn ObjectStore, prefix: &PartitionPrefix) -> Result<(), RemoteError> {
-    let mut keys = store.list(prefix.directory(), None).await?;
-    keys.retain(|key| prefix.number_of(key).is_some());
-    for some in keys.chunks(TRIMMED_MAX.get()) {
-        store.delete(some.to_vec()).await?;
-    }
-    Ok(())
 }

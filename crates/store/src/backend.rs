@@ -1,5 +1,6 @@
 //! Implements [`ObjectStore`] on any store of the `object_store` crate.
 
+use std::collections::BinaryHeap;
 use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, GetResult, PutMode, PutPayload};
@@ -25,6 +26,9 @@ const BYTES_PER_DELETED_KEY: u64 = 16 << 10;
 
 /// The largest object that is read without a range.
 const MAX_WHOLE_BYTES: u64 = 256 << 20;
+
+/// Hashing a larger object on a worker thread would delay that thread's clients.
+const MAX_INLINE_BYTES: u64 = 256 << 10;
 
 /// A proxy may respond with a whole web page.
 const MAX_ERROR_CHARACTERS: usize = 800;
@@ -51,7 +55,11 @@ impl ObjectStore for Backend {
             let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
             let (operation, bytes) = (Operation::start("create", &key), payload.content_length() as u64);
             let path = this.path(&operation)?;
-            let put = this.store.put_opts(&path, payload.clone(), PutMode::Create.into());
+            let (store, content) = (this.store.clone(), payload.clone());
+            let put = Box::pin(async move { store.put_opts(&path, content, PutMode::Create.into()).await });
+            let put = async {
+                if bytes > MAX_INLINE_BYTES { start_on_blocking_thread(put).await } else { put.await }
+            };
             match operation.run(bytes, put).await? {
                 Ok(_) => {}
                 // A retry may meet its own first attempt, and S3 also reports a concurrent request as a conflict.
@@ -115,7 +123,12 @@ impl ObjectStore for Backend {
         })
     }
 
-    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>> {
+    fn list(
+        &self,
+        directory: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> BoxFuture<Result<Vec<String>, StoreError>> {
         let this = self.clone();
         Box::pin(async move {
             let operation = Operation::start("list", &directory);
@@ -126,10 +139,12 @@ impl ObjectStore for Backend {
                 }
                 None => this.store.list(Some(&path)),
             };
-            let mut keys = Vec::new();
-            while let Some(object) =
-                operation.run(keys.len() as u64 * BYTES_PER_LISTED_KEY, objects.next()).await?
+            let (mut keys, mut seen) = (BinaryHeap::<String>::new(), 0);
+            // The clouds list keys in order, but a directory does not.
+            while (keys.len() < limit || this.directory.is_some())
+                && let Some(object) = operation.run(seen * BYTES_PER_LISTED_KEY, objects.next()).await?
             {
+                seen += 1;
                 // The listing cannot go on after any error.
                 let object = object.map_err(|error| match this.failure(&operation, &error) {
                     failure if matches!(error, Error::InvalidPath { .. }) => {
@@ -140,8 +155,11 @@ impl ObjectStore for Backend {
                 keys.extend(
                     object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
                 );
+                if keys.len() > limit {
+                    keys.pop();
+                }
             }
-            Ok(keys)
+            Ok(keys.into_sorted_vec())
         })
     }
 }
@@ -226,6 +244,18 @@ impl Backend {
             self.secrets.iter().fold(summarize(&text), |text, secret| text.replace(secret, "[hidden]"));
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         operation.failed(&format!("{line:.MAX_ERROR_CHARACTERS$}"))
+    }
+}
+
+/// Runs a request whose first poll blocks: the S3 client hashes the whole payload in it.
+async fn start_on_blocking_thread<T: Send + 'static>(
+    mut request: impl Future<Output = Result<T, Error>> + Send + Unpin + 'static,
+) -> Result<T, Error> {
+    let first_poll = move || ((&mut request).now_or_never(), request);
+    match tokio::task::spawn_blocking(first_poll).await {
+        Ok((Some(result), _)) => result,
+        Ok((None, request)) => request.await,
+        Err(source) => Err(Error::JoinError { source }),
     }
 }
 

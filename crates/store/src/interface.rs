@@ -36,7 +36,12 @@ pub trait ObjectStore: Send + Sync {
     /// Deletes objects. Missing ones are ignored.
     fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>>;
 
-    /// Returns the keys at any depth below `directory`, which has no trailing `/`, in no particular order.
+    /// Returns the first `limit` keys at any depth below `directory`, which has no trailing `/`, in ascending order.
     /// With `after`, only keys that sort after that one are listed.
-    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>>;
+    fn list(
+        &self,
+        directory: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> BoxFuture<Result<Vec<String>, StoreError>>;
 }

@@ -39,14 +39,14 @@ async fn check_contract(store: &dyn ObjectStore) {
         store.create(key.clone(), vec![]).await.unwrap();
         assert_eq!(store.get(key.clone(), None).await.unwrap(), "");
     }
-    let mut listed = store.list("topic".into(), None).await.unwrap();
-    listed.sort();
-    assert_eq!(listed, keys[..2]);
-    assert_eq!(store.list("missing".into(), None).await, Ok(vec![]));
+    assert_eq!(store.list("topic".into(), None, 9).await.unwrap(), keys[..2]);
+    assert_eq!(store.list(String::new(), None, 1).await.unwrap(), keys[..1]);
+    assert_eq!(store.list(String::new(), Some(key()), 1).await.unwrap(), keys[1..2]);
+    assert_eq!(store.list("missing".into(), None, 9).await, Ok(vec![]));
     keys.insert(0, "missing/object".to_owned());
     store.delete(keys).await.unwrap();
     store.delete(vec![]).await.unwrap();
-    assert_eq!(store.list(String::new(), None).await, Ok(vec![]));
+    assert_eq!(store.list(String::new(), None, 9).await, Ok(vec![]));
 }
 
 #[tokio::test]

@@ -57,8 +57,13 @@ impl ObjectStore for CountedStore {
         self.store.delete(keys)
     }
 
-    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<Result<Vec<String>, StoreError>> {
+    fn list(
+        &self,
+        directory: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> BoxFuture<Result<Vec<String>, StoreError>> {
         self.lists.inc();
-        self.store.list(directory, after)
+        self.store.list(directory, after, limit)
     }
 }

@@ -176,7 +176,8 @@ impl Tiering {
                 let local = led.observe(partition, remote.as_ref(), now_ms);
                 match next_step(&policy, remote.as_ref(), &local, wall_ms) {
                     _ if led.is_running => {}
-                    None if led.failure.is_none() => {}
+                    None if led.failure.is_none()
+                        && !led.writer.as_ref().is_some_and(RemoteWriter::is_sweeping) => {}
                     _ if now_ms < led.retry_at_ms => {}
                     _ => {
                         led.is_running = true;
@@ -291,7 +292,10 @@ impl Leadership {
             local.stable = self.eligible_end(upload_start(remote.as_ref(), local.start), local.stable).await;
             let Some(step) = next_step(&policy, remote.as_ref(), &local, node.wall_ms()) else {
                 let has_failed = self.with_state(|led| led.failure.is_some()) == Some(true);
-                return match remote.filter(|_| has_failed && tiering.store.is_writable()) {
+                // A long sweep continues only with a turn that no upload needs.
+                let spare_turn = tiering.turns.try_acquire().ok().filter(|_| writer.is_sweeping());
+                let sweeps = has_failed || spare_turn.is_some();
+                return match remote.filter(|_| sweeps && tiering.store.is_writable()) {
                     Some(remote) => writer.delete_orphans(&remote).await,
                     None => Ok(()),
                 };

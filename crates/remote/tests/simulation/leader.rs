@@ -83,7 +83,12 @@ impl Leader {
                 ..LocalLog::default()
             }
         };
-        let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else { return Ok(None) };
+        let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else {
+            while let Some(remote) = remote.filter(|_| self.writer.is_sweeping()) {
+                self.writer.delete_orphans(&remote).await?;
+            }
+            return Ok(None);
+        };
         self.partition.is_enabled = policy.is_enabled;
         let before = remote.unwrap_or_default();
         self.partition.planned_start = Some(before.start);

@@ -29,7 +29,7 @@ impl ObjectStore for StoreSnapshot {
         panic!("a reader deletes objects")
     }
 
-    fn list(&self, _: String, _: Option<String>) -> BoxFuture<StoreResult<Vec<String>>> {
+    fn list(&self, _: String, _: Option<String>, _: usize) -> BoxFuture<StoreResult<Vec<String>>> {
         panic!("a reader lists objects")
     }
 }
@@ -116,11 +116,16 @@ impl ObjectStore for Simulation {
         })
     }
 
-    fn list(&self, directory: String, after: Option<String>) -> BoxFuture<StoreResult<Vec<String>>> {
+    fn list(
+        &self,
+        directory: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> BoxFuture<StoreResult<Vec<String>>> {
         let directory = directory + "/";
         self.store_request(move |model| {
             let is_listed = |key: &&String| key.starts_with(&directory) && Some(*key) > after.as_ref();
-            Ok(model.objects.keys().rev().filter(is_listed).cloned().collect())
+            Ok(model.objects.keys().filter(is_listed).take(limit).cloned().collect())
         })
     }
 }
