@@ -29,7 +29,8 @@ pub(crate) enum CachedPart {
 /// An object's key, and the byte range if it is not read whole.
 pub(crate) type PartKey = (String, Option<Range<u64>>);
 
-/// A quarter of the budget is for loads in progress, and the rest for entries.
+/// Half of the budget is for entries, and a quarter for loads in progress. The rest is left for the store's connections,
+/// and for results that wait for their fetches.
 pub(crate) struct PartCache {
     store: Arc<dyn ObjectStore>,
     disk: Option<Arc<DiskCache>>,
@@ -120,10 +121,15 @@ impl PartCache {
         Ok((part, size))
     }
 
-    /// Returns whether the caller should prefetch a part: it is new, and would not crowd out parts that are in use.
+    /// Returns whether the caller should prefetch a part: it is new, and would neither delay the loads that readers wait
+    /// for, nor crowd out parts that are in use.
     pub(crate) fn admit_prefetch(&self, key: &PartKey) -> bool {
         let (mut entries, bytes) = (self.entries.lock(), size_of(key));
-        if entries.by_key.contains(key) || entries.unread_bytes.saturating_add(bytes) > self.quarter {
+        let is_busy = (self.loading.available_permits() as u64) < bytes.min(self.quarter) >> 10;
+        if is_busy
+            || entries.by_key.contains(key)
+            || entries.unread_bytes.saturating_add(bytes) > self.quarter
+        {
             return false;
         }
         entries.entry(key).unread_bytes = bytes;
@@ -144,7 +150,7 @@ impl PartCache {
             let read = if is_prefetch { 0 } else { std::mem::take(&mut entry.unread_bytes) };
             let cell = entry.part.clone();
             entries.unread_bytes -= read;
-            entries.evict(3 * self.quarter);
+            entries.evict(2 * self.quarter);
             cell
         };
         let load = async || {
@@ -157,7 +163,7 @@ impl PartCache {
             entry.part = cell.clone();
             let before = std::mem::replace(&mut entry.bytes, ENTRY_BYTES + size);
             entries.bytes = entries.bytes - before + ENTRY_BYTES + size;
-            entries.evict(3 * self.quarter);
+            entries.evict(2 * self.quarter);
             Ok(part)
         };
         cell.get_or_try_init(load).await.cloned()

@@ -23,6 +23,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// S3 closes a connection that is idle for 20 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The limit of a connection's buffer. Each concurrent read has a connection.
+const BUFFER_BYTES: usize = 128 << 10;
+
 /// A connection pool. It follows no redirects, so a signed request only goes to the configured host.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionPool(Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
@@ -41,6 +44,7 @@ impl ConnectionPool {
             .enable_http1()
             .wrap_connector(tcp);
         let mut builder = Client::builder(TokioExecutor::new());
+        builder.http1_max_buf_size(BUFFER_BYTES);
         Ok(Self(builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).build(connector)))
     }
 }
