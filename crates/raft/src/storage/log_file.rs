@@ -360,7 +360,7 @@ impl LogFile {
 
 /// Pads the bytes with zeros for preallocation.
 fn with_room(mut bytes: Vec<u8>) -> Vec<u8> {
-    bytes.resize(bytes.len() + AHEAD.get() as usize, 0);
+    bytes.extend_from_slice(&vec![0; AHEAD.get() as usize]);
     bytes
 }
 
