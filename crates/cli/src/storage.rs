@@ -202,8 +202,11 @@ async fn report_delays(connect: &ConnectArgs, server: &str) -> anyhow::Error {
         tokio::time::sleep(DELAY_POLL).await;
         let status =
             get_json::<RemoteStatus>(&security, server, "/v1/storage/status", connect.timeout()).await;
-        let Ok(RemoteStatus { recovery_point_delay: delay, nodes, .. }) = status else { continue };
-        let transactions = delay.clone().filter(|delay| delay.contains("transaction"));
+        let Ok(RemoteStatus { recovery_point_delay: delay, waits_for_transactions, nodes, .. }) = status
+        else {
+            continue;
+        };
+        let transactions = delay.clone().filter(|_| waits_for_transactions);
         for cause in nodes.into_iter().filter_map(|node| node.problem).chain(transactions) {
             if reported.insert(cause.clone()) {
                 output::progress("");

@@ -14,6 +14,8 @@ pub struct RemoteStatus {
     pub recovery_point: Option<RecoveryPointStatus>,
     /// Why the next recovery point is delayed, if it is.
     pub recovery_point_delay: Option<String>,
+    /// Whether it waits for a partition with open transactions, which may need an operator.
+    pub waits_for_transactions: bool,
     /// The nodes.
     pub nodes: Vec<RemoteNodeStatus>,
     /// One entry for each tiered topic or, if a topic was requested, for each of its partitions.

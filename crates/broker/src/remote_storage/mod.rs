@@ -61,6 +61,7 @@ pub struct RemoteStorage {
 struct RecoveryProgress {
     point: Option<RecoveryPointStatus>,
     delay: Option<String>,
+    waits_for_transactions: bool,
     /// When the last attempt succeeded, or the node started to try, on the monotonic clock.
     current_at_ms: Option<u64>,
 }

@@ -8,7 +8,7 @@ use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
 
 use super::cut::ClusterCut;
-use super::{RemoteStorage, RemoteStorageCall, TICK};
+use super::{RecoveryProgress, RemoteStorage, RemoteStorageCall, TICK};
 use crate::replicas::Tiering;
 use crate::util::random;
 
@@ -45,7 +45,7 @@ impl RemoteStorage {
                         now_ms.saturating_add(delay_ms)
                     }
                     Err(error) => {
-                        self.report_delay(tiering, error);
+                        self.report_delay(tiering, error, false);
                         backoff_ms = BACKOFF_MAX_MS.min(2 * backoff_ms);
                         self.node.now_ms() + backoff_ms.min(self.interval_ms())
                     }
@@ -68,7 +68,7 @@ impl RemoteStorage {
     }
 
     /// Records why the next recovery point is not written yet. That becomes a problem once it is overdue.
-    fn report_delay(&self, tiering: &Tiering, delay: String) {
+    fn report_delay(&self, tiering: &Tiering, delay: String, waits_for_transactions: bool) {
         let mut progress = self.progress.lock();
         let waited_ms = progress.current_at_ms.map_or(0, |at| self.node.now_ms().saturating_sub(at));
         if waited_ms > self.interval_ms().saturating_mul(2).saturating_add(GRACE_MS) {
@@ -79,7 +79,7 @@ impl RemoteStorage {
                 tracing::warn!(error = %delay, waited_ms, "recovery points are overdue");
             }
         }
-        progress.delay = Some(delay);
+        (progress.delay, progress.waits_for_transactions) = (Some(delay), waits_for_transactions);
     }
 
     /// Uploads all committed records, and writes a recovery point unless nothing has changed.
@@ -156,9 +156,9 @@ impl RemoteStorage {
             self.call_all::<()>(&cut.nodes, &RemoteStorageCall::Published { attempt }).await;
             status = latest.as_ref().map(|point| self.describe(point, time_ms));
         }
-        let mut progress = self.progress.lock();
-        (progress.point, progress.delay, progress.current_at_ms) =
-            (status.clone(), None, Some(self.node.now_ms()));
+        let current_at_ms = Some(self.node.now_ms());
+        *self.progress.lock() =
+            RecoveryProgress { point: status.clone(), current_at_ms, ..RecoveryProgress::default() };
         *tiering.recovery_problem.lock() = None;
         Ok(status)
     }
@@ -194,6 +194,7 @@ impl RemoteStorage {
             self.report_delay(
                 tiering,
                 format!("waiting for the upload of {name}-{index} up to offset {}{hint}", report.cut.end),
+                !report.cut.open.is_empty(),
             );
             // Records that retention deletes before their upload never arrive.
             if self.node.now_ms() > cut.taken_at_ms.saturating_add(self.interval_ms().max(UPLOAD_WAIT_MS)) {

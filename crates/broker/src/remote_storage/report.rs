@@ -65,6 +65,7 @@ impl RemoteStorage {
             });
             all.recovery_point = all.recovery_point.or(status.recovery_point);
             all.recovery_point_delay = all.recovery_point_delay.or(status.recovery_point_delay);
+            all.waits_for_transactions |= status.waits_for_transactions;
             all.nodes.extend(status.nodes);
             all.logs.extend(status.logs);
         }
@@ -101,6 +102,7 @@ impl RemoteStorage {
         RemoteStatus {
             recovery_point: progress.point.clone().map(|point| self.aged(point)),
             recovery_point_delay: progress.delay.clone(),
+            waits_for_transactions: progress.waits_for_transactions,
             nodes: vec![node],
             logs,
         }
