@@ -11,6 +11,14 @@ pub trait CompactSort<T> {
     /// Like [`slice::sort_by`].
     fn compact_sort_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
 
+    /// Like [`slice::sort`].
+    fn compact_sort(&mut self)
+    where
+        T: Ord,
+    {
+        self.compact_sort_by(T::cmp);
+    }
+
     /// Like [`slice::sort_by_key`].
     fn compact_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
         self.compact_sort_by(|one, other| key(one).cmp(&key(other)));

@@ -216,14 +216,14 @@ impl Broker {
         parts.replicas.start();
         let followers = parts.clone();
         // This blocks: it opens logs and may create some.
-        let followed = tokio::task::spawn_blocking(move || followers.follow_metadata());
+        let followed = chronik_tasks::spawn_blocking(move || followers.follow_metadata());
         followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
         parts.groups.start();
         parts.transactions.start();
         parts.metadata.quorum().set_ready(true);
-        tokio::spawn(parts.replicas.clone().remove_strays());
-        tokio::spawn(parts.balancer.clone().run());
-        tokio::spawn(parts.remote_storage.clone().run());
+        chronik_tasks::spawn(parts.replicas.clone().remove_strays());
+        chronik_tasks::spawn(parts.balancer.clone().run());
+        chronik_tasks::spawn(parts.remote_storage.clone().run());
         let audit_writer = AuditWriter::start(AuditTopic {
             node: parts.node.clone(),
             settings: parts.settings.clone(),
@@ -504,7 +504,7 @@ impl Broker {
         self.parts.metadata.stop().await;
         self.parts.peers.close();
         let replicas = self.parts.replicas.clone();
-        match tokio::task::spawn_blocking(move || replicas.close()).await {
+        match chronik_tasks::spawn_blocking(move || replicas.close()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::error!(%error, "failed to close the log cleanly; the next start will recover it")

@@ -166,7 +166,7 @@ async fn whole(response: Response) -> Result<Bytes, String> {
     if is_in_memory {
         return read();
     }
-    tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+    chronik_tasks::spawn_blocking(read).await.map_err(|error| error.to_string())?
 }
 
 #[cfg(test)]

@@ -207,7 +207,7 @@ impl Tokens {
             let found = image.tokens().find(|token| key.is_hmac_of(&hmac, &token.id.to_string()));
             found.cloned()
         };
-        let found = tokio::task::spawn_blocking(look).await.map_err(|_| ErrorCode::UnknownServerError)?;
+        let found = chronik_tasks::spawn_blocking(look).await.map_err(|_| ErrorCode::UnknownServerError)?;
         found.ok_or(ErrorCode::DelegationTokenNotFound)
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
+use chronik_base::{CompactCollect, ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
@@ -524,8 +524,11 @@ fn join(host: &str, port: i32) -> String {
 
 impl MetadataCache {
     fn learn(&mut self, response: &MetadataResponse) {
-        self.brokers =
-            response.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();
+        self.brokers = response
+            .brokers
+            .iter()
+            .map(|broker| (broker.node_id, join(&broker.host, broker.port)))
+            .compact_collect();
         self.controller = (response.controller_id >= 0).then_some(response.controller_id);
         for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { continue };
@@ -543,8 +546,11 @@ impl MetadataCache {
                 };
                 (partition.partition_index, known)
             });
-            let known =
-                TopicMetadata { name: name.clone(), id: topic.topic_id, partitions: partitions.collect() };
+            let known = TopicMetadata {
+                name: name.clone(),
+                id: topic.topic_id,
+                partitions: partitions.compact_collect(),
+            };
             self.topics.insert(name, known);
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, ErrorCode, Timestamp};
+use chronik_base::{CompactCollect, CompactSort, ErrorCode, Timestamp};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as TopicPartitions,
 };
@@ -390,7 +390,7 @@ impl Consumer {
             .compact_collect();
         let mut shares: BTreeMap<&Str, Vec<TopicPartitions>> = BTreeMap::new();
         for (topic, members) in &mut subscribers {
-            members.sort_unstable();
+            members.compact_sort();
             let count = counts.get(topic).copied().unwrap_or_default();
             for (member, partitions) in members.iter().zip(ranges(count, members.len())) {
                 if !partitions.is_empty() {

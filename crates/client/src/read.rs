@@ -154,7 +154,7 @@ impl Client {
         read_committed: bool,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let mut names: Vec<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-        names.sort_unstable();
+        names.compact_sort();
         names.dedup();
         if names.is_empty() {
             return Ok(BTreeMap::new());

@@ -68,7 +68,7 @@ async fn report_and_topics(
 ) -> (ClusterReport, Markup) {
     let (node, rights) = (console.node.clone(), requester.rights.clone());
     let visible = move || node.topics(&|name| rights.sees(Right::Describe, ResourceKind::Topic, name));
-    let mut topics = tokio::task::spawn_blocking(visible).await.unwrap_or_default();
+    let mut topics = chronik_tasks::spawn_blocking(visible).await.unwrap_or_default();
     topics.retain(|topic| !topic.is_internal && topic.name != "_schemas");
     let all = topics.len();
     let names = |topics: &[TopicSummary]| topics.iter().map(|topic| topic.name.clone()).collect();

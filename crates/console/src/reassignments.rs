@@ -114,7 +114,7 @@ impl ReassignmentForm {
         }
         let plan = self.clone();
         // Planning is slow with many partitions, and must not block other requests.
-        let planned = tokio::task::spawn_blocking(move || match plan {
+        let planned = chronik_tasks::spawn_blocking(move || match plan {
             Self::Drain(node) => cluster.drain(node),
             Self::Rebalance => Ok(cluster.rebalance()),
             Self::Topic { onto, replicas, .. } => cluster.onto(&onto, replicas),

@@ -92,7 +92,7 @@ async fn own_report(
     history: Arc<MetricsHistory>,
     request: ReportRequest,
 ) -> Result<NodeReport, String> {
-    let report = tokio::task::spawn_blocking(move || NodeReport::new(&*node, &history, &request));
+    let report = chronik_tasks::spawn_blocking(move || NodeReport::new(&*node, &history, &request));
     report.await.map_err(|error| format!("failed to build its report: {error}"))
 }
 

@@ -181,7 +181,7 @@ pub(crate) async fn on_own_thread<T: Send + 'static>(
     node: SharedNodeStatus,
     work: impl FnOnce(&dyn NodeStatus) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(move || work(&*node)).await.map_err(|_| failed())
+    chronik_tasks::spawn_blocking(move || work(&*node)).await.map_err(|_| failed())
 }
 
 async fn live() -> Json<Health> {

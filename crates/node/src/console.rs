@@ -120,7 +120,7 @@ pub(crate) fn routes(
 
 /// Samples statistics until the task is aborted.
 pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
-    tokio::spawn(async move {
+    chronik_tasks::spawn(async move {
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         loop {
             ticks.tick().await;
@@ -131,7 +131,7 @@ pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -
 
 /// Samples end offsets and consumer group lag until the task is aborted.
 pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
-    tokio::spawn(async move {
+    chronik_tasks::spawn(async move {
         let mut ticks = tokio::time::interval(LAG_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -142,7 +142,7 @@ pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> J
                 history.add_offsets(&node.led_topics(&|_| true));
                 node.0.note_group_lags();
             };
-            let _ = tokio::task::spawn_blocking(sample).await;
+            let _ = chronik_tasks::spawn_blocking(sample).await;
         }
     })
 }

@@ -263,13 +263,13 @@ impl Node {
             listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
-        tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
+        tasks.push(chronik_tasks::spawn(async move { match changes_of_secret.await {} }));
         tasks.push(crate::console::spawn_history(broker.clone(), history.clone()));
         tasks.push(crate::console::spawn_lags(broker.clone(), history));
         tasks.extend(shown.all.into_iter().map(Tls::spawn_refresh));
         tasks.extend(bearer_keys.map(BearerKeys::spawn));
         for follower in followers {
-            tasks.push(tokio::spawn(join::keep_follower(
+            tasks.push(chronik_tasks::spawn(join::keep_follower(
                 broker.clone(),
                 peers.clone(),
                 follower,
@@ -277,12 +277,14 @@ impl Node {
             )));
         }
         let identity = Arc::new(IdentityFile::new(node_membership.identity, path, durable));
-        tasks.push(tokio::spawn(remember_cluster(broker.clone(), identity.clone())));
+        tasks.push(chronik_tasks::spawn(remember_cluster(broker.clone(), identity.clone())));
         let sockets = listeners.iter().zip(&listener_contexts).flat_map(|(listener, listener_context)| {
             listener.sockets.iter().map(|socket| (socket.clone(), listener_context.clone()))
         });
         let accept = sockets
-            .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
+            .map(|(socket, listener_context)| {
+                chronik_tasks::spawn(listener::accept(socket, listener_context))
+            })
             .collect();
         startup.hand_over(listener_contexts);
         Ok(RunningNode {
@@ -332,7 +334,7 @@ impl RunningNode {
                 tracing::info!(reason = in_words(&how), "restarting the node");
                 let (identity, cluster_id) =
                     (self.identity.clone(), self.broker.quorum().image().cluster_id());
-                let written = tokio::task::spawn_blocking(move || identity.become_other(&how, cluster_id));
+                let written = chronik_tasks::spawn_blocking(move || identity.become_other(&how, cluster_id));
                 written.await.map_err(|error| StartError::System(error.to_string()))?
             }
             None => std::future::pending().await,
@@ -371,11 +373,11 @@ impl RunningNode {
         self.tasks.iter().for_each(JoinHandle::abort);
         if let Some(export) = self.export {
             // The exporter logs its own result.
-            let _ = tokio::task::spawn_blocking(move || export.stop()).await;
+            let _ = chronik_tasks::spawn_blocking(move || export.stop()).await;
         }
         // Search reads the log, so it stops first.
         let search = self.search;
-        if let Err(error) = tokio::task::spawn_blocking(move || search.stop()).await {
+        if let Err(error) = chronik_tasks::spawn_blocking(move || search.stop()).await {
             tracing::error!(%error, "failed to stop search");
         }
         self.broker.shutdown().await;
@@ -407,7 +409,7 @@ async fn remember_cluster(broker: Arc<Broker>, identity: Arc<IdentityFile>) {
     loop {
         let id = broker.quorum().image().cluster_id();
         if !id.is_zero() {
-            let written = tokio::task::spawn_blocking(move || identity.remember_cluster(id)).await;
+            let written = chronik_tasks::spawn_blocking(move || identity.remember_cluster(id)).await;
             if let Ok(Err(error)) = written {
                 tracing::error!(%error, "failed to persist the cluster id");
             }

@@ -74,7 +74,7 @@ impl BrokerService {
             (self.broker.clone(), self.context.clone(), self.large_requests.clone());
         Outcome::Later(Box::pin(async move {
             let permit = permits.acquire_owned().await;
-            let handled = tokio::task::spawn_blocking(move || {
+            let handled = chronik_tasks::spawn_blocking(move || {
                 let _permit = permit;
                 let outcome = broker.handle(&context, frame);
                 broker.end_of_read();

@@ -143,12 +143,12 @@ impl Tls {
 
     /// Reloads the files whenever they change, until the task is aborted.
     pub(crate) fn spawn_refresh(self: Arc<Self>) -> JoinHandle<()> {
-        tokio::spawn(async move {
+        chronik_tasks::spawn(async move {
             let mut ticks = tokio::time::interval(REFRESH_INTERVAL);
             loop {
                 ticks.tick().await;
                 let tls = self.clone();
-                let refreshed = tokio::task::spawn_blocking(move || tls.live.refresh(tls.clock.wall_ms()));
+                let refreshed = chronik_tasks::spawn_blocking(move || tls.live.refresh(tls.clock.wall_ms()));
                 match refreshed.await {
                     Ok(Ok(true)) => tracing::info!("reloaded the TLS certificate; new connections use it"),
                     Ok(Ok(false)) | Err(_) => {}

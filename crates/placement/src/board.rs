@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use chronik_base::NodeId;
+use chronik_base::{CompactSort, NodeId};
 
 use super::{Placement, PlacementNode};
 
@@ -81,7 +81,7 @@ impl<'a> Board<'a> {
                 None => (None, id),
             })
             .collect();
-        racks.sort_unstable();
+        racks.compact_sort();
         racks.dedup();
         racks.len()
     }

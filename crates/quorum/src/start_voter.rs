@@ -116,7 +116,8 @@ impl VoterStartup {
             match formation.on_probes(context.now(), &responses) {
                 FormationStep::Begin => {
                     self.take_part();
-                    match self.raft.initialize(self.authority.listed.iter().cloned().collect()).await {
+                    match self.raft.initialize(self.authority.listed.iter().cloned().compact_collect()).await
+                    {
                         Ok(()) => return,
                         Err(error) => {
                             problems.set_blocked(&format!("failed to bootstrap the quorum: {error}"))

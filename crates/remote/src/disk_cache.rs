@@ -49,12 +49,12 @@ impl DiskCache {
     /// Returns the contents of a part's file. The caller verifies them.
     pub(crate) async fn get(&self, key: &PartKey) -> Option<Bytes> {
         let path = self.path(self.files.lock().by_key.get(key)?.0);
-        tokio::task::spawn_blocking(|| fs::read(path)).await.ok()?.ok().map(Bytes::from)
+        chronik_tasks::spawn_blocking(|| fs::read(path)).await.ok()?.ok().map(Bytes::from)
     }
 
     pub(crate) async fn put(self: &Arc<Self>, key: PartKey, bytes: Bytes) {
         let cache = self.clone();
-        let _ = tokio::task::spawn_blocking(move || cache.write(key, &bytes)).await;
+        let _ = chronik_tasks::spawn_blocking(move || cache.write(key, &bytes)).await;
     }
 
     fn write(&self, key: PartKey, bytes: &[u8]) {

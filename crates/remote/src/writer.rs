@@ -271,7 +271,8 @@ impl RemoteWriter {
         wall_ms: i64,
     ) -> Result<(), RemoteError> {
         let checked = parts.clone();
-        let divided = tokio::task::spawn_blocking(move || format::divide(&checked, BLOCK_BYTES.get() as u64));
+        let divided =
+            chronik_tasks::spawn_blocking(move || format::divide(&checked, BLOCK_BYTES.get() as u64));
         let SegmentLayout { blocks, end_epoch, transactional_end, epochs } = divided
             .await
             .unwrap_or_else(|error| Err(error.to_string()))

@@ -162,7 +162,7 @@ pub(crate) fn encode(
 pub(crate) async fn encode_blocking<T: Send + 'static>(
     encode: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(encode).await.unwrap_or_else(|error| {
+    chronik_tasks::spawn_blocking(encode).await.unwrap_or_else(|error| {
         Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", format!("failed to encode: {error}")))
     })
 }

@@ -113,7 +113,7 @@ impl<'a> TailDecoder<'a> {
             self.schemas.insert(name, self.registry.schema_in(scope, self.topic, name).await.ok().flatten());
         }
         let (schema, json) = (self.schemas.get(&name)?.clone()?, event.json.clone());
-        let decoded = tokio::task::spawn_blocking(move || {
+        let decoded = chronik_tasks::spawn_blocking(move || {
             let mut record: TailRecord = serde_json::from_str(&json).ok()?;
             record.value = schema.decode(&payload).ok()?;
             record.not_text.retain(|field| field != "value");
@@ -206,7 +206,7 @@ pub(crate) async fn follow(
         ..ReadOptions::default()
     };
     let reader = client.read(&topic, positions, options);
-    tokio::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
+    chronik_tasks::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
     Ok(Sse::new(events))
 }
 
@@ -308,7 +308,11 @@ fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
         timestamp: record.timestamp,
         key: record.key.map(text),
         value: record.value.map_or(Value::Null, value),
-        headers: record.headers.to_copy().map(|header| (text(header.key), header.value.map(text))).collect(),
+        headers: record
+            .headers
+            .to_copy()
+            .map(|header| (text(header.key), header.value.map(text)))
+            .compact_collect(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::CompactSort;
+use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::MetadataResponseTopic;
 use chronik_client::{ClientError, EARLIEST, LATEST, NewTopic, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
@@ -168,7 +168,7 @@ async fn create(
         outcome.map_err(refusal)?;
     }
     if query.validate_only {
-        let settings = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+        let settings = configs.into_iter().map(|(name, value)| (name, Some(value))).compact_collect();
         let count = |number: Option<i32>| usize::try_from(number.unwrap_or_default()).unwrap_or_default();
         let (partitions, replicas) = (count(partitions), count(replicas.map(i32::from)));
         let topic = TopicListEntry { name, id: String::new(), internal: false, partitions, replicas };
@@ -225,8 +225,9 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     // Permission to describe a topic does not imply permission to describe its configs.
     let configs = client.topic_configs(name, None).await.unwrap_or_default();
     let own = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC);
-    let settings =
-        own.map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string))).collect();
+    let settings = own
+        .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
+        .compact_collect();
     let partition = |(partition, key): (&_, &TopicPartition)| {
         let partition: &chronik_client::protocol::messages::metadata::MetadataResponsePartition = partition;
         PartitionResource {

@@ -186,7 +186,7 @@ impl Registry {
         {
             let registry = self.clone();
             // The result is ignored: the next request retries.
-            tokio::spawn(async move { drop(registry.catch_up().await) });
+            chronik_tasks::spawn(async move { drop(registry.catch_up().await) });
         }
     }
 
@@ -291,7 +291,7 @@ impl Registry {
             let is_news = matches!(&read, SchemaLogRead::Batches { bytes, .. } if !bytes.is_empty());
             if is_news || from != from.after(&read) {
                 let known = self.known.clone();
-                let work = tokio::task::spawn_blocking(move || known.take(from, read));
+                let work = chronik_tasks::spawn_blocking(move || known.take(from, read));
                 work.await.map_err(|error| SchemaLogError::Unavailable(error.to_string()))??;
             }
             if is_end {
@@ -307,7 +307,7 @@ impl Registry {
         look: impl FnOnce(&LoadedState, &CachingParser) -> LookupResult<T> + Send + 'static,
     ) -> LookupResult<T> {
         let known = self.known.clone();
-        let work = tokio::task::spawn_blocking(move || {
+        let work = chronik_tasks::spawn_blocking(move || {
             look(&known.loaded.read().unwrap_or_else(PoisonError::into_inner), &known.parser)
         });
         work.await

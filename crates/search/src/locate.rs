@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::CompactCollect;
 use chronik_http::{ApiError, InProgress, Requester};
 
 use crate::api::{LIMIT_MAX, api_error, bad, parse_query, partitions};
@@ -143,7 +144,7 @@ impl Search {
                 .collect(),
             has_more: found.hits.len() > limit,
             total: found.count,
-            coverage: indexed.chain(unavailable).collect(),
+            coverage: indexed.chain(unavailable).compact_collect(),
             warnings: warnings.map(|problem| problem.message).collect(),
         })
     }

@@ -345,7 +345,7 @@ impl ClusterStatus {
             by_peer.entry((peer.id, &peer.address, problem)).or_default().push(peer.from);
         }
         let problem = |((id, address, problem), mut from): ((Option<NodeId>, &str, &str), Vec<NodeId>)| {
-            from.sort_unstable();
+            from.compact_sort();
             from.dedup();
             let is_foreign = problem.contains("belongs to cluster");
             if let Some(id) = id.filter(|id| self.is_outside(*id) && !is_foreign) {

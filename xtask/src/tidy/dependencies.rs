@@ -9,6 +9,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-access", &[]),
     ("chronik-auth", &["chronik-access", "chronik-base"]),
     ("chronik-platform", &[]),
+    ("chronik-tasks", &[]),
+    ("crc-fast", &[]),
     ("chronik-files", &["chronik-platform"]),
     ("chronik-records", &["chronik-base"]),
     ("chronik-protocol", &["chronik-base"]),
@@ -24,7 +26,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-otlp", &["chronik-metrics"]),
     ("chronik-identity", &["chronik-base"]),
     ("chronik-store", &["chronik-auth", "chronik-base", "chronik-platform"]),
-    ("chronik-remote", &["chronik-base", "chronik-meta", "chronik-records", "chronik-store"]),
+    (
+        "chronik-remote",
+        &["chronik-base", "chronik-meta", "chronik-records", "chronik-store", "chronik-tasks"],
+    ),
     (
         "chronik-peer",
         &["chronik-access", "chronik-auth", "chronik-base", "chronik-identity", "chronik-platform"],
@@ -67,6 +72,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-status",
             "chronik-store",
             "chronik-metrics",
+            "chronik-tasks",
         ],
     ),
     (
@@ -81,7 +87,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-schemas",
         ],
     ),
-    ("chronik-schemas", &[]),
+    ("chronik-schemas", &["chronik-base"]),
     (
         "chronik-schema-registry",
         &[
@@ -93,6 +99,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-protocol",
             "chronik-records",
             "chronik-schemas",
+            "chronik-tasks",
         ],
     ),
     (
@@ -106,6 +113,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-records",
             "chronik-schema-registry",
             "chronik-schemas",
+            "chronik-tasks",
         ],
     ),
     (
@@ -123,9 +131,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-schemas",
             "chronik-search",
             "chronik-status",
+            "chronik-tasks",
         ],
     ),
-    ("chronik-http", &["chronik-access", "chronik-base", "chronik-metrics", "chronik-status"]),
+    (
+        "chronik-http",
+        &["chronik-access", "chronik-base", "chronik-metrics", "chronik-status", "chronik-tasks"],
+    ),
     (
         "chronik-node",
         &[
@@ -154,6 +166,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-search",
             "chronik-status",
             "chronik-store",
+            "chronik-tasks",
         ],
     ),
     (

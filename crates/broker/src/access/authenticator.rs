@@ -326,7 +326,7 @@ impl Authenticator {
             // The first use of a delegation token takes milliseconds.
             Mechanism::Scram(_) if self.metadata.image().tokens().next().is_some() => {
                 let users = self.users();
-                tokio::task::spawn_blocking(move || step(users)).await.ok()
+                chronik_tasks::spawn_blocking(move || step(users)).await.ok()
             }
             // Cheap to verify, so these do not queue behind password guessing.
             Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(self.users())),
@@ -518,7 +518,7 @@ async fn run_with_permit<T: Send + 'static>(
         let _place = place;
         work()
     };
-    tokio::task::spawn_blocking(work).await.ok()
+    chronik_tasks::spawn_blocking(work).await.ok()
 }
 
 #[cfg(test)]

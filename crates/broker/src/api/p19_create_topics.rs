@@ -229,7 +229,7 @@ fn settings(
     let written: BTreeMap<Str, Str> =
         configs.filter_map(|config| Some((config.name.clone(), config.value.clone()?))).compact_collect();
     let mut configs: Configs =
-        written.iter().map(|(name, value)| (name.to_string(), kept(name, value))).collect();
+        written.iter().map(|(name, value)| (name.to_string(), kept(name, value))).compact_collect();
     if is_internal(&topic.name) {
         // Created manually to choose its replicas or partitions, but it must still retain the latest offsets.
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());

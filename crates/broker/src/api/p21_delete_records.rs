@@ -95,7 +95,7 @@ async fn once_durable(
 ) -> DeleteRecordsResponse {
     let keys: Vec<_> = deleted.iter().map(|(partition, _)| partition.key()).collect();
     let logs: Vec<_> = deleted.iter().map(|(partition, _)| partition.log.clone()).collect();
-    let flush = tokio::task::spawn_blocking(move || LogDirs::flush_log_starts(logs));
+    let flush = chronik_tasks::spawn_blocking(move || LogDirs::flush_log_starts(logs));
     let (failed, error): (HashSet<_>, _) = match tokio::time::timeout(FLUSH_WAIT_MAX, flush).await {
         Ok(Ok(failed)) => (failed.into_iter().collect(), ErrorCode::KafkaStorageError),
         _ => (keys.iter().copied().collect(), ErrorCode::RequestTimedOut),

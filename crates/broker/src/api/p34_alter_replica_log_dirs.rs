@@ -91,7 +91,7 @@ pub(crate) fn handle(
     }
     let replicas = replicas.clone();
     call.spawn(async move {
-        let errors = tokio::task::spawn_blocking(move || replicas.request_moves(&moves)).await;
+        let errors = chronik_tasks::spawn_blocking(move || replicas.request_moves(&moves)).await;
         let mut errors = errors.unwrap_or_default().into_iter();
         let results = response.results.iter_mut().flat_map(|topic| &mut topic.partitions);
         for result in results.filter(|result| result.error_code == 0) {

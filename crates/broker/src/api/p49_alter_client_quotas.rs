@@ -91,7 +91,7 @@ pub(crate) fn handle(
 }
 
 fn named(entity: &[wire::QuotaEntity]) -> EntityComponents {
-    entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
+    entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).compact_collect()
 }
 
 fn has_duplicates(changes: &[QuotaChange]) -> bool {

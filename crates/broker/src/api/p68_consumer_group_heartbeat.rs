@@ -60,7 +60,7 @@ pub(crate) fn handle(
         let resolve = move || {
             view.resolve(regex, |topic| requester.now().sees(Operation::Describe, ResourceKind::Topic, topic))
         };
-        build_response(match tokio::task::spawn_blocking(resolve).await {
+        build_response(match chronik_tasks::spawn_blocking(resolve).await {
             Ok(Ok(resolved)) => {
                 groups
                     .execute(group, ModernOperation::ConsumerHeartbeat(sender, request, Some(resolved)))

@@ -194,7 +194,7 @@ impl Balancer {
     /// Responds to the metadata leader's call.
     pub(crate) async fn respond_to_node(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
         let respond = move || serde_json::to_vec(&self.respond(serde_json::from_slice(&payload)?));
-        let response = tokio::task::spawn_blocking(respond).await.map_err(|error| error.to_string())?;
+        let response = chronik_tasks::spawn_blocking(respond).await.map_err(|error| error.to_string())?;
         response.map(Bytes::from).map_err(|error| format!("invalid balancer request: {error}"))
     }
 

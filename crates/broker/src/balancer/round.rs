@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::Operation;
-use chronik_base::{CallError, CompactSort, NodeId, Transport};
+use chronik_base::{CallError, CompactCollect, CompactSort, NodeId, Transport};
 use chronik_config::BalancerMode;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
 use chronik_status::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
-use tokio::task::{JoinSet, spawn_blocking};
+use chronik_tasks::spawn_blocking;
+use tokio::task::JoinSet;
 
 use super::moves::OwnMove;
 use super::snapshot::{Observed, policy, snapshot};
@@ -68,8 +69,12 @@ impl Balancer {
         let now_ms = node.now_ms();
         let until_ms = now_ms.saturating_add(config.balancer_interval_ms.saturating_mul(WINDOW_INTERVALS));
         observed.own_moves = own_moves.iter().map(OwnMove::key).collect();
-        observed.down_ms =
-            self.down_since.lock().iter().map(|(id, since)| (*id, now_ms.saturating_sub(*since))).collect();
+        observed.down_ms = self
+            .down_since
+            .lock()
+            .iter()
+            .map(|(id, since)| (*id, now_ms.saturating_sub(*since)))
+            .compact_collect();
         observed.cooling_down = {
             let mut cooldowns = self.cooldowns.lock();
             cooldowns.retain(|_, until| (now_ms..=until_ms).contains(until));

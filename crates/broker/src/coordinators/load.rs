@@ -41,7 +41,7 @@ pub(super) fn start<K: CoordinatorKind>(shard: &Arc<Shard<K>>, coordinators: &Ar
         return shard.finish_loading(coordinators);
     }
     let weak = Arc::downgrade(coordinators);
-    coordinators.runtime.spawn(load(shard.clone(), weak));
+    chronik_tasks::spawn_on(&coordinators.runtime, load(shard.clone(), weak));
 }
 
 async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
@@ -75,7 +75,7 @@ async fn read_with_retries<K: CoordinatorKind>(
     let mut retry = RETRY_FIRST;
     while is_wanted() {
         let reader = shard.clone();
-        let read = tokio::task::spawn_blocking(move || read(&reader, max_decompressed)).await;
+        let read = chronik_tasks::spawn_blocking(move || read(&reader, max_decompressed)).await;
         // Retrying cannot help if the partition has moved to another node.
         if shard.partition.led_epoch() != Some(shard.epoch) {
             return false;

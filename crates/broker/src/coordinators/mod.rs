@@ -97,7 +97,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
         let watcher: Arc<dyn TopicWatcher> = self.clone();
         self.replicas.add_watcher(Arc::downgrade(&watcher));
         self.refresh();
-        self.runtime.spawn(timers::run(Arc::downgrade(self)));
+        chronik_tasks::spawn_on(&self.runtime, timers::run(Arc::downgrade(self)));
     }
 
     /// Completes all waiting requests, so that connections can be closed. Requests with a write in flight complete when

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Transport};
+use chronik_base::{CompactSort, NodeId, Transport};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_remote::RecoveryPoint;
@@ -203,7 +203,7 @@ impl RemoteStorage {
             calls.spawn(async move { (node, response.await) });
         }
         let mut results = calls.join_all().await;
-        results.sort_unstable_by_key(|(node, _)| *node);
+        results.compact_sort_by_key(|(node, _)| *node);
         results
     }
 }

@@ -105,7 +105,7 @@ impl Replicas {
                 }
             }
         };
-        let _ = tokio::task::spawn_blocking(recreate).await;
+        let _ = chronik_tasks::spawn_blocking(recreate).await;
         // This elects the new replicas where `unclean.leader.election.enable` allows it.
         self.metadata.quorum().offer_to_lead().await;
         true

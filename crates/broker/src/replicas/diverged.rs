@@ -22,7 +22,7 @@ impl Replicas {
         }
         while !self.node.is_closing() {
             let replicas = self.clone();
-            let done = tokio::task::spawn_blocking(move || replicas.mark_suspects()).await;
+            let done = chronik_tasks::spawn_blocking(move || replicas.mark_suspects()).await;
             match done.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(()) => return self.metadata.quorum().replicas_distrusted(),
                 Err(_) if self.node.is_closing() => return,

@@ -111,7 +111,7 @@ fn truncate_log(
     loss: Option<(Loss, i64)>,
 ) {
     let (replicas, partition) = (replicas.clone(), partition.clone());
-    tokio::task::spawn_blocking(move || {
+    chronik_tasks::spawn_blocking(move || {
         let (start, end) = (partition.log.log_start_offset(), partition.log.log_end_offset());
         let committed = replicas.lost.committed(&partition.log);
         let done = match truncation {

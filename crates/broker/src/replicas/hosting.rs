@@ -106,7 +106,7 @@ impl Replicas {
         let replicas = Arc::downgrade(self);
         self.later(OPEN_RETRY, move || {
             // This blocks on disk I/O.
-            tokio::task::spawn_blocking(move || {
+            chronik_tasks::spawn_blocking(move || {
                 let Some(replicas) = replicas.upgrade() else { return };
                 let image = replicas.metadata.hold_still();
                 let Some(state) = image.topic_by_id(&topic) else { return };
@@ -260,13 +260,13 @@ impl Replicas {
     /// Retries until it succeeds or another node leads.
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
-        self.runtime.spawn(async move {
+        chronik_tasks::spawn_on(&self.runtime, async move {
             let snapshot = partition.missing_snapshot();
             let _turn = match snapshot {
                 Some(_) => replicas.downloads.clone().acquire_owned().await.ok(),
                 None => None,
             };
-            let _ = tokio::task::spawn_blocking(move || replicas.prepare_log(&partition, snapshot)).await;
+            let _ = chronik_tasks::spawn_blocking(move || replicas.prepare_log(&partition, snapshot)).await;
         });
     }
 
@@ -293,7 +293,7 @@ impl Replicas {
         let (weak, partition) = (Arc::downgrade(self), partition.clone());
         self.later(TRUNCATE_RETRY, move || {
             // This may block on the metadata.
-            tokio::task::spawn_blocking(move || {
+            chronik_tasks::spawn_blocking(move || {
                 if let Some(replicas) = weak.upgrade() {
                     replicas.finish_truncation(&partition);
                 }
@@ -324,7 +324,7 @@ impl Replicas {
         if self.metadata.quorum().wait_ready(STRAY_WAIT).await.is_err() {
             return;
         }
-        let work = tokio::task::spawn_blocking(move || {
+        let work = chronik_tasks::spawn_blocking(move || {
             let _no_change_meanwhile = self.metadata.hold_still();
             let image = self.metadata.image();
             for key in self.log.partitions().iter().map(|log| log.key()).chain(self.log.absent()) {

@@ -256,7 +256,7 @@ impl Replicas {
                 return;
             };
             if let Ok(Err(error)) =
-                tokio::task::spawn_blocking(move || replicas.checkpoint_high_watermarks()).await
+                chronik_tasks::spawn_blocking(move || replicas.checkpoint_high_watermarks()).await
             {
                 tracing::debug!(%error, "failed to checkpoint the high watermarks");
             }

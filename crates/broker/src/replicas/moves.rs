@@ -61,7 +61,7 @@ impl Moves {
             // After a restart, a move may be listed before the metadata assigns its replica.
             let next = moves.iter().find_map(|(key, target)| Some((strong.hosted(*key)?, *target)));
             if let Some((partition, target)) = next {
-                let _ = tokio::task::spawn_blocking(move || strong.perform_move(&partition, target)).await;
+                let _ = chronik_tasks::spawn_blocking(move || strong.perform_move(&partition, target)).await;
                 continue;
             }
             let requested = strong.moves.requested.clone();
@@ -175,7 +175,7 @@ impl Replicas {
                 tracing::info!(%topic, partition = key.partition, to, "moved the replica to another log directory");
                 let replicas = Arc::downgrade(self);
                 let finish = move || replicas.upgrade().map(|replicas| replicas.log.finish_move(&copy));
-                self.later(SETTLE, || drop(tokio::task::spawn_blocking(finish)));
+                self.later(SETTLE, || drop(chronik_tasks::spawn_blocking(finish)));
             }
             Err(MoveError::Failed(error)) if !self.node.is_closing() => {
                 tracing::error!(%topic, partition = key.partition, to, error, "failed to move the replica to another log directory; it stays in place");

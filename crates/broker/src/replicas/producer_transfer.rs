@@ -32,7 +32,7 @@ impl Replicas {
     pub(crate) async fn export_producers(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
         let (key, offsets) = wire::decode_repair_read(payload).map_err(|error| error.to_string())?;
         let partition = self.hosted(key).ok_or("the node has no replica of the partition")?;
-        let exported = tokio::task::spawn_blocking(move || partition.log.export_producers(offsets.end));
+        let exported = chronik_tasks::spawn_blocking(move || partition.log.export_producers(offsets.end));
         exported.await.map(Bytes::from).map_err(|error| error.to_string())
     }
 }

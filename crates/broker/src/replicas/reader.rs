@@ -148,7 +148,7 @@ impl LogReader {
             pending.offsets.push(request.offset);
             drop(loads);
             self.started.inc();
-            tokio::spawn(self.clone().load(partition.clone(), *request));
+            chronik_tasks::spawn(self.clone().load(partition.clone(), *request));
         }
         None
     }
@@ -156,7 +156,7 @@ impl LogReader {
     async fn load(self: Arc<Self>, partition: Arc<Partition>, request: ReadRequest) {
         let read = {
             let (_permit, log) = (self.threads.acquire().await, partition.log.clone());
-            tokio::task::spawn_blocking(move || log.load(&request)).await.ok()
+            chronik_tasks::spawn_blocking(move || log.load(&request)).await.ok()
         };
         let ahead = read.as_ref().filter(|read| read.readahead_bytes > 0);
         let ahead =
@@ -195,7 +195,7 @@ impl LogReader {
         let address = Arc::as_ptr(&log).addr();
         let Ok(_permit) = self.threads.try_acquire() else { return };
         if self.loads.lock().reading_ahead.insert(address) {
-            let _ = tokio::task::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
+            let _ = chronik_tasks::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
             self.loads.lock().reading_ahead.remove(&address);
         }
     }

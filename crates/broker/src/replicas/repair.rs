@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_log::{DamagedRange, PartitionKey, Patch};
+use chronik_tasks::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 
 use super::partition::Partition;
 use super::{Replicas, wire};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::{ErrorCode, LogLimiter};
+use chronik_base::{CompactSort, ErrorCode, LogLimiter};
 use chronik_config::NodeConfig;
 use chronik_log::PartitionKey;
 use chronik_meta::{Command, RemoteLog, RemoteLogKind};
@@ -111,7 +111,7 @@ impl Tiering {
             if partition.log.first_unstable_offset() < end { partition.log.producers() } else { Vec::new() };
         let open = producers.iter().map(|producer| (producer.producer_id, producer.current_txn_start_offset));
         let mut open: Vec<_> = open.filter(|(_, first)| (0..end).contains(first)).collect();
-        open.sort_unstable();
+        open.compact_sort();
         (PartitionCut { start: partition.log_start().min(end), end, open }, is_awaited)
     }
 
@@ -183,7 +183,7 @@ impl Tiering {
                         led.is_running = true;
                         let led =
                             Leadership { replicas: replicas.clone(), partition: partition.clone(), epoch };
-                        tokio::spawn(led.run());
+                        chronik_tasks::spawn(led.run());
                     }
                 }
             }
@@ -329,7 +329,7 @@ impl Leadership {
         let (log, wall_ms) = (self.partition.log.clone(), self.replicas.node.wall_ms());
         let find = move || copy_lag::eligible_end(&log, from..stable, lag, segment_bytes, wall_ms);
         // After an error, the upload's own read reports it.
-        tokio::task::spawn_blocking(find).await.ok().and_then(Result::ok).unwrap_or(stable)
+        chronik_tasks::spawn_blocking(find).await.ok().and_then(Result::ok).unwrap_or(stable)
     }
 }
 
@@ -371,7 +371,7 @@ impl LedPartition for Leadership {
             }
             Ok(LocalBatches { parts, aborted: aborted.map(range).collect(), compaction })
         };
-        let read = tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| Err(error.into()));
+        let read = chronik_tasks::spawn_blocking(read).await.unwrap_or_else(|error| Err(error.into()));
         read.map_err(|error| format!("failed to read the local log: {error}"))
     }
 }

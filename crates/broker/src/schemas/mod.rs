@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, OnceLock};
 
-use chronik_base::{BoxFuture, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects};
+use chronik_base::{
+    BoxFuture, CompactCollect, CompactSort, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects,
+};
 use chronik_config::{SubjectNameStrategy, TopicConfig};
 use chronik_records::{Batch, RECORD_ISSUES_MAX, Record, RecordError, RecordIssue, RecordPart};
 
@@ -134,7 +136,7 @@ impl SchemaReferences {
                 );
             }
         }
-        issues.sort_by_key(|issue| issue.batch_index);
+        issues.compact_sort_by_key(|issue| issue.batch_index);
         issues.truncate(RECORD_ISSUES_MAX);
         let Some(first) = issues.first() else { return Ok(()) };
         let message = format!("record {}: {}", first.batch_index, first.message);
@@ -196,7 +198,7 @@ fn refusals(
     batches: &[(usize, SchemaReferences)],
     is_there: impl Fn(SchemaName, &SchemaSubjects) -> bool,
 ) -> SchemaRejections {
-    batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).collect()
+    batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).compact_collect()
 }
 
 /// Rejects all batches with a retriable error, because they cannot be validated now.
@@ -210,7 +212,7 @@ fn refuse_all(batches: &[(usize, SchemaReferences)], problem: &str) -> SchemaRej
         message: message.clone(),
         records: Vec::new(),
     };
-    batches.iter().map(|(at, named)| (*at, error(named))).collect()
+    batches.iter().map(|(at, named)| (*at, error(named))).compact_collect()
 }
 
 #[cfg(test)]

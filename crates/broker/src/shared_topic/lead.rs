@@ -53,7 +53,7 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
     // The first records may have been deleted.
     let offset = from.offset.max(partition.log_start());
     let work =
-        tokio::task::spawn_blocking(move || replicas.read_committed(&from.topic, 0, offset, READ_BYTES));
+        chronik_tasks::spawn_blocking(move || replicas.read_committed(&from.topic, 0, offset, READ_BYTES));
     match work.await {
         Ok(Ok((bytes, offset))) => {
             Ok(SharedRead::Batches { bytes: bytes.into(), next: next(offset), at_end: offset >= end })

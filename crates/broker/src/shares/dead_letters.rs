@@ -113,7 +113,7 @@ impl ShareGroups {
         let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
         let replicas = self.groups.replicas.clone();
         let built =
-            tokio::task::spawn_blocking(move || letters.build((&replicas, &source), limits, wall_ms)).await;
+            chronik_tasks::spawn_blocking(move || letters.build((&replicas, &source), limits, wall_ms)).await;
         let (builder, last) = built.map_err(|error| error.to_string())??;
         let count = builder.count();
         if count > 0 {

@@ -81,7 +81,10 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
         let ((snapshot, deadline, has_dead_letters), revision) =
             step.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if has_dead_letters && dead_letters.as_ref().is_none_or(JoinHandle::is_finished) {
-            dead_letters = Some(groups.runtime.spawn(shares.clone().write_dead_letters(led.clone())));
+            dead_letters = Some(chronik_tasks::spawn_on(
+                &groups.runtime,
+                shares.clone().write_dead_letters(led.clone()),
+            ));
         }
         if let Some((end_offset, pending)) = snapshot {
             state = ShareStateValue { sequence: state.sequence + 1, end_offset, pending, ..state };
@@ -128,7 +131,7 @@ async fn initial_offset(
     };
     let since = shares.groups.node.wall_ms().saturating_sub_unsigned(age_ms).max(0);
     let replicas = shares.groups.replicas.clone();
-    match tokio::task::spawn_blocking(move || replicas.offset_for_timestamp(&partition, since)).await {
+    match chronik_tasks::spawn_blocking(move || replicas.offset_for_timestamp(&partition, since)).await {
         Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
         _ => Err(ErrorCode::KafkaStorageError),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::ErrorCode;
+use chronik_base::{CompactCollect, CompactSort, ErrorCode};
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_describe::{self as consumer, ConsumerGroupDescribeRequest};
 use chronik_protocol::messages::describe_groups::{self as classic, DescribeGroupsRequest};
@@ -79,7 +79,7 @@ impl Client {
             GroupType::Streams => {
                 let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
                 let groups = self.send(to, &request).await?.groups;
-                let topics = groups.iter().flat_map(subtopologies).flat_map(input_topics).collect();
+                let topics = groups.iter().flat_map(subtopologies).flat_map(input_topics).compact_collect();
                 let counts = self.partition_counts(topics).await?;
                 groups.iter().map(|group| of_streams(group, &counts)).collect()
             }
@@ -116,7 +116,7 @@ fn texts(names: &[Str]) -> Vec<String> {
 fn add_numbered(names: &mut Vec<String>, prefix: &str, separator: char, numbers: &[i32]) {
     let mut numbers = numbers.to_vec();
     numbers.retain(|number| *number >= 0);
-    numbers.sort_unstable();
+    numbers.compact_sort();
     names.extend(numbers.iter().map(|number| format!("{prefix}{separator}{number}")));
 }
 

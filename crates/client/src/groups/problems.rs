@@ -71,7 +71,7 @@ fn problems(group: &GroupDescription, counts: &PartitionCounts) -> Vec<Option<St
         not_ready: not_ready(group, counts),
         revoking: listed(&behind),
         has_assignments: busy().next().is_some(),
-        matching: busy().filter_map(|member| member.regex.as_deref()).collect(),
+        matching: busy().filter_map(|member| member.regex.as_deref()).compact_collect(),
     };
     group.members.iter().map(|member| diagnosis.of(member)).collect()
 }

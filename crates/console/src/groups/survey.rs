@@ -234,7 +234,7 @@ impl GroupSurvey {
         gaps.compact_sort_by(Ord::cmp);
         let logs = log_offsets(requester, &described).await;
         let size = listed.len() + described.iter().map(|group| group.offsets.len()).sum::<usize>();
-        let groups = tokio::task::spawn_blocking(move || lags(listed, described, &logs));
+        let groups = chronik_tasks::spawn_blocking(move || lags(listed, described, &logs));
         Self { taken: Instant::now(), size, groups: groups.await.unwrap_or_default(), gaps }
     }
 }

@@ -104,7 +104,7 @@ impl TopicAccess<'_> {
             let start = *starts.get(partition)?;
             Some((*partition, start..start.max(*end)))
         });
-        Ok((logs.collect(), sum(unstable)))
+        Ok((logs.compact_collect(), sum(unstable)))
     }
 
     /// Returns where the step begins in each readable partition: at the cursor, or else at the query's start.
@@ -131,7 +131,7 @@ impl TopicAccess<'_> {
             };
             (*partition, known.get(partition).map_or(start, |offset| *offset).clamp(log.start, log.end))
         };
-        Ok(logs.iter().map(position).collect())
+        Ok(logs.iter().map(position).compact_collect())
     }
 
     /// Runs one step.

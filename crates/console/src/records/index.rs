@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
+use chronik_base::{CompactCollect, CompactSort};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, InProgress, Requester};
 use chronik_search::{Coverage, LocateRequest, Located, Search};
@@ -99,7 +99,7 @@ impl IndexReader<'_> {
             return Ok(());
         }
         let ends = logs.keys().filter_map(|partition| Some((*partition, indexed_to(&located, *partition)?)));
-        self.state.ends = ends.collect();
+        self.state.ends = ends.compact_collect();
         let unindexed = logs.iter().map(|(partition, log)| {
             let end = self.state.ends.get(partition).copied().unwrap_or(log.start);
             log.end.abs_diff(end.clamp(log.start, log.end))

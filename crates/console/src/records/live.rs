@@ -80,13 +80,13 @@ pub(super) async fn follow(
 ) -> Result<Sse<Events>, PageError> {
     let (client, form) = (client_of(&requester), Form::of_query(&query.unwrap_or_default()));
     let count = super::partition_count(&client, &requester, &topic).await?;
-    let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).collect();
+    let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).compact_collect();
     let (filter, columns) = (Arc::new(RecordFilter::of(&console, &topic, &form)?), query::columns(&form)?);
     let mut tail = LiveTail { console, requester, client, topic, filter, columns, positions };
     // Every record that is produced after the response begins is followed.
     tail.find_ends().await?;
     let (sender, events) = Events::new(1, request);
-    tokio::spawn(tail.send(sender));
+    chronik_tasks::spawn(tail.send(sender));
     Ok(Sse::new(events))
 }
 

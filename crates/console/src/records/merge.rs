@@ -10,7 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use chronik_base::CompactSort;
+use chronik_base::{CompactCollect, CompactSort};
 
 /// A read covers about this many records at most, unless they are unexpectedly dense.
 const READ_RECORDS_MAX: u64 = 8_192;
@@ -170,7 +170,7 @@ impl Merge {
                 Lane { unread, queue, edge: None, span, is_limited: false, has_result: false, failure: None };
             (partition, lane)
         };
-        Self { direction, limit, lanes: partitions.map(lane).collect(), taken: Vec::new() }
+        Self { direction, limit, lanes: partitions.map(lane).compact_collect(), taken: Vec::new() }
     }
 
     /// Takes every match whose turn has come. Returns the reads that the next one depends on, most urgent first, or

@@ -40,7 +40,7 @@ type FetchedRange = (i32, Range<i64>, Result<FetchedPartition, String>);
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| {
+    chronik_tasks::spawn_blocking(work).await.map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", format!("failed to read records: {error}"))
     })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::CompactSort;
+use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{Client, EARLIEST, LATEST, TopicPartition};
 use maud::{Markup, html};
@@ -35,7 +35,7 @@ pub(super) async fn offsets(
             keys.iter().filter_map(range).collect::<Vec<_>>()
         }));
     }
-    responses.join_all().await.into_iter().flatten().flatten().collect()
+    responses.join_all().await.into_iter().flatten().flatten().compact_collect()
 }
 
 /// A row of the table.

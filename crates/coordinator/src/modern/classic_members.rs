@@ -171,7 +171,7 @@ impl ModernGroup {
         let others = self.members.values().filter(|member| member.id != request.member_id);
         for classic in others.filter_map(|member| member.profile().classic.as_ref()) {
             let supported = classic.supported_protocols.iter().map(|protocol| protocol.name.as_str());
-            common = supported.filter(|name| common.contains(name)).collect();
+            common = supported.filter(|name| common.contains(name)).compact_collect();
         }
         !common.is_empty()
     }
@@ -289,7 +289,7 @@ pub(super) fn classic_profile(
 /// Converts partitions in the classic form. Those of deleted topics are dropped.
 pub(super) fn owned_units(topics: &[TopicPartition], metadata: &dyn MetadataView) -> BTreeSet<WorkUnit> {
     let known = topics.iter().filter_map(|topic| Some((metadata.topic(&topic.topic)?.id, &topic.partitions)));
-    known.flat_map(|(id, partitions)| units_of(WorkSource::Topic(id), partitions)).collect()
+    known.flat_map(|(id, partitions)| units_of(WorkSource::Topic(id), partitions)).compact_collect()
 }
 
 /// Encodes a classic member's assignment, in the version of its subscription.

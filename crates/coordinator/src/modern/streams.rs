@@ -418,9 +418,9 @@ impl ModernGroup {
         let targets = members.iter().zip(active.iter().zip(&standby)).map(|(member, (active, standby))| {
             let target =
                 units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
-            (member.id.clone(), target.collect())
+            (member.id.clone(), target.compact_collect())
         });
-        targets.collect()
+        targets.compact_collect()
     }
 }
 
@@ -489,7 +489,8 @@ fn updated_profile(
             request.user_endpoint.as_ref().map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
-        streams.tags = tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).collect();
+        streams.tags =
+            tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).compact_collect();
     }
     profile.streams = Some(Arc::new(streams));
     profile

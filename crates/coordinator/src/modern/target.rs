@@ -69,18 +69,20 @@ impl ModernGroup {
         let subscriptions = alike.into_iter().map(|((names, regex), members)| {
             let matched =
                 regex.iter().filter_map(|regex| self.regexes.get(regex)).flat_map(|found| &found.topics);
-            (names.iter().chain(matched).cloned().collect(), members)
+            (names.iter().chain(matched).cloned().compact_collect(), members)
         });
-        subscriptions.collect()
+        subscriptions.compact_collect()
     }
 
     /// Returns the topics that any member reads.
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
         match &self.streams {
-            Some(streams) if !self.members.is_empty() => streams.input_topics().map(Arc::from).collect(),
+            Some(streams) if !self.members.is_empty() => {
+                streams.input_topics().map(Arc::from).compact_collect()
+            }
             _ => {
                 let members: Vec<_> = self.members.values().map(Box::as_ref).collect();
-                self.subscriptions(&members).into_iter().flat_map(|(topics, _)| topics).collect()
+                self.subscriptions(&members).into_iter().flat_map(|(topics, _)| topics).compact_collect()
             }
         }
     }
@@ -187,7 +189,7 @@ impl ModernGroup {
                 let members =
                     subscribers.iter().filter_map(|at| subscriptions.get(*at)).flat_map(|(_, of)| of);
                 let mut members: Vec<usize> = members.copied().collect();
-                members.sort_unstable();
+                members.compact_sort();
                 TopicPool { members, topics }
             })
             .filter(|pool| !pool.members.is_empty())
@@ -210,8 +212,8 @@ impl ModernGroup {
             let units = partitions
                 .into_iter()
                 .filter_map(|(number, index)| Some((sources.get(number)?.clone(), index)));
-            (member.id.clone(), units.collect())
+            (member.id.clone(), units.compact_collect())
         });
-        Ok(targets.collect())
+        Ok(targets.compact_collect())
     }
 }

@@ -101,7 +101,8 @@ pub(super) fn validate(topology: &Topology) -> Result<(), GroupError> {
             ));
         }
     }
-    let mut counts = all.iter().flat_map(|one| &one.source_topics).map(|name| (name.clone(), 1)).collect();
+    let mut counts =
+        all.iter().flat_map(|one| &one.source_topics).map(|name| (name.clone(), 1)).compact_collect();
     count_repartition_topics(topology, &mut counts);
     match all.iter().flat_map(inputs).find(|name| !counts.contains_key(*name)) {
         Some(name) => {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use chronik_base::CompactSort;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 use crate::error::LogError;
@@ -29,7 +30,7 @@ impl PartitionLogs {
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read();
         let mut all: Vec<_> = logs.values().cloned().collect();
-        all.sort_by_key(|p| p.key());
+        all.compact_sort_by_key(|p| p.key());
         all
     }
 

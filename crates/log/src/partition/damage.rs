@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use chronik_base::CompactSort;
+
 use super::{LogState, PartitionLog, StoredSegment};
 use crate::error::LogError;
 
@@ -133,7 +135,7 @@ impl PartitionLog {
         let ranges = &mut state.damage.ranges;
         ranges.retain(|range| range.segment != segment);
         ranges.extend(found.iter().take(RANGES_MAX.saturating_sub(ranges.len())).cloned());
-        ranges.sort_by_key(|range| range.first_offset);
+        ranges.compact_sort_by_key(|range| range.first_offset);
         true
     }
 }

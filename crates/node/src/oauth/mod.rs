@@ -104,7 +104,7 @@ impl BearerKeys {
 
     /// Refreshes the keys when they are due, until the task is aborted.
     pub(crate) fn spawn(self) -> JoinHandle<()> {
-        tokio::spawn(async move {
+        chronik_tasks::spawn(async move {
             let mut ticks = tokio::time::interval(LOOK_INTERVAL);
             loop {
                 ticks.tick().await;
@@ -171,7 +171,7 @@ impl JwksEndpoint {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+    chronik_tasks::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
 
 fn tls_config(is_tls: bool, trust: Option<TrustStore>) -> Result<Option<Arc<ClientConfig>>, String> {

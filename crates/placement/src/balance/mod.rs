@@ -243,9 +243,9 @@ impl<'a> Planner<'a> {
         Self {
             policy,
             partitions,
-            nodes: snapshot.nodes.iter().map(|node| (node.id, node)).collect(),
+            nodes: snapshot.nodes.iter().map(|node| (node.id, node)).compact_collect(),
             board: Board::of_replicas(partitions.iter().map(|one| one.replicas.clone()).collect(), nodes),
-            replica_bytes: usage.iter().map(|(id, usage)| (*id, usage.replica_bytes)).collect(),
+            replica_bytes: usage.iter().map(|(id, usage)| (*id, usage.replica_bytes)).compact_collect(),
             room,
             changed: BTreeSet::new(),
             free_slots: policy.max_moves.saturating_sub(busy),

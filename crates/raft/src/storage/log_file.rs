@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::Capacity;
+use chronik_base::{Capacity, CompactSort};
 use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::FrameRead;
@@ -439,7 +439,7 @@ fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, RaftStartE
     let names = host.disk().list(directory).map_err(io_error("read", directory))?;
     let mut numbers: Vec<u64> =
         names.iter().filter_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).collect();
-    numbers.sort_unstable();
+    numbers.compact_sort();
     Ok(numbers)
 }
 

@@ -183,7 +183,7 @@ impl Data {
             data if schema.schema.kind() == SchemaType::Json => {
                 let (schema, data) = (Arc::clone(schema), data.clone());
                 let encoded =
-                    tokio::task::spawn_blocking(move || encode(&schema, JsonForm::Standard, &data)).await;
+                    chronik_tasks::spawn_blocking(move || encode(&schema, JsonForm::Standard, &data)).await;
                 Some(encoded.map_err(|error| EncodingProblem::Unfit(SchemaMismatch(error.to_string())))??)
             }
             _ => Some(encode(schema, JsonForm::Standard, &self.data)?),

@@ -245,7 +245,7 @@ impl RecordEncoder<'_> {
 
 /// Runs work whose cost the input chooses on a blocking thread.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|problem| {
+    chronik_tasks::spawn_blocking(work).await.map_err(|problem| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", format!("encoding failed: {problem}"))
     })
 }

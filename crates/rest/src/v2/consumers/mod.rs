@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_access::Principal;
+use chronik_base::CompactCollect;
 use chronik_client::{ClientError, Consumer, TopicPartition};
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
@@ -100,8 +101,9 @@ impl InstanceState {
 
     async fn commit_positions(&self) -> Result<(), ClientError> {
         let positions = self.consumer.positions().iter();
-        let offsets =
-            positions.map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
+        let offsets = positions
+            .map(|(partition, offset)| (partition.clone(), (*offset, String::new())))
+            .compact_collect();
         self.consumer.commit(&offsets).await
     }
 }
