@@ -173,3 +173,28 @@ impl RecoveryPoint {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absurd_offsets_are_rejected() {
+        let image = Image::default();
+        let decode = |start, end| {
+            let cuts = vec![PartitionCut::default(), PartitionCut { start, end, open: Vec::new() }];
+            let (metadata, topics) = (STANDARD.encode(image.encode()), vec![(HexId(Uuid([2; 16])), cuts)]);
+            let bytes = format::encode(&StoredPoint { time_ms: 0, position: None, metadata, topics }).0;
+            RecoveryPoint::decode("point", &bytes, image.cluster_id(), 1).map(drop)
+        };
+        for (start, end) in [(0, 0), (3, 7), (1 << 62, 1 << 62)] {
+            assert_eq!(decode(start, end), Ok(()), "{start} to {end}");
+        }
+        for (start, end) in
+            [(-1, 7), (0, -1), (8, 7), (0, (1 << 62) + 1), (0, i64::MAX), (i64::MIN, i64::MIN)]
+        {
+            let expected = RemoteError::unreadable("point", format!("it has the offsets {start} to {end}"));
+            assert_eq!(decode(start, end), Err(expected));
+        }
+    }
+}
