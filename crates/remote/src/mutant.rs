@@ -22,6 +22,14 @@ pub(crate) enum Mutant {
     AbortedOmitted,
     /// A lookup by time ignores the log start offset.
     LookupBelowLogStart,
+    /// A rewrite continues after the local log was compacted.
+    CompactionDuringRewriteIgnored,
+    /// A leader continues a snapshot that its local log contradicts.
+    ContradictionIgnored,
+    /// A restore does not abort the transactions that were open at the cut.
+    OpenTransactionsKept,
+    /// A restored cluster's trim deletes the source's objects.
+    InheritedObjectsDeleted,
 }
 
 #[cfg(test)]
@@ -31,7 +39,7 @@ thread_local! {
 
 impl Mutant {
     #[cfg(test)]
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const OF_TIERS: [Self; 9] = [
         Self::DeleteBeforeCommit,
         Self::EarlierManifestAdopted,
         Self::TakenNumberIgnored,
@@ -42,6 +50,11 @@ impl Mutant {
         Self::AbortedOmitted,
         Self::LookupBelowLogStart,
     ];
+    #[cfg(test)]
+    pub(crate) const OF_SNAPSHOTS: [Self; 2] =
+        [Self::CompactionDuringRewriteIgnored, Self::ContradictionIgnored];
+    #[cfg(test)]
+    pub(crate) const OF_RESTORES: [Self; 2] = [Self::OpenTransactionsKept, Self::InheritedObjectsDeleted];
 
     /// Whether this bug is active on this thread. Never in the product.
     #[inline]

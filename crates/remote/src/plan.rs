@@ -146,7 +146,7 @@ fn is_outdated(policy: &TieringPolicy, remote: &RemoteLog, local: &LocalLog) -> 
     // The first segment may have records that retention has deleted.
     let deleted = if local.start > 0 { remote.first_bytes } else { 0 };
     let needed = local.bytes / policy.segment_bytes.max(1);
-    local.contradicts
+    (local.contradicts && !Mutant::ContradictionIgnored.is_planted())
         || remote.inherited_end > 0
         || remote.bytes.saturating_sub(deleted) > local.bytes
         || remote.segments > needed.saturating_mul(2).saturating_add(SPARE_SEGMENTS)

@@ -6,6 +6,7 @@ use chronik_store::{ObjectStore, StoreError};
 use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Manifest};
 use crate::manifests;
+use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 use crate::recovery_point::PartitionCut;
 
@@ -50,8 +51,11 @@ impl InheritedLog {
             loaded => loaded?,
         };
         let (leader_epoch, is_snapshot) = (manifest.end_epoch, source.kind == RemoteLogKind::Snapshot);
-        let uploaded = cut.end.min(source.end);
-        let end = if extends && manifest.transactional_end <= uploaded { manifest.end } else { uploaded };
+        // A restored cluster's recovery offset may exceed its snapshot's end, and a later rewrite is compacted that far.
+        let stable = cut.open.iter().map(|(_, first)| *first).fold(cut.end, i64::min);
+        let uploaded = cut.end.min(source.end).max(manifest.compacted_end.min(stable));
+        let is_extended = extends && manifest.transactional_end <= uploaded;
+        let end = if is_extended { manifest.end.max(uploaded) } else { uploaded };
         if manifest.compacted_end > end {
             return Err(RemoteError::Local(
                 "the source cluster has written a later recovery point; retry".to_owned(),
@@ -65,7 +69,9 @@ impl InheritedLog {
         }
         let marker = manifest.end;
         let open = cut.open.iter().map(|&(producer_id, first)| AbortedRange { producer_id, first, marker });
-        manifest.aborted.extend(open.filter(|transaction| transaction.first < marker));
+        if !Mutant::OpenTransactionsKept.is_planted() {
+            manifest.aborted.extend(open.filter(|transaction| transaction.first < marker));
+        }
         manifest.transactional_end = manifest.transactional_end.min(manifest.end);
         let manifest =
             Manifest { number: 1, previous: 0, leader_epoch: -1, writer: String::new(), ..manifest };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Capacity;
-use chronik_meta::RemoteLog;
+use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_store::{ObjectStore, StoreError};
 
 use crate::error::RemoteError;
@@ -35,7 +35,7 @@ pub struct LocalBatches {
     pub parts: Vec<Bytes>,
     /// The aborted transactions with records among them.
     pub aborted: Vec<AbortedRange>,
-    /// A value that changes with each compaction of the log.
+    /// The offset below which the log is compacted, and a second value. The pair changes with each compaction.
     pub compaction: (i64, i64),
 }
 
@@ -122,6 +122,12 @@ impl RemoteWriter {
                 let from = upload_start(Some(&before), local.start);
                 let read = partition.read(from, local.stable, policy.segment_bytes).await;
                 let read = read.map_err(RemoteError::Local)?;
+                // Compaction has no limit while copying is disabled, which may have happened since the step was planned.
+                // The snapshot would keep the values whose tombstones are gone.
+                let is_continued = before.kind == RemoteLogKind::Snapshot && before.start < before.end;
+                if is_continued && read.compaction.0 > from {
+                    return Err(RemoteError::Local("the log was compacted before its upload".to_owned()));
+                }
                 if read.parts.is_empty() && policy.is_compacted {
                     // Compaction has removed the last records.
                     (manifest.end, manifest.end_epoch) = (local.stable, -1);
@@ -240,7 +246,9 @@ impl RemoteWriter {
             let read = partition.read(from, local.stable, policy.segment_bytes).await;
             let read = read.map_err(RemoteError::Local)?;
             // Otherwise the copy could have a value, but not the tombstone that deleted it.
-            if *compaction.get_or_insert(read.compaction) != read.compaction {
+            if *compaction.get_or_insert(read.compaction) != read.compaction
+                && !Mutant::CompactionDuringRewriteIgnored.is_planted()
+            {
                 return Err(RemoteError::Local("the log was compacted during its upload".to_owned()));
             }
             if read.parts.is_empty() {
@@ -380,7 +388,7 @@ impl RemoteWriter {
                 let segments = (PAGE_EXTENTS.get() as u64).saturating_pow(first.level.into());
                 manifest.segments = manifest.segments.saturating_sub(segments);
             }
-            if first.origin.is_none() {
+            if first.origin.is_none() || Mutant::InheritedObjectsDeleted.is_planted() {
                 garbage.push(self.prefix.extent(&first));
             }
         }

@@ -91,32 +91,12 @@ async fn simulate(seed: u64) {
     assert_eq!(simulation.model.lock().objects.keys().collect::<Vec<_>>(), [&other]);
 }
 
-/// Returns the first seed that violates an invariant.
-fn first_failure(mut seeds: Range<u64>) -> Option<u64> {
-    seeds.find(|seed| {
-        let runtime =
-            || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        std::panic::catch_unwind(|| runtime().unwrap().block_on(simulate(*seed))).is_err()
-    })
-}
-
 #[test]
 fn random_faults_lose_no_records_and_leave_no_orphans() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..number("CHRONIK_RANDOM_SEEDS").unwrap_or(SEEDS);
-    if let Some(seed) = first_failure(number("CHRONIK_REMOTE_SEED").map_or(all, |seed| seed..seed + 1)) {
-        panic!("seed {seed} failed; repeat it with CHRONIK_REMOTE_SEED={seed}");
-    }
+    seeds::check(SEEDS, simulate);
 }
 
 #[test]
 fn the_default_seeds_catch_mutants_in_callers_and_in_the_crate() {
-    let survives = |mutant: &Mutant| {
-        Mutant::plant(Some(*mutant));
-        let seed = first_failure(0..SEEDS);
-        Mutant::plant(None);
-        println!("{mutant:?} is caught by seed {seed:?}");
-        seed.is_none()
-    };
-    assert_eq!(Mutant::ALL.into_iter().filter(survives).collect::<Vec<_>>(), []);
+    seeds::check_mutants(&Mutant::OF_TIERS, SEEDS, simulate);
 }

@@ -8,11 +8,18 @@
 
 mod cluster;
 mod histories;
+mod keyed_cluster;
+mod keyed_leader;
+mod keyed_log;
 mod leader;
 mod model;
 mod random;
 mod reads;
+mod restore_histories;
 mod scenarios;
+mod seeds;
+mod snapshot_histories;
+mod snapshot_scenarios;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +29,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Uuid};
-use chronik_meta::RemoteLog;
+use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_store::{ObjectStore, StoreError};
 use parking_lot::Mutex;
@@ -32,15 +39,17 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use self::cluster::Simulation;
+use self::keyed_cluster::{ClusterState, KeyedCluster};
+use self::keyed_log::{KeyedLog, KeyedRecord};
 use self::leader::{Leader, LeaderView};
 use self::model::Model;
 use self::random::Random;
 use self::store::StoreSnapshot;
 use crate::mutant::Mutant;
 use crate::{
-    AbortedRange, FoundRecord, LedPartition, LocalBatches, LocalLog, PartitionPrefix, RemoteError,
-    RemoteRead, RemoteReader, RemoteWriter, Step, TieringPolicy, delete_partition, log_start, next_step,
-    upload_start,
+    AbortedRange, FoundRecord, LedPartition, LocalBatches, LocalLog, PartitionCut, PartitionPrefix,
+    RemoteError, RemoteRead, RemoteReader, RemoteWriter, Step, TieringPolicy, delete_partition, log_start,
+    next_step, upload_start,
 };
 
 const CACHE_BYTES: u64 = 16 << 10;

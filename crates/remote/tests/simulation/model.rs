@@ -18,6 +18,8 @@ pub struct Model {
     pub fault_percent: u64,
     pub is_store_down: bool,
     pub objects: BTreeMap<String, Bytes>,
+    /// The objects that have been deleted.
+    pub deleted: BTreeMap<String, Bytes>,
     pub largest_object: u64,
     pub store_requests: usize,
     pub remote: Option<RemoteLog>,

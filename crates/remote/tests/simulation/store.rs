@@ -109,7 +109,7 @@ impl ObjectStore for Simulation {
         self.store_request(move |model| {
             let is_partial = model.random.percent(model.fault_percent);
             for key in keys.iter().step_by(if is_partial { 2 } else { 1 }) {
-                model.objects.remove(key);
+                model.deleted.extend(model.objects.remove_entry(key));
             }
             model.check_listed_objects_exist();
             if is_partial { Err(StoreError::Failed("some objects remain".to_owned())) } else { Ok(()) }
