@@ -24,7 +24,8 @@ pub struct ClusterState {
     pub attempt: Option<PartitionCut>,
     pub points: Vec<Point>,
     pub transactional_percent: u64,
-    /// Whether compaction passes the recovery offset while `remote.log.copy.disable` is set.
+    /// Whether compaction passes the recovery offset while `remote.log.copy.disable` is set, as in the broker.
+    /// Restores run without it: the next rewrite can lack values that an earlier recovery point needs.
     pub compacts_without_copies: bool,
     /// The commits of snapshots that are not checked yet, each with the objects at that instant.
     pub unchecked: Vec<(Replica, BTreeMap<String, Bytes>)>,

@@ -117,7 +117,7 @@ pub struct KeyedLog {
     /// The first offset of each producer's open transaction.
     pub open: BTreeMap<i64, i64>,
     pub first_producer_id: i64,
-    /// The end offset of the latest compaction, and the number of compactions.
+    /// The end offset of the latest compaction, and the number of passes that have removed records.
     pub cleaned: (i64, i64),
 }
 
@@ -212,6 +212,7 @@ impl KeyedLog {
         if end == 0 {
             return;
         }
+        let bytes = self.bytes_from(0);
         let cleanable: Vec<_> = self.local.drain(..count).collect();
         let committed =
             cleanable.iter().filter(|batch| !self.is_aborted(batch)).flat_map(|batch| &*batch.records);
@@ -243,7 +244,7 @@ impl KeyedLog {
             }
         }
         self.local.splice(..0, kept);
-        self.cleaned = (end.max(cleaned), self.cleaned.1 + 1);
+        self.cleaned = (end.max(cleaned), self.cleaned.1 + i64::from(self.bytes_from(0) != bytes));
     }
 
     /// Truncates the log at the first batch from `least` on that no transaction spans, if there is one.
