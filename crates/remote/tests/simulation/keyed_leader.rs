@@ -103,7 +103,12 @@ impl KeyedLeader {
         let (policy, wall_ms, pending_ms) =
             (*simulation.policy.lock(), simulation.wall_ms(), simulation.below(100));
         let local = self.cluster.state.lock().replica(self.epoch).observe(remote.as_ref(), pending_ms);
-        let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else { return Ok(None) };
+        let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else {
+            while let Some(remote) = remote.filter(|_| writer.is_sweeping()) {
+                writer.delete_orphans(&remote).await?;
+            }
+            return Ok(None);
+        };
         writer.execute(self, (step, remote.unwrap_or_default()), (&policy, &local), wall_ms).await?;
         Ok(Some(step))
     }
