@@ -54,7 +54,9 @@ impl InheritedLog {
         // A restored cluster's recovery offset may exceed its snapshot's end, and a later rewrite is compacted that far.
         let stable = cut.open.iter().map(|(_, first)| *first).fold(cut.end, i64::min);
         let uploaded = cut.end.min(source.end).max(manifest.compacted_end.min(stable));
-        let is_extended = extends && manifest.transactional_end <= uploaded;
+        // Compaction can remove an open transaction's tombstones and marker, and the values that it deleted stay lost.
+        let may_hide_open = !cut.open.is_empty() && manifest.compacted_end > stable;
+        let is_extended = extends && manifest.transactional_end <= uploaded && !may_hide_open;
         let end = if is_extended { manifest.end.max(uploaded) } else { uploaded };
         if manifest.compacted_end > end {
             return Err(RemoteError::Local(

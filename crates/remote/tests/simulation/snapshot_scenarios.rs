@@ -42,14 +42,16 @@ async fn a_rewrite_up_to_the_last_stable_offset_of_a_cut_leaves_it_restorable() 
     cluster.state.lock().leader.remote = Some(before);
     let local = cluster.state.lock().leader.observe(Some(&before), 0);
     writer.execute(&cluster.leader(), (Step::Rewrite, before), (&COMPACT, &local), 0).await.unwrap();
-    let restore = async |end, open| {
+    let restore = async |end, open, extends| {
         let (prefix, cut) =
             (PartitionPrefix::new(Uuid([9; 16]), TOPIC, 1), PartitionCut { start: 0, end, open });
-        let found = InheritedLog::find(&cluster.simulation, prefix, &source, &cut, false).await;
+        let found = InheritedLog::find(&cluster.simulation, prefix, &source, &cut, extends).await;
         found.ok().map(|inherited| inherited.log.end)
     };
-    assert_eq!(restore(end, vec![]).await, Some(end));
+    assert_eq!(restore(end, vec![], false).await, Some(end));
     // Compaction may have used records that these restores omit or abort.
-    assert_eq!(restore(end - 1, vec![]).await, None);
-    assert_eq!(restore(end, vec![(7, end - 1)]).await, None);
+    assert_eq!(restore(end - 1, vec![], false).await, None);
+    for extends in [false, true] {
+        assert_eq!(restore(end, vec![(7, end - 1)], extends).await, None);
+    }
 }
