@@ -90,9 +90,12 @@ pub(crate) struct Manifest {
     /// The offset after the last transactional batch or marker.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) transactional_end: i64,
-    /// Records at or above this offset have superseded none by compaction.
+    /// The recovery offset at the last rewrite, up to which the log may be compacted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) compacted_end: i64,
+    /// The offset up to which it was compacted. That exceeds `compacted_end` only after copying was disabled.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) cleaned_end: i64,
     /// The transactions that were open at a restore. They have no marker, and count as aborted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) aborted: Vec<AbortedRange>,

@@ -18,6 +18,8 @@ pub struct InheritedLog {
     pub leader_epoch: i32,
     /// Why the source's records are lost: its manifest is missing or corrupt.
     pub damage: Option<RemoteError>,
+    /// Whether keys may be missing, because compaction has replaced their values with later ones that are not restored.
+    pub may_lack_keys: bool,
     manifest: Option<(PartitionPrefix, Manifest)>,
 }
 
@@ -25,7 +27,7 @@ impl InheritedLog {
     /// Returns an empty log that continues at `offset`.
     pub fn empty(offset: i64) -> Self {
         let log = RemoteLog { version: 1, start: offset, end: offset, end_epoch: -1, ..RemoteLog::default() };
-        Self { log, leader_epoch: 0, damage: None, manifest: None }
+        Self { log, leader_epoch: 0, damage: None, may_lack_keys: false, manifest: None }
     }
 
     /// Finds what can be restored of `source`, the remote log at a recovery point, for the cluster that writes to
@@ -54,20 +56,21 @@ impl InheritedLog {
         // A restored cluster's recovery offset may exceed its snapshot's end, and a later rewrite is compacted that far.
         let stable = cut.open.iter().map(|(_, first)| *first).fold(cut.end, i64::min);
         let uploaded = cut.end.min(source.end).max(manifest.compacted_end.min(stable));
-        // Compaction can remove an open transaction's tombstones and marker, and the values that it deleted stay lost.
-        let may_hide_open = !cut.open.is_empty() && manifest.compacted_end > stable;
-        let is_extended = extends && manifest.transactional_end <= uploaded && !may_hide_open;
+        let is_extended = extends && manifest.transactional_end <= uploaded;
         let end = if is_extended { manifest.end.max(uploaded) } else { uploaded };
-        if manifest.compacted_end > end {
+        // Compaction must not have used a record that is omitted, or whose transaction is aborted here.
+        let complete_end = if cut.open.is_empty() { end } else { end.min(stable) };
+        if manifest.compacted_end > complete_end {
             return Err(RemoteError::Local(
                 "the source cluster has written a later recovery point; retry".to_owned(),
             ));
         }
+        let may_lack_keys = std::mem::take(&mut manifest.cleaned_end) > complete_end;
         manifests::truncate(store, &prefix, &mut manifest, (end, is_snapshot)).await?;
         manifest.start = manifest.start.max(source.start).max(cut.start);
         let next_offset = cut.end.max(manifest.end).max(manifest.start);
         if manifest.start >= manifest.end {
-            return Ok(Self { leader_epoch, ..Self::empty(next_offset) });
+            return Ok(Self { leader_epoch, may_lack_keys, ..Self::empty(next_offset) });
         }
         let marker = manifest.end;
         let open = cut.open.iter().map(|&(producer_id, first)| AbortedRange { producer_id, first, marker });
@@ -79,7 +82,7 @@ impl InheritedLog {
             Manifest { number: 1, previous: 0, leader_epoch: -1, writer: String::new(), ..manifest };
         let before = RemoteLog { kind: source.kind, recovery_offset: next_offset, ..RemoteLog::default() };
         let log = manifest.committed_after(&before, prefix.cluster);
-        Ok(Self { log, leader_epoch, damage: None, manifest: Some((prefix, manifest)) })
+        Ok(Self { log, leader_epoch, damage: None, may_lack_keys, manifest: Some((prefix, manifest)) })
     }
 
     /// Creates the new cluster's first manifest.

@@ -128,6 +128,9 @@ impl RemoteWriter {
                 if is_continued && read.compaction.0 > from {
                     return Err(RemoteError::Local("the log was compacted before its upload".to_owned()));
                 }
+                if !is_continued && policy.is_compacted {
+                    manifest.cleaned_end = read.compaction.0;
+                }
                 if read.parts.is_empty() && policy.is_compacted {
                     // Compaction has removed the last records.
                     (manifest.end, manifest.end_epoch) = (local.stable, -1);
@@ -251,6 +254,7 @@ impl RemoteWriter {
             {
                 return Err(RemoteError::Local("the log was compacted during its upload".to_owned()));
             }
+            manifest.cleaned_end = read.compaction.0;
             if read.parts.is_empty() {
                 (manifest.end, manifest.end_epoch) = (local.stable, -1);
             } else {

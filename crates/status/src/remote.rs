@@ -213,7 +213,7 @@ pub enum RestoredRecords {
     /// All that are within retention.
     #[default]
     Complete,
-    /// Only the uploaded ones, because the topic delays or disables uploads.
+    /// Not all, because the topic's uploads were delayed or disabled.
     Partial,
     /// None, because the topic is not tiered.
     NotTiered,

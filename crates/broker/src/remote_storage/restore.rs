@@ -297,6 +297,7 @@ async fn inherit_all(
                 let records = match source.map_or(0, |source| source.uploaded_end()) {
                     _ if inherited.damage.is_some() => RestoredRecords::Missing,
                     _ if !is_tiered => RestoredRecords::NotTiered,
+                    _ if inherited.may_lack_keys => RestoredRecords::Partial,
                     uploaded if uploaded.max(restored_end).max(cut.start) < cut.end => {
                         RestoredRecords::Partial
                     }

@@ -24,9 +24,8 @@ pub struct ClusterState {
     pub attempt: Option<PartitionCut>,
     pub points: Vec<Point>,
     pub transactional_percent: u64,
-    /// Whether compaction passes the recovery offset while `remote.log.copy.disable` is set, as in the broker.
-    /// Restores run without it: the next rewrite can lack values that an earlier recovery point needs.
-    pub compacts_without_copies: bool,
+    /// Whether compaction has run without a limit, as it does while `remote.log.copy.disable` is set.
+    pub has_compacted_without_copies: bool,
     /// The commits of snapshots that are not checked yet, each with the objects at that instant.
     pub unchecked: Vec<(Replica, BTreeMap<String, Bytes>)>,
 }
@@ -133,9 +132,10 @@ impl KeyedCluster {
     pub fn compact(&self) {
         let policy = *self.simulation.policy.lock();
         self.change(|state, random| {
-            let limit = match state.compacts_without_copies && !policy.copies {
-                true => i64::MAX,
-                false => state.leader.remote.map_or(0, |remote| remote.recovery_offset),
+            state.has_compacted_without_copies |= policy.is_compacted && !policy.copies;
+            let limit = match policy.copies {
+                true => state.leader.remote.map_or(0, |remote| remote.recovery_offset),
+                false => i64::MAX,
             };
             if policy.is_compacted {
                 // The cleaner stops at a segment boundary.

@@ -44,6 +44,7 @@ impl Restore {
     }
 
     /// Restores through the faulty store, and checks the result. Only a superseded recovery point may be rejected.
+    /// Returns `None` for that, and for a restore that reports missing keys.
     async fn run(self) -> Option<ClusterState> {
         let inherited = loop {
             match self.attempt().await {
@@ -56,6 +57,10 @@ impl Restore {
                 Err(error) => panic!("failed to restore {:?}: {error}", self.point()),
             }
         };
+        if inherited.may_lack_keys {
+            assert!(self.source.state.lock().has_compacted_without_copies, "{:?} is partial", self.point());
+            return None;
+        }
         let objects = {
             let model = self.source.simulation.model.lock();
             let mut objects = if self.is_drill { model.deleted.clone() } else { BTreeMap::new() };
@@ -178,7 +183,8 @@ async fn simulate(seed: u64) -> BTreeMap<String, Bytes> {
             let (number, target) = (cluster.state.lock().points.len() - 1, Uuid([cluster.id.0[0] + 1; 16]));
             let (extends, before) = (simulation.below(2) == 0, simulation.model.lock().objects.clone());
             let state = Restore { source: cluster, number, target, extends, is_drill: false }.run().await;
-            cluster = KeyedCluster::new(&simulation, target, state.unwrap());
+            let Some(state) = state else { break };
+            cluster = KeyedCluster::new(&simulation, target, state);
             let mut after = simulation.model.lock().objects.clone();
             after.retain(|key, _| !key.starts_with(&target.to_hex()));
             assert!(after == before, "a restore has changed the objects of another cluster");

@@ -10,8 +10,7 @@ async fn simulate(seed: u64) {
     simulation.model.lock().fault_percent = [0, 3, 10][seed as usize % 3];
     *simulation.policy.lock() = TieringPolicy { is_compacted: true, segment_bytes: 300, ..KEEP };
     let transactional_percent = [0, 25][seed as usize % 2];
-    let state =
-        ClusterState { transactional_percent, compacts_without_copies: true, ..ClusterState::default() };
+    let state = ClusterState { transactional_percent, ..ClusterState::default() };
     let cluster = KeyedCluster::new(&simulation, CLUSTER, state);
     cluster.elect();
     for _ in 0..EVENTS {
