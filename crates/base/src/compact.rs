@@ -1,10 +1,14 @@
-//! Sorting and collecting with little machine code.
+//! Sorting, collecting and futures with little machine code.
 //!
 //! The standard library's sorts take about 4 kB of the binary for each call site, and so does `collect` into a
 //! `BTreeMap` or `BTreeSet`, which sorts first. These replacements share their code. They are slower, so they are not
 //! for work that is done for each record or for each produce or fetch request.
 
 use std::cmp::Ordering;
+use std::pin::Pin;
+
+/// A future that is compiled once. An `async fn` is compiled again in each crate that awaits it.
+pub type CompactFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Stable sorts that share one copy of the algorithm.
 pub trait CompactSort<T> {
